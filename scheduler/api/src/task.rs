@@ -138,6 +138,10 @@ pub enum Demand {
     Lane(Arc<crate::lane::LanePin>),
     /// It runs in one of those slots.
     LaneTask(Arc<crate::lane::LaneTask>),
+    /// Place it with the quota and the reservations of this role. Only masters read it.
+    Role(crate::id::Role),
+    /// Place it on an agent that satisfies these constraints. Only masters read it.
+    Constraints(Vec<crate::service::Constraint>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

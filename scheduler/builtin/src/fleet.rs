@@ -21,6 +21,12 @@ pub trait Fleet {
         false
     }
 
+    /// Whether `hostname == value` selects an agent by its name: no agent has this hostname.
+    fn matches_by_name(&self, value: &str) -> bool {
+        let mut all = self.agents().into_iter().filter_map(|id| self.agent(id));
+        all.all(|info| *info.http.host != *value)
+    }
+
     /// The region of the masters, if they have one.
     fn home_region(&self) -> Option<&str>;
 }

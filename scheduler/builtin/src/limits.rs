@@ -8,6 +8,8 @@ pub const ENDED_RUNS: usize = 1_000;
 pub const ENDED_SLOTS: u64 = 200_000;
 /// Tasks placed by one plan; the rest wait for the next offers. Ours.
 pub const PLACEMENTS_PER_PLAN: usize = 4_096;
+/// Further agents that a service with GROUP_BY compares after it has found a good one; the rest are not ranked. Ours.
+pub const RANK_LOOKAHEAD: usize = 64;
 
 /// Services in the cluster; more are refused. Ours.
 pub const SERVICES: usize = 100_000;

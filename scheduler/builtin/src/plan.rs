@@ -1,4 +1,4 @@
-//! Answers offers for waiting slots: first fit, in order of the runs. Writes nothing.
+//! The answer of a planner to its offers, and the planner of runs. Writes nothing.
 
 use std::sync::Arc;
 
@@ -7,9 +7,11 @@ use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
 use shoal_api::secret::Secret;
 use shoal_api::task::Demand;
-use shoal_api::{OfferId, Resources, Slot, TaskSpec};
+use shoal_api::{OfferId, Resources, Role, Slot, TaskSpec};
 
+use crate::fleet::Fleet;
 use crate::limits::PLACEMENTS_PER_PLAN;
+use crate::placement::{ANY_INSTANCE, Candidate, Needs, Search, Target};
 use crate::runs::{RunRow, Runs};
 
 /// One accept to send.
@@ -34,43 +36,58 @@ pub struct Plan<Claim> {
     pub placements: Vec<Placement<Claim>>,
     /// Offers that nothing was found for.
     pub declines: Vec<OfferId>,
-    /// Slots that fit no offer at hand.
+    /// Searches that found no offer.
     pub unplaced: usize,
     /// Slots that were not looked at, because the plan is full.
     pub deferred: usize,
 }
 
-/// What found no room in any offer: who wants as much finds none either, as offers only get smaller. So a long queue that
-/// nothing fits is not held against every offer.
-#[derive(Debug, Default)]
-pub(crate) struct Excess<'a>(Vec<&'a Resources>);
+/// An offer, with what the plan has left of it and placed on it so far.
+pub(crate) struct Open<'a, Claim> {
+    role: &'a Role,
+    pub(crate) target: Target<'a>,
+    pub(crate) placement: Placement<Claim>,
+}
 
-impl<'a> Excess<'a> {
-    /// Whether it is known that there is no room for these.
-    pub(crate) fn covers(&self, wanted: &Resources) -> bool {
-        self.0.iter().any(|least| wanted.contains(least))
+impl<'a, Claim> Open<'a, Claim> {
+    /// The offers whose agents are known.
+    pub(crate) fn all(
+        offers: impl IntoIterator<Item = &'a Offer>,
+        fleet: &'a dyn Fleet,
+    ) -> Vec<Self> {
+        let open = offers.into_iter().filter_map(|offer| {
+            let (agent, free) = (offer.agent, offer.resources.clone());
+            let (info, refuse) = (fleet.agent(agent)?, std::time::Duration::ZERO);
+            Some(Open {
+                role: &offer.role,
+                target: Target { agent, info, free },
+                placement: Placement {
+                    offer: offer.id,
+                    claims: Vec::new(),
+                    launches: Vec::new(),
+                    filters: Filters { refuse },
+                    changes: Vec::new(),
+                },
+            })
+        });
+        open.collect()
     }
 
-    /// No offer has room for these.
-    pub(crate) fn add(&mut self, wanted: &'a Resources) {
-        if !self.covers(wanted) {
-            self.0.push(wanted);
-        }
+    /// Adds a single task to the accept.
+    pub(crate) fn launch(&mut self, claim: Claim, spec: TaskSpec) {
+        let (agent, spec) = (AgentName::Id(self.target.agent), Arc::new(spec));
+        self.placement.launches.push(Launch::Task { agent, spec });
+        self.placement.claims.push(claim);
     }
 }
 
-impl<Claim> Placement<Claim> {
-    /// Of an offer that nothing uses so far.
-    pub(crate) fn new(offer: OfferId) -> Placement<Claim> {
-        Placement {
-            offer,
-            claims: Vec::new(),
-            launches: Vec::new(),
-            filters: Filters {
-                refuse: std::time::Duration::ZERO,
-            },
-            changes: Vec::new(),
-        }
+impl<Claim> Candidate for Open<'_, Claim> {
+    fn target(&self) -> &Target<'_> {
+        &self.target
+    }
+
+    fn is_open_to(&self, role: &Role) -> bool {
+        self.placement.changes.is_empty() && self.role == role
     }
 }
 
@@ -86,80 +103,64 @@ impl<Claim> Default for Plan<Claim> {
 }
 
 impl<Claim> Plan<Claim> {
-    /// Takes in what became of an offer.
-    pub(crate) fn push(&mut self, placement: Placement<Claim>) {
-        if placement.launches.is_empty() {
-            self.declines.push(placement.offer);
-        } else {
-            self.placements.push(placement);
+    /// Accepts the offers that have tasks, and declines the others.
+    pub(crate) fn finish(mut self, open: Vec<Open<'_, Claim>>) -> Self {
+        for Open { placement, .. } in open {
+            match placement.launches.is_empty() {
+                true => self.declines.push(placement.offer),
+                false => self.placements.push(placement),
+            }
         }
+        self
     }
 }
 
-/// Plans for `offers` as the ledger stands. Every offer is in the plan exactly once.
-pub fn plan<'a>(runs: &Runs, offers: impl IntoIterator<Item = &'a Offer>) -> Plan<Slot> {
-    let mut plan = Plan::default();
-    let mut open: Vec<(&Offer, Resources, Placement<Slot>)> = offers
-        .into_iter()
-        .map(|offer| (offer, offer.resources.clone(), Placement::new(offer.id)))
-        .collect();
-    let mut placed = 0;
-    let mut full_run = None;
-    // Slots of one run ask for the same, so offers before the cursor are known to be too small.
-    let mut cursor = 0;
-    for slot in runs.waiting() {
-        if placed == PLACEMENTS_PER_PLAN {
-            plan.deferred += 1;
-            break;
-        }
-        if full_run == Some(slot.run) {
+/// Places the waiting slots, oldest run first. Every offer whose agent is known is in the plan exactly once.
+pub fn plan<'a>(
+    runs: &Runs,
+    fleet: &'a dyn Fleet,
+    offers: impl IntoIterator<Item = &'a Offer>,
+) -> Plan<Slot> {
+    let (mut plan, mut open) = (Plan::default(), Open::all(offers, fleet));
+    let (mut placed, mut search) = (0, Search::new(&open));
+    for (run, row) in runs.waiting_runs() {
+        if search.is_exhausted(&Needs::run(&row.spec, runs.demands_of(run))) {
             plan.unplaced += 1;
             continue;
         }
-        let Some(row) = runs.run(slot.run) else {
-            continue;
-        };
-        if slot.number == 0 || full_run.is_some_and(|run| run != slot.run) {
-            cursor = 0;
+        let mut filter = runs.filter(run, row, fleet);
+        for slot in runs.waiting_slots(run) {
+            if placed == PLACEMENTS_PER_PLAN {
+                plan.deferred += 1;
+                return plan.finish(open);
+            }
+            let Some((at, fit)) = search.find(&open, &mut filter, ANY_INSTANCE, |_, _| true) else {
+                plan.unplaced += 1;
+                break;
+            };
+            open[at].target.take(&fit, &mut filter);
+            if let Some(spec) = task_spec(row, runs.secrets(run), slot, fit.resources) {
+                open[at].launch(slot, spec);
+                placed += 1;
+            }
         }
-        let wanted = &row.spec.resources;
-        let fit = open[cursor..]
-            .iter()
-            .position(|(_, free, _)| free.contains(wanted));
-        let Some(at) = fit.map(|at| at + cursor) else {
-            full_run = Some(slot.run);
-            cursor = 0;
-            plan.unplaced += 1;
-            continue;
-        };
-        cursor = at;
-        let (offer, free, placement) = &mut open[at];
-        free.subtract(wanted)
-            .expect("what is contained can be taken");
-        let Some(spec) = task_spec(row, runs.secrets(slot.run), slot) else {
-            continue;
-        };
-        placement.launches.push(Launch::Task {
-            agent: AgentName::Id(offer.agent),
-            spec,
-        });
-        placement.claims.push(slot);
-        placed += 1;
     }
-    for (_, _, placement) in open {
-        plan.push(placement);
-    }
-    plan
+    plan.finish(open)
 }
 
-fn task_spec(row: &RunRow, secrets: &[Secret], slot: Slot) -> Option<Arc<TaskSpec>> {
+fn task_spec(
+    row: &RunRow,
+    secrets: &[Secret],
+    slot: Slot,
+    resources: Resources,
+) -> Option<TaskSpec> {
     let id = slot.task_id(&row.spec.name).ok()?;
     let image = row.spec.image.clone().map(Demand::Image);
     let secrets = (!secrets.is_empty()).then(|| Demand::Secrets(secrets.to_vec()));
-    Some(Arc::new(TaskSpec {
+    Some(TaskSpec {
         id,
         name: Arc::clone(&row.spec.name),
-        resources: row.spec.resources.clone(),
+        resources,
         command: Some(row.spec.command.clone()),
         environment: row.spec.environment.clone().into(),
         user: row.spec.user.clone(),
@@ -167,28 +168,5 @@ fn task_spec(row: &RunRow, secrets: &[Secret], slot: Slot) -> Option<Arc<TaskSpe
         unsupported: None,
         raw: bytes::Bytes::new(),
         demands: image.into_iter().chain(secrets).collect(),
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn who_wants_more_than_what_found_no_room_finds_none() {
-        let read = |text| Resources::parse(text).unwrap();
-        let (large, other) = (read("cpus:4;mem:64"), read("cpus:1;mem:4096"));
-        let mut excess = Excess::default();
-        excess.add(&large);
-        excess.add(&other);
-        for (wanted, is_covered) in [
-            ("cpus:4;mem:64", true),
-            ("cpus:5;mem:64;disk:1", true),
-            ("cpus:2;mem:5000", true),
-            ("cpus:3;mem:64", false),
-            ("cpus:4;mem:32", false),
-        ] {
-            assert_eq!(excess.covers(&read(wanted)), is_covered, "{wanted}");
-        }
-    }
+    })
 }

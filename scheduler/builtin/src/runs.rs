@@ -3,17 +3,23 @@
 //! A slot is placed once: an accept names the rows that it claims, and a claim of a row that does not
 //! wait is refused whole.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::secret::Secret;
-use shoal_api::{AgentId, Exit, RunId, RunRefusal, RunSpec, Slot, SlotState, TaskState, Timestamp};
+use shoal_api::task::Demand;
+use shoal_api::{
+    AgentId, Exit, Role, RunId, RunRefusal, RunSpec, Slot, SlotState, TaskState, Timestamp,
+};
 use shoal_ledger::{
     Module, ModuleNumber, Row, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
     Violation, Writer,
 };
 
+use crate::fleet::Fleet;
 use crate::limits::{ENDED_RUNS, ENDED_SLOTS};
+use crate::placement::{Filter, Needs, role_in};
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +30,18 @@ pub enum RunsCommand {
     Kill(RunId),
     /// Create a run whose tasks receive these secrets. Requires format level 2.
     CreateWithSecrets(Box<RunSpec>, Vec<Secret>),
+    /// Create a run with secrets, and with a role or constraints. Requires format level 3.
+    CreateWithDemands(Box<RunSpec>, Vec<Secret>, Vec<Demand>),
+}
+
+impl RunsCommand {
+    /// Creates a run with secrets. It requires format level 3 only if there are demands.
+    pub fn create_with(spec: Box<RunSpec>, secrets: Vec<Secret>, demands: Vec<Demand>) -> Self {
+        match demands.is_empty() {
+            true => RunsCommand::CreateWithSecrets(spec, secrets),
+            false => RunsCommand::CreateWithDemands(spec, secrets, demands),
+        }
+    }
 }
 
 /// A run.
@@ -58,6 +76,11 @@ struct Count(u64);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SecretsRow(Vec<Secret>);
 
+/// The role and the constraints of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct DemandsRow(Vec<Demand>);
+
+impl Row for DemandsRow {}
 impl Row for RunRow {}
 impl Row for SecretsRow {}
 impl Row for SlotRow {}
@@ -99,6 +122,7 @@ pub struct Runs {
     ended: Table<RunId, Mark>,
     counters: Table<Counter, Count>,
     secrets: Table<RunId, SecretsRow>,
+    demands: Table<RunId, DemandsRow>,
 }
 
 impl Default for Runs {
@@ -110,6 +134,7 @@ impl Default for Runs {
             ended: Table::new(section(4)),
             counters: Table::new(section(5)),
             secrets: Table::new(section(6)),
+            demands: Table::new(section(7)),
         }
     }
 }
@@ -130,6 +155,49 @@ impl Runs {
         if !secrets.is_empty() {
             self.secrets.insert(run, SecretsRow(secrets));
         }
+    }
+
+    /// The role and the constraints of a run.
+    pub fn demands_of(&self, run: RunId) -> &[Demand] {
+        self.demands.get(&run).map_or(&[], |row| &row.0)
+    }
+
+    /// Attaches a role and constraints to a run that was just created.
+    pub fn set_demands(&mut self, run: RunId, demands: Vec<Demand>) {
+        self.demands.insert(run, DemandsRow(demands));
+    }
+
+    /// The placement filter of a run. Its constraints count the tasks that have not ended.
+    pub fn filter<'a>(&'a self, run: RunId, row: &'a RunRow, fleet: &dyn Fleet) -> Filter<'a> {
+        let needs = Needs::run(&row.spec, self.demands_of(run));
+        let slots = (!needs.constraints.is_empty()).then(|| self.slots_of(run));
+        let slots = slots.into_iter().flatten();
+        let placed = slots.filter_map(|(_, row)| match row.state {
+            SlotState::Placed { agent, .. } => Some(agent),
+            SlotState::Waiting | SlotState::Ended { .. } => None,
+        });
+        Filter::new(needs, fleet, placed)
+    }
+
+    /// The runs that have waiting slots, oldest first.
+    pub(crate) fn waiting_runs(&self) -> impl Iterator<Item = (RunId, &RunRow)> {
+        let from = |run| Some(self.queue.range(Slot { run, number: 0 }..).next()?.0.run);
+        let all = std::iter::successors(from(RunId(0)), move |run| from(RunId(run.0 + 1)));
+        all.filter_map(|run| Some((run, self.run(run)?)))
+    }
+
+    pub(crate) fn waiting_slots(&self, run: RunId) -> impl Iterator<Item = Slot> {
+        let slot = |number| Slot { run, number };
+        (self.queue.range(slot(0)..=slot(u32::MAX))).map(|(slot, _)| *slot)
+    }
+
+    /// The roles of the runs that have waiting slots.
+    pub fn roles_waiting(&self) -> BTreeSet<Role> {
+        let has_default = (self.waiting_runs()).any(|(run, _)| !self.demands.contains(&run));
+        let own = self.demands.iter();
+        let own = own.filter(|(run, _)| self.waiting_slots(**run).next().is_some());
+        let own = own.map(|(_, row)| role_in(&row.0));
+        own.chain(has_default.then(Role::any)).collect()
     }
 
     /// All remembered runs, oldest first.
@@ -336,6 +404,7 @@ impl Runs {
             };
             self.ended.remove(&run);
             self.secrets.remove(&run);
+            self.demands.remove(&run);
             if let Some(row) = self.runs.remove(&run) {
                 for number in 0..row.spec.count {
                     self.slots.remove(&Slot { run, number });
@@ -369,6 +438,7 @@ impl Module for Runs {
             .with(self.ended.hash())
             .with(self.counters.hash())
             .with(self.secrets.hash())
+            .with(self.demands.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -378,6 +448,7 @@ impl Module for Runs {
         self.ended.write(VERSION, writer);
         self.counters.write(VERSION, writer);
         self.secrets.write_unless_empty(VERSION, writer);
+        self.demands.write_unless_empty(VERSION, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Runs, SnapshotError> {
@@ -388,6 +459,7 @@ impl Module for Runs {
             ended: Table::read(section(4), VERSION, snapshot)?,
             counters: Table::read(section(5), VERSION, snapshot)?,
             secrets: Table::read_or_empty(section(6), VERSION, snapshot)?,
+            demands: Table::read_or_empty(section(7), VERSION, snapshot)?,
         })
     }
 

@@ -8,21 +8,22 @@ use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::{AgentInfo, Amount, AttributeValue};
 
 use crate::extension::site;
+use crate::fleet::Fleet;
+use crate::placement::Obstacle;
 
 /// Constraints, with the values that the tasks they are of have already.
 #[derive(Debug)]
 pub struct Spread<'a> {
     rules: Vec<(&'a Constraint, Option<Pattern>, BTreeMap<String, u32>)>,
     /// Agents that are known to be in another region are not allowed.
-    only_region: Option<&'a str>,
+    only_region: Option<String>,
+    /// The values of `hostname ==` constraints that stand for the name of an agent.
+    names: Vec<&'a str>,
 }
 
 impl<'a> Spread<'a> {
-    /// For tasks of which some are on these agents.
-    pub fn new<'b>(
-        constraints: &'a [Constraint],
-        placed: impl IntoIterator<Item = &'b AgentInfo>,
-    ) -> Spread<'a> {
+    /// For a workload without tasks.
+    pub fn new(constraints: &'a [Constraint]) -> Spread<'a> {
         let rules = constraints.iter().map(|constraint| {
             let pattern = match &constraint.rule {
                 // One that makes no sense was refused when it was written.
@@ -35,25 +36,27 @@ impl<'a> Spread<'a> {
             };
             (constraint, pattern, BTreeMap::new())
         });
-        let mut spread = Spread {
+        Spread {
             rules: rules.collect(),
             only_region: None,
-        };
-        if !spread.rules.is_empty() {
-            for agent in placed {
-                spread.add(agent);
-            }
+            names: Vec::new(),
         }
-        spread
     }
 
-    /// Restricts tasks to the masters' region, unless a constraint selects agents by location.
+    /// Restricts tasks to the masters' region, unless a constraint selects agents by location, and resolves agent names.
     #[must_use]
-    pub fn in_region(mut self, home_region: Option<&'a str>) -> Spread<'a> {
-        let mut rules = self.rules.iter();
-        let selects = rules.any(|(constraint, ..)| selects_location(constraint));
-        self.only_region = home_region.filter(|_| !selects);
+    pub fn in_fleet(mut self, fleet: &dyn Fleet) -> Spread<'a> {
+        let all = || self.rules.iter().map(|(constraint, ..)| *constraint);
+        let region = fleet.home_region().filter(|_| !all().any(selects_location));
+        let hosts = all().filter_map(named_host);
+        self.names = hosts.filter(|it| fleet.matches_by_name(it)).collect();
+        self.only_region = region.map(str::to_owned);
         self
+    }
+
+    /// Whether a constraint is GROUP_BY.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.rules.iter().any(|(own, ..)| is_group_by(&own.rule))
     }
 
     /// One more is there.
@@ -93,22 +96,17 @@ impl<'a> Spread<'a> {
 
     /// Whether the next may be there.
     pub fn allows(&self, agent: &AgentInfo) -> bool {
-        self.satisfies(agent, |_| true)
-    }
-
-    /// Whether the next may be there by every rule but GROUP_BY.
-    pub(crate) fn allows_unbalanced(&self, agent: &AgentInfo) -> bool {
-        self.satisfies(agent, |rule| !is_group_by(rule))
+        self.obstacles(agent, false).next().is_none()
     }
 
     /// Whether the agent is excluded because it is outside the masters' region.
-    pub fn is_remote(&self, agent: &AgentInfo) -> bool {
-        let regions = self.only_region.zip(agent.domain());
+    fn is_remote(&self, agent: &AgentInfo) -> bool {
+        let regions = self.only_region.as_deref().zip(agent.domain());
         regions.is_some_and(|(home, domain)| *home != *domain.region)
     }
 
     /// Whether the agent is excluded because it is confined to a site that no constraint names.
-    pub fn is_foreign(&self, agent: &AgentInfo) -> bool {
+    fn is_foreign(&self, agent: &AgentInfo) -> bool {
         let mut named = (self.rules.iter()).filter_map(|(constraint, ..)| named_site(constraint));
         agent.is_confined()
             && !agent
@@ -116,19 +114,35 @@ impl<'a> Spread<'a> {
                 .is_some_and(|own| named.any(|site| *site == *own))
     }
 
-    /// The positions of the constraints that one more task on the agent would violate.
-    pub fn violations(&self, agent: &AgentInfo) -> Vec<usize> {
-        let all = 0..self.rules.len();
-        all.filter(|at| !self.holds(*at, agent)).collect()
-    }
-
-    fn satisfies(&self, agent: &AgentInfo, applies: impl Fn(&Rule) -> bool) -> bool {
-        let holds = |at: usize| !applies(&self.rules[at].0.rule) || self.holds(at, agent);
-        !self.is_remote(agent) && !self.is_foreign(agent) && (0..self.rules.len()).all(holds)
+    /// What keeps one more task off the agent.
+    pub(crate) fn obstacles(
+        &self,
+        agent: &AgentInfo,
+        ignores_groups: bool,
+    ) -> impl Iterator<Item = Obstacle> {
+        let all = self.rules.iter().map(|(own, ..)| own).enumerate();
+        let all = all.filter(move |(_, own)| !(ignores_groups && is_group_by(&own.rule)));
+        let broken = all.filter(|(at, _)| !self.holds(*at, agent));
+        let broken = broken.map(|(at, Constraint { field, rule })| {
+            let counts = matches!(
+                rule,
+                Rule::Unique | Rule::Cluster(None) | Rule::GroupBy(_) | Rule::MaxPer(1..)
+            );
+            match counts && value_of(field, agent).is_some() {
+                true => Obstacle::Crowded(at),
+                false => Obstacle::Mismatch(at),
+            }
+        });
+        let remote = self.is_remote(agent).then_some(Obstacle::Remote);
+        let confined = self.is_foreign(agent).then_some(Obstacle::Confined);
+        remote.into_iter().chain(confined).chain(broken)
     }
 
     fn holds(&self, at: usize, agent: &AgentInfo) -> bool {
         let (constraint, pattern, counts) = &self.rules[at];
+        if let Some(name) = named_host(constraint).filter(|it| self.names.contains(it)) {
+            return agent.name.as_str() == name;
+        }
         let Some(value) = value_of(&constraint.field, agent) else {
             return matches!(constraint.rule, Rule::Unlike(_));
         };
@@ -158,7 +172,7 @@ impl<'a> Spread<'a> {
 
 /// Tests agents against constraints, as if no task were placed yet. Confinement does not apply.
 pub fn agent_filter(constraints: &[Constraint]) -> impl Fn(&AgentInfo) -> bool {
-    let spread = Spread::new(constraints, []);
+    let spread = Spread::new(constraints);
     move |agent| (0..spread.rules.len()).all(|at| spread.holds(at, agent))
 }
 
@@ -174,6 +188,14 @@ fn named_site(constraint: &Constraint) -> Option<&str> {
         return None;
     };
     matches!(&**field, site::FIELD | shoal_api::site::ATTRIBUTE).then_some(site)
+}
+
+/// The host that a constraint selects by its exact name.
+fn named_host(constraint: &Constraint) -> Option<&str> {
+    let (Rule::Is(host) | Rule::Cluster(Some(host))) = &constraint.rule else {
+        return None;
+    };
+    (constraint.field == Field::Hostname).then_some(host)
 }
 
 fn is_group_by(rule: &Rule) -> bool {
@@ -262,9 +284,9 @@ mod tests {
             (on(CONFINED, Rule::Is("7".into())), false),
         ] {
             let all = [constraint];
-            assert_eq!(Spread::new(&all, []).allows(&agent), is_allowed, "{all:?}");
+            assert_eq!(Spread::new(&all).allows(&agent), is_allowed, "{all:?}");
         }
-        assert!(!Spread::new(&[], []).allows(&agent));
+        assert!(!Spread::new(&[]).allows(&agent));
         assert!(agent_filter(&[])(&agent));
     }
 }

@@ -18,12 +18,13 @@ use shoal_api::{
 };
 use shoal_builtin::services::{Claim, Consequence, Moment, Seen};
 use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
+use shoal_ledger::StateHash;
 use shoal_offers::{Effect, OffersCommand};
 
 use crate::event::What;
 use crate::everywhere::brings_any;
-use crate::level1;
 use crate::state::{Join, Outcome};
+use crate::{level1, level2};
 
 /// The framework of one-off runs; its offers are answered where the leader is.
 pub fn runs_framework() -> FrameworkId {
@@ -150,7 +151,7 @@ impl Join<'_> {
         }
     }
 
-    fn end_runs(&mut self, ends: Vec<jobs::Consequence>) {
+    pub(crate) fn end_runs(&mut self, ends: Vec<jobs::Consequence>) {
         for jobs::Consequence::Kill(task, grace) in ends {
             self.kill(jobs_framework(), JOBS_STREAM, task, grace);
         }
@@ -389,7 +390,8 @@ impl Join<'_> {
     pub(crate) fn follow_runs(&mut self, before: usize) {
         let queued = self.state.runs.queued();
         if queued > before || (queued == 0 && before > 0) {
-            self.want_offers(runs_framework(), RUNS_STREAM, queued > 0);
+            let roles = self.state.runs.roles_waiting();
+            self.ask_in(runs_framework(), RUNS_STREAM, roles);
         }
     }
 
@@ -410,16 +412,38 @@ impl Join<'_> {
         }
     }
 
-    /// The framework of jobs wants offers exactly while runs wait.
-    pub(crate) fn follow_jobs(&mut self, before: usize) {
-        let wants = self.state.jobs.is_waiting();
-        let anew = wants && self.state.jobs.queued() > before;
-        if wants == self.state.jobs.asks() && !anew {
+    /// The framework of jobs wants offers exactly while runs wait, in their roles.
+    pub(crate) fn follow_jobs(&mut self, before: usize, queue: Option<StateHash>) {
+        let jobs = &self.state.jobs;
+        let wants = jobs.is_waiting();
+        // A run may take the place of another, or a waiting job may get another role.
+        let lacks_role = || {
+            !level2::ignores_placement_demands(self.header.level())
+                && queue.is_some_and(|old| old != jobs.queue_hash())
+                && (self.state.offers.framework(&jobs_framework())).is_some_and(|row| {
+                    let roles = jobs.roles_waiting();
+                    !roles.is_subset(&row.info.roles) || !roles.is_disjoint(&row.suppressed)
+                })
+        };
+        let anew = wants && (jobs.queued() > before || lacks_role());
+        if wants == jobs.asks() && !anew {
             return;
         }
+        let roles = wants.then(|| jobs.roles_waiting());
         self.state.jobs.set_asking(wants);
         self.ensure(jobs_framework(), "chronos", JOBS_STREAM);
-        self.want_offers(jobs_framework(), JOBS_STREAM, wants);
+        self.ask_in(jobs_framework(), JOBS_STREAM, roles.unwrap_or_default());
+    }
+
+    /// The framework of jobs or of runs asks for offers in exactly these roles.
+    fn ask_in(&mut self, framework: FrameworkId, stream: StreamId, roles: BTreeSet<Role>) {
+        if roles.is_empty() || level2::ignores_placement_demands(self.header.level()) {
+            return self.want_offers(framework, stream, !roles.is_empty());
+        }
+        let roles = roles
+            .into_iter()
+            .take(shoal_api::limits::ROLES_PER_FRAMEWORK);
+        self.want_roles(framework, stream, roles.collect());
     }
 
     pub(crate) fn ensure(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {

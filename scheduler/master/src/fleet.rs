@@ -5,23 +5,26 @@ use std::sync::Arc;
 
 use shoal_api::call::FrameworkUpdate;
 use shoal_api::constraint::OfferConstraints;
-use shoal_api::{AgentId, AgentInfo, Capability, InstanceId, Resources, TaskKey};
+use shoal_api::{AgentId, AgentInfo, Capability, FormatLevel, InstanceId, Resources, TaskKey};
 use shoal_builtin::services::{Consequence, Context};
 use shoal_builtin::{Fleet, Services};
 use shoal_offers::{Offers, OffersCommand};
 
-use crate::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
+use crate::built_in::{
+    JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM, jobs_framework, runs_framework, services_framework,
+};
 use crate::charter::CharterCommand;
-use crate::level1;
 use crate::master::Master;
 use crate::proposals::Decision;
 use crate::state::{Join, LedgerCommand, State};
+use crate::{level1, level2};
 
 /// A view of the ledger's agents.
 #[derive(Clone, Copy, Debug)]
 pub struct Agents<'a> {
     offers: &'a Offers,
     home_region: Option<&'a str>,
+    level: FormatLevel,
 }
 
 impl Fleet for Agents<'_> {
@@ -77,6 +80,11 @@ impl Fleet for Agents<'_> {
         })
     }
 
+    fn matches_by_name(&self, value: &str) -> bool {
+        !level2::ignores_agent_names(self.level)
+            && (self.offers.agents()).all(|(_, row)| *row.info.http.host != *value)
+    }
+
     fn home_region(&self) -> Option<&str> {
         self.home_region
     }
@@ -88,6 +96,7 @@ impl State {
         Agents {
             offers: &self.offers,
             home_region: self.charter.region(),
+            level: self.level(),
         }
     }
 }
@@ -102,6 +111,7 @@ impl Join<'_> {
         let fleet = Agents {
             offers: &self.state.offers,
             home_region: self.state.charter.region(),
+            level: self.header.level(),
         };
         let result = change(
             &mut self.state.services,
@@ -131,17 +141,20 @@ impl Join<'_> {
         });
     }
 
-    /// Once the masters' region is in the ledger, services and jobs receive offers from all regions. Their
+    /// Once the masters' region is in the ledger, the built-in frameworks receive offers from all regions. Their
     /// planners use remote agents only where a constraint asks for them.
     pub(crate) fn enable_regions(&mut self) {
         if self.state.charter.region().is_none() {
             return;
         }
-        for (framework, stream) in [
+        let has_runs = !level2::ignores_placement_demands(self.header.level());
+        let runs = has_runs.then(|| (runs_framework(), RUNS_STREAM));
+        let others = [
             (services_framework(), SERVICES_STREAM),
             (jobs_framework(), JOBS_STREAM),
             (crate::pins_framework(), crate::edge::PINS_STREAM),
-        ] {
+        ];
+        for (framework, stream) in others.into_iter().chain(runs) {
             let row = self.state.offers.framework(&framework);
             let Some(row) = row.filter(|row| !row.info.can(Capability::RegionAware)) else {
                 continue;

@@ -484,7 +484,7 @@ impl Master {
             let framework = runs_framework();
             let offers = self.state.offers.offers_of(&framework);
             let offers: Vec<_> = offers.map(|row| &row.offer).collect();
-            let plan = shoal_builtin::plan(&self.state.runs, offers);
+            let plan = shoal_builtin::plan(&self.state.runs, &self.state.fleet(), offers);
             self.answer_offers(&framework, RUNS_STREAM, plan);
         }
         if self.state.services.asks() {

@@ -17,3 +17,13 @@ pub(crate) fn launches_waiting_runs_again(level: FormatLevel) -> bool {
 pub(crate) fn accepts_second_volume(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether `hostname == NAME` matches only hostnames, and never the name of an agent.
+pub(crate) fn ignores_agent_names(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
+
+/// Whether jobs and runs receive offers only in the role `*`, and runs only from the masters' region.
+pub(crate) fn ignores_placement_demands(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -37,7 +37,6 @@ impl Master {
             (row.has_room() && offers.orders(id).is_none()).then_some((id, candidate))
         });
         let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
-        let is_known = |agent| offers.agent(agent).is_some();
         let fleet = self.state.fleet();
         let agents = Agents {
             fleet: &fleet,
@@ -46,7 +45,7 @@ impl Master {
         };
         let orders = jobs.locals().filter_map(|job| match jobs.site_of(job) {
             Some(_) => jobs.choose_holders(job, &agents, time),
-            None => jobs.repin(job, &there, is_known, self.state.charter.region(), time),
+            None => jobs.repin(job, &there, &fleet, time),
         });
         let orders: Vec<PinOrder> = orders.collect();
         for mut order in orders {

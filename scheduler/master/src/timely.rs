@@ -196,7 +196,6 @@ impl Master {
         let rows = &self.state.offers;
         let offers = rows.offers_of(&framework).map(|row| &row.offer);
         let (heard, unheard): (Vec<_>, Vec<_>) = offers.partition(|offer| self.hears(offer.agent));
-        let agent = |id| rows.agent(id).map(|row| &*row.info);
         let level_of = |agent: &AgentInfo| {
             // An agent of a remote site is not in the masters' gossip.
             let process = self.members.process(agent.node);
@@ -205,8 +204,7 @@ impl Master {
                 process.level
             })
         };
-        let region = self.state.charter.region();
-        let mut plan = jobs::place(&self.state.jobs, heard, agent, level_of, region);
+        let mut plan = jobs::place(&self.state.jobs, &self.state.fleet(), heard, level_of);
         plan.declines.extend(unheard.iter().map(|offer| offer.id));
         self.answer_offers(&framework, JOBS_STREAM, plan);
     }

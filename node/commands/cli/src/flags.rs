@@ -157,6 +157,12 @@ pub struct RunFlags {
     /// Allow services of a higher priority to preempt the tasks; from -1000 to 1000.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub priority: Option<i16>,
+    /// Use only agents that satisfy this, such as 'rack == r1' or 'unique hostname'; may be given more than once.
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "lane")]
+    pub constraint: Vec<String>,
+    /// Use the quota and the reservations of this role.
+    #[arg(long, conflicts_with = "lane")]
+    pub role: Option<String>,
     /// Print the tasks' ids and do not wait for them.
     #[arg(long)]
     pub detach: bool,

@@ -111,6 +111,8 @@ fn request(flags: &RunFlags) -> NewRun {
         kill_grace: None,
         count: flags.count,
         priority: flags.priority,
+        constraints: flags.constraint.clone(),
+        role: flags.role.clone(),
     }
 }
 

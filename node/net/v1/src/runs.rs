@@ -34,6 +34,12 @@ pub struct NewRun {
     pub count: u32,
     /// Services with a higher priority may preempt the tasks.
     pub priority: Option<i16>,
+    /// Placement constraints such as `rack == r1`, from format level 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraints: Vec<String>,
+    /// The role whose quota and reservations the tasks use, from format level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
 }
 
 fn one() -> u32 {

@@ -137,7 +137,7 @@ pub fn teardown(
     policy.authorize(caller, Action::Ruled(List::TeardownFrameworks), object)
 }
 
-/// Whether a caller may manage a job, by its name and by the user, privileges and secrets of its tasks.
+/// Whether a caller may manage a job, by its name and by the user, role, privileges and secrets of its tasks.
 ///
 /// # Errors
 /// [`Denied`].
@@ -150,10 +150,22 @@ pub fn job(
     let action = format_args!("change the job '{name}'");
     caller.check_prefix(action, |prefix| prefix.covers_name(name.as_str()))?;
     run_as(policy, caller, spec.task.user.as_deref())?;
+    demanded_role(policy, caller, demands)?;
     caller.may_run(&Workload {
         secrets: &spec.secrets,
         ..Workload::of_template(&spec.task, demands)
     })
+}
+
+/// Whether a caller may use the role of a job or a run.
+///
+/// # Errors
+/// [`Denied`].
+pub fn demanded_role(policy: &Policy, caller: &Caller, demands: &[Demand]) -> Result<(), Denied> {
+    match shoal_builtin::placement::role_in(demands).as_str() {
+        "*" => Ok(()),
+        role => use_role(policy, caller, &[List::RegisterFrameworks], role),
+    }
 }
 
 /// Whether a caller that may manage a job may also remove it. Its children inherit its parents, so they must be within

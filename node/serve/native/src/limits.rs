@@ -94,6 +94,8 @@ pub const JOB_GRAPH_NODES: usize = 200;
 pub const COMMAND_BYTES: usize = 128 * 1024;
 /// Secrets of one run. A run with more is rejected.
 pub const RUN_SECRETS: usize = 64;
+/// Constraints of one `shoal run`; more are refused.
+pub const RUN_CONSTRAINTS: usize = 32;
 /// Bytes in the variable name or the path that receives a secret of a run. A longer one is rejected.
 pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 

@@ -145,6 +145,8 @@ fn of_demand(demand: &Demand) -> Option<String> {
         | Demand::SiteTask(_)
         | Demand::Lane(_)
         | Demand::LaneTask(_)
+        | Demand::Role(_)
+        | Demand::Constraints(_)
         | Demand::CompletionTime(_)
         | Demand::Limits(_)
         | Demand::Host(_)

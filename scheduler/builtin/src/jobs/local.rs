@@ -24,6 +24,7 @@ use super::{
     Cause, Consequence, Counter, EndedRow, Fate, JobRow, Jobs, Moment, Place, RunRow, Seen, Stage,
 };
 use super::{calendar, level2};
+use crate::fleet::Fleet;
 use crate::limits::{CLOCK_AGAIN, CLOCK_AHEAD, PIN_AGAIN, PIN_GRACE, PINS_AT_ONCE};
 use crate::spread::Spread;
 
@@ -220,8 +221,7 @@ impl Jobs {
         &self,
         job: u64,
         there: &BTreeMap<AgentId, Candidate<'_>>,
-        is_known: impl Fn(AgentId) -> bool,
-        home_region: Option<&str>,
+        fleet: &dyn Fleet,
         time: Instant,
     ) -> Option<PinOrder> {
         let (_, row) = self.numbered(job)?;
@@ -230,7 +230,7 @@ impl Jobs {
         let gives_up = |(agent, pin): &(AgentId, &PinRow)| {
             let run = pin.run.and_then(|id| self.runs.get(&id));
             let Some((run, own)) = run.and_then(|run| Some((run, run.pin?))) else {
-                return !is_local || !is_known(*agent);
+                return !is_local || fleet.agent(*agent).is_none();
             };
             let waits_in_vain = run.stage == Stage::Waiting && !there.contains_key(agent);
             !own.ends && (!is_wanted || own.written != row.written || waits_in_vain)
@@ -238,7 +238,7 @@ impl Jobs {
         let off = self.pins_of(job).filter(gives_up).take(PINS_AT_ONCE);
         let off: Vec<(AgentId, Option<JobRunId>)> =
             off.map(|(agent, pin)| (agent, pin.run)).collect();
-        let spread = Spread::new(&row.spec.task.constraints, []).in_region(home_region);
+        let spread = Spread::new(&row.spec.task.constraints).in_fleet(fleet);
         // Both are in the order of their agents.
         let mut pins = self.pins_of(job).peekable();
         let mut may_have = |agent: AgentId| {

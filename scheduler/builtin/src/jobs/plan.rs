@@ -1,40 +1,33 @@
 //! Answers offers for waiting runs: the urgent first, then in order, each where it fits first. Writes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::call::{AgentName, Launch};
 use shoal_api::job::{JobName, JobRunId, JobSpec};
 use shoal_api::offer::Offer;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, AgentInfo, FormatLevel, Resources, TaskSpec};
+use shoal_api::{AgentInfo, FormatLevel, Role, TaskSpec};
+use shoal_ledger::StateHash;
 
 use super::{Jobs, RunRow, arguments};
 use crate::extension::parameters;
+use crate::fleet::Fleet;
 use crate::limits::PLACEMENTS_PER_PLAN;
-use crate::plan::{Excess, Placement, Plan};
-use crate::spread::Spread;
+use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Search, role_in};
+use crate::plan::{Open, Plan};
 
-/// An offer on its way through a plan, with what is left of it.
-type Open<'a> = (&'a Offer, &'a AgentInfo, Resources, Placement<JobRunId>);
-
-/// Plans for `offers` as the ledger stands, which knows agents by `agent`. Every offer whose agent is known is in
-/// the plan exactly once. `level_of` gives the newest format level that an agent can decode.
+/// Plans for `offers` as the ledger stands. Every offer whose agent is known is in the plan exactly once. `level_of`
+/// gives the newest format level that an agent can decode.
 pub fn place<'a>(
     jobs: &Jobs,
+    fleet: &'a dyn Fleet,
     offers: impl IntoIterator<Item = &'a Offer>,
-    agent: impl Fn(AgentId) -> Option<&'a AgentInfo>,
     level_of: impl Fn(&AgentInfo) -> FormatLevel,
-    home_region: Option<&str>,
 ) -> Plan<JobRunId> {
-    let (mut plan, mut excess) = (Plan::default(), Excess::default());
-    let open = offers.into_iter().filter_map(|offer| {
-        let (agent, free) = (agent(offer.agent)?, offer.resources.clone());
-        Some((offer, agent, free, Placement::new(offer.id)))
-    });
-    let mut open: Vec<Open<'a>> = open.collect();
-    let of_agents = offers_by_agent(jobs, &open);
-    let mut placed = 0;
+    let (mut plan, mut open) = (Plan::default(), Open::all(offers, fleet));
+    let (mut placed, mut search) = (0, Search::new(&open));
+    // The runs of a job are adjacent in the queue, and share a filter.
+    let mut last: Option<(u64, Filter<'_>)> = None;
     for ((_, id), _) in jobs.queue.iter() {
         if placed == PLACEMENTS_PER_PLAN {
             plan.deferred += 1;
@@ -43,68 +36,58 @@ pub fn place<'a>(
         let Some(((name, job), run)) = jobs.numbered(id.job).zip(jobs.runs.get(id)) else {
             continue;
         };
-        let wanted = &job.spec.task.resources;
-        let spread = Spread::new(&job.spec.task.constraints, []).in_region(home_region);
-        let level = task_level(&job.spec, jobs.demands_of(id.job));
-        let fits = |at: &usize| {
-            let (_, agent, free, _) = &open[*at];
-            free.contains(wanted) && spread.allows(agent) && level_of(agent) >= level
-        };
-        let fit = match run.pin {
-            Some(pin) => {
-                let own = of_agents.get(&pin.agent);
-                own.into_iter().flatten().copied().find(fits)
-            }
-            None if excess.covers(wanted) => None,
-            None => (0..open.len()).find(fits),
-        };
-        let Some(at) = fit else {
-            let has_room = |(_, _, free, _): &Open<'_>| free.contains(wanted);
-            if run.pin.is_none() && !excess.covers(wanted) && !open.iter().any(has_room) {
-                excess.add(wanted);
-            }
+        let demands = jobs.demands_of(id.job);
+        let needs = Needs::job(&job.spec, demands);
+        if search.is_exhausted(&needs) {
+            plan.unplaced += 1;
+            continue;
+        }
+        last.take_if(|(job, _)| *job != id.job);
+        let (_, filter) = last.get_or_insert_with(|| (id.job, Filter::new(needs, fleet, [])));
+        let pin = run.pin.map(|pin| (ANY_INSTANCE, Affinity::Only(pin.agent)));
+        filter.affinities = pin.into_iter().collect();
+        let found = search.find(&open, filter, ANY_INSTANCE, |filter, one| {
+            let level = filter.needs.level;
+            level == FormatLevel::FIRST || level_of(one.target.info) >= level
+        });
+        let Some((at, fit)) = found else {
             plan.unplaced += 1;
             continue;
         };
-        let (offer, agent, free, placement) = &mut open[at];
+        let agent = open[at].target.info;
         let Some(mut spec) = task_spec(name, &job.spec, *id, run, &agent.http.host) else {
             continue;
         };
-        spec.demands.extend_from_slice(jobs.demands_of(id.job));
+        open[at].target.take(&fit, filter);
+        spec.resources = fit.resources;
+        let for_agent = demands.iter().filter(|it| !matches!(it, Demand::Role(_)));
+        spec.demands.extend(for_agent.cloned());
         let local = jobs.local_job(*id, level_of(agent));
         spec.demands.extend(local.map(Demand::Pin));
-        if free.subtract(wanted).is_err() {
-            continue;
-        }
-        placement.launches.push(Launch::Task {
-            agent: AgentName::Id(offer.agent),
-            spec: Arc::new(spec),
-        });
-        placement.claims.push(*id);
+        open[at].launch(*id, spec);
         placed += 1;
     }
-    for (_, _, _, placement) in open {
-        plan.push(placement);
-    }
-    plan
+    plan.finish(open)
 }
 
-/// The lowest format level at which an agent can decode the tasks of a job.
-pub(super) fn task_level(spec: &JobSpec, demands: &[Demand]) -> FormatLevel {
-    let secrets = Demand::Secrets(spec.secrets.clone());
-    let levels = demands.iter().chain([&secrets]).map(Demand::required_level);
-    levels.max().unwrap_or_default()
-}
-
-/// The positions in `open` of each agent's offers, so that a pin looks at no other offers. Empty without local jobs.
-fn offers_by_agent(jobs: &Jobs, open: &[Open<'_>]) -> BTreeMap<AgentId, Vec<usize>> {
-    let mut of_agents: BTreeMap<AgentId, Vec<usize>> = BTreeMap::new();
-    if jobs.locals().next().is_some() {
-        for (at, (offer, ..)) in open.iter().enumerate() {
-            of_agents.entry(offer.agent).or_default().push(at);
-        }
+impl Jobs {
+    /// The roles of the jobs that have waiting runs.
+    pub fn roles_waiting(&self) -> BTreeSet<Role> {
+        // Without demands, all jobs have the same role.
+        let most = if self.demands.is_empty() {
+            1
+        } else {
+            usize::MAX
+        };
+        let queue = self.queue.iter().take(most);
+        let roles = queue.map(|((_, id), _)| role_in(self.demands_of(id.job)));
+        roles.collect()
     }
-    of_agents
+
+    /// A value that changes whenever [`Jobs::roles_waiting`] may have changed.
+    pub fn queue_hash(&self) -> StateHash {
+        self.queue.hash().with(self.demands.hash())
+    }
 }
 
 pub(super) fn task_spec(

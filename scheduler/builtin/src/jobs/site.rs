@@ -15,8 +15,7 @@ use super::local::{Candidate, PinOrder, PinRow};
 use super::{EndedRow, JobRow, Jobs, Stage};
 use crate::fleet::Fleet;
 use crate::limits::{SITE_JOB_HOLDERS, SITE_JOBS};
-use crate::services::supports_level;
-use crate::spread::Spread;
+use crate::placement::{ANY_INSTANCE, Filter, Needs};
 
 /// The agents, as the leader sees them.
 pub struct Agents<'a> {
@@ -149,15 +148,14 @@ impl Jobs {
         placed: &[AgentId],
         agents: &Agents<'_>,
     ) -> Vec<AgentId> {
-        let (task, fleet) = (&row.spec.task, agents.fleet);
-        let spread = Spread::new(&task.constraints, []).in_region(fleet.home_region());
-        let level = super::plan::task_level(&row.spec, self.demands_of(row.number));
-        let allowed = agents
-            .available
-            .iter()
-            .filter(|(agent, Candidate { info, .. })| {
-                spread.allows(info) && supports_level(info, level) && !placed.contains(agent)
-            });
+        let (fleet, needs) = (
+            agents.fleet,
+            Needs::job(&row.spec, self.demands_of(row.number)),
+        );
+        let filter = Filter::new(needs, fleet, []);
+        let allowed = agents.available.iter().filter(|(agent, one)| {
+            filter.allows(ANY_INSTANCE, **agent, one.info) && !placed.contains(agent)
+        });
         let mut found: Vec<AgentId> = allowed.map(|(agent, _)| *agent).collect();
         if found.len() < 2 {
             return found;
@@ -168,7 +166,8 @@ impl Jobs {
         let rank = |agent: &AgentId| order.iter().position(|own| *own == node(agent));
         let last = placed.iter().filter_map(rank).max();
         found.sort_by_cached_key(|agent| {
-            let is_full = !fleet.available(*agent, None).contains(&task.resources);
+            let free = fleet.available(*agent, None);
+            let is_full = filter.needs.fit(&free, ANY_INSTANCE).is_none();
             let is_new = !self.pins.contains(&(row.number, *agent));
             (is_full, is_new, rank(agent) < last, rank(agent))
         });

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::{AgentId, AgentInfo, InstanceId, Instant, Resources, ServiceSpec};
+use shoal_api::{AgentId, InstanceId, Instant, ServiceSpec};
 
 use super::settle::is_inactive;
-use super::{Fate, Obstacle, Placed, Services, reserved};
+use super::{Fate, Placed, Services};
 use crate::fleet::Fleet;
-use crate::spread::Spread;
+use crate::placement::{Cause, Filter, Needs, Search, Target};
 
 /// The agents that may take replacements, and the capacity that the placements predicted so far leave on them.
 pub struct Forecast<'a> {
@@ -18,12 +18,6 @@ pub struct Forecast<'a> {
     pub(super) targets: Vec<Target<'a>>,
     /// The predicted agent of each instance that moves.
     moved: BTreeMap<InstanceId, AgentId>,
-}
-
-pub(super) struct Target<'a> {
-    pub(super) agent: AgentId,
-    pub(super) info: &'a AgentInfo,
-    pub(super) free: Resources,
 }
 
 impl std::fmt::Debug for Forecast<'_> {
@@ -36,7 +30,7 @@ impl std::fmt::Debug for Forecast<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoPlacement {
     /// The obstacle on the agent that comes closest; `None` if no agent is schedulable.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<Cause>,
     /// Whether it would not fit even if the schedulable agents were empty.
     pub is_permanent: bool,
 }
@@ -50,10 +44,7 @@ impl<'a> Forecast<'a> {
         is_target: impl Fn(AgentId) -> bool,
     ) -> Forecast<'a> {
         let agents = fleet.agents().into_iter().filter(|id| is_target(*id));
-        let targets = agents.filter_map(|agent| {
-            let (info, free) = (fleet.agent(agent)?, fleet.available(agent, None));
-            Some(Target { agent, info, free })
-        });
+        let targets = agents.filter_map(|agent| Target::of(fleet, agent));
         Forecast {
             services,
             fleet,
@@ -76,26 +67,20 @@ impl<'a> Forecast<'a> {
             let size = (wanted.scalar("cpus"), wanted.scalar("mem"));
             (spec.task.constraints.is_empty(), Reverse(size))
         });
-        let mut unplaced = BTreeMap::new();
+        let (mut unplaced, mut search) = (BTreeMap::new(), Search::new(&self.targets));
         for (service, spec) in rows {
-            let mut spread = self.spread(service, spec, |id| {
+            let mut filter = self.filter(service, spec, |id| {
                 services.is_migrating(id) || instances.contains(&id)
             });
             let mut cause = None;
             for id in instances.iter().filter(|id| id.service == service) {
-                match cause
-                    .is_none()
-                    .then(|| self.best_fit(spec, *id, &spread))
-                    .flatten()
+                if cause.is_none()
+                    && let Some((at, _)) = search.find(&self.targets, &mut filter, *id, |_, _| true)
                 {
-                    Some(at) => {
-                        self.take(at, spec, *id);
-                        spread.add(self.targets[at].info);
-                    }
-                    None => {
-                        let cause = cause.get_or_insert_with(|| self.cause(spec, *id, &spread));
-                        unplaced.insert(*id, *cause);
-                    }
+                    self.take(at, spec, *id);
+                    filter.add(self.targets[at].agent, self.targets[at].info);
+                } else {
+                    unplaced.insert(*id, *cause.get_or_insert_with(|| self.cause(&filter, *id)));
                 }
             }
         }
@@ -114,51 +99,36 @@ impl<'a> Forecast<'a> {
         })
     }
 
-    /// The state of a service's constraints without the instances that are about to leave.
-    pub(super) fn spread(
+    /// A service's filter without the instances that are about to leave.
+    pub(super) fn filter(
         &self,
         service: u64,
         spec: &'a ServiceSpec,
         leaves: impl Fn(InstanceId) -> bool,
-    ) -> Spread<'a> {
+    ) -> Filter<'a> {
         let agents = self.placements(service, spec).filter_map(|(id, placed)| {
             let moved = self.moved.get(&id).copied();
-            self.fleet
-                .agent(moved.or((!leaves(id)).then_some(placed.agent))?)
+            moved.or((!leaves(id)).then_some(placed.agent))
         });
-        Spread::new(&spec.task.constraints, agents).in_region(self.fleet.home_region())
+        Filter::new(Needs::service(spec), self.fleet, agents)
     }
 
     /// Takes the resources of a replacement from a target.
     pub(super) fn take(&mut self, at: usize, spec: &ServiceSpec, instance: InstanceId) {
         let target = &mut self.targets[at];
-        let (_, wanted) = reserved::fit(&target.free, spec, instance).expect("the target fits");
+        let fit = Needs::service(spec).fit(&target.free, instance);
+        let wanted = fit.expect("the target fits").resources;
         target.free.subtract(&wanted).expect("the target has them");
         self.moved.insert(instance, target.agent);
     }
 
-    fn best_fit(&self, spec: &ServiceSpec, id: InstanceId, spread: &Spread<'_>) -> Option<usize> {
-        let fitting = self.targets.iter().enumerate().filter(|(_, target)| {
-            spread.allows(target.info) && reserved::fit(&target.free, spec, id).is_some()
-        });
-        let best = fitting.min_by_key(|(_, target)| target.free.scalar("cpus"));
-        best.map(|(at, _)| at)
-    }
-
-    fn cause(&self, spec: &ServiceSpec, id: InstanceId, spread: &Spread<'_>) -> NoPlacement {
-        let obstacles = self.targets.iter().map(|target| {
-            if !spread.allows(target.info) {
-                return Obstacle::Constraint;
-            }
-            let is_scarce = |name: &&str| {
-                reserved::amount(&target.free, name, spec) < spec.task.resources.scalar(name)
-            };
-            let scarce = ["cpus", "mem", "disk", "gpus"].into_iter().find(is_scarce);
-            Obstacle::Scarce(scarce.unwrap_or("ports"))
-        });
-        let alone = Spread::new(&spec.task.constraints, []).in_region(self.fleet.home_region());
+    fn cause(&self, filter: &Filter<'_>, id: InstanceId) -> NoPlacement {
+        let all = self.targets.iter();
+        let obstacles = all.filter_map(|target| Cause::of(&filter.check(id, target).err()?));
+        let alone = Filter::new(filter.needs.clone(), self.fleet, []);
         let could_fit = self.targets.iter().any(|target| {
-            alone.allows(target.info) && reserved::fit(&target.info.resources, spec, id).is_some()
+            let free = target.info.resources.clone();
+            alone.fit(id, &Target { free, ..*target }).is_some()
         });
         NoPlacement {
             obstacle: obstacles.max(),

@@ -14,7 +14,6 @@ mod context;
 mod disks;
 mod eligible;
 mod events;
-pub mod feasibility;
 mod forecast;
 mod groups;
 mod health;
@@ -44,7 +43,7 @@ mod site;
 mod steps;
 mod system;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod trash;
 mod trial;
 mod unknown;
@@ -67,23 +66,27 @@ use shoal_ledger::{
 use change::Order;
 pub use containers::ContainerRow;
 pub use context::{Context, Moment};
+pub use eligible::obstacles;
 pub(crate) use eligible::supports_level;
 pub use events::{Heard, News, Part, Story, Turn};
 pub use forecast::{Forecast, NoPlacement};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
 pub use history::Revision;
+pub(crate) use homes::needs as needs_with_volumes;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
 pub use migrate::MigrationEvent;
 pub use observe::Seen;
 pub use orphans::Orphan;
 use partial::Reach;
-pub use plan::{Claim, INDEX_VARIABLE, Obstacle, obstacles, place, places};
+pub use plan::{Claim, INDEX_VARIABLE, place, places};
+pub(crate) use plan::{choose_ports, with_ports};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 pub use rebalance::Move;
 pub use recovery::Hold;
 use recovery::Recovery;
+pub(crate) use reserved::{is_open, on_their_terms};
 pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,

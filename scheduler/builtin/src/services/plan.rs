@@ -1,5 +1,4 @@
-//! Answers offers for waiting instances: where their constraints allow it, in turn over the offers, so that
-//! they are spread. Writes nothing.
+//! Answers offers for waiting instances, and builds their tasks. Writes nothing.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,16 +13,15 @@ use shoal_api::offer::Offer;
 use shoal_api::service::{ProbePort, ServiceCheck, ServiceHealth, ServiceProbe};
 use shoal_api::task::Demand;
 use shoal_api::{
-    AgentId, AgentInfo, InstanceId, Instant, Range, Resource, Resources, Role, ServiceId,
-    ServiceSpec, TaskSpec, Timestamp, Value,
+    AgentId, AgentInfo, InstanceId, Instant, Range, Resource, Resources, ServiceId, ServiceSpec,
+    TaskSpec, Timestamp, Value,
 };
 
-use super::eligible::{Affinity, Eligibility};
 use super::preemption::Kept;
-use super::{Context, ServiceRow, Services, homes, networks, pods, reserved};
-use crate::fleet::Fleet;
+use super::{Context, ServiceRow, Services, homes, networks, pods};
 use crate::limits::PLACEMENTS_PER_PLAN;
-use crate::plan::{Excess, Placement, Plan};
+use crate::placement::{Needs, Search, Target};
+use crate::plan::Plan;
 use crate::spread::Spread;
 
 /// Where an agent finds its instances, if nothing else is said.
@@ -44,54 +42,7 @@ pub struct Claim {
 }
 
 /// An offer on its way through a plan.
-pub(super) struct Open<'a> {
-    pub(super) offer: &'a Offer,
-    pub(super) agent: &'a AgentInfo,
-    pub(super) free: Resources,
-    pub(super) placement: Placement<Claim>,
-}
-
-impl<'a> Open<'a> {
-    /// Those whose agents are known.
-    fn all(offers: impl IntoIterator<Item = &'a Offer>, fleet: &'a dyn Fleet) -> Vec<Open<'a>> {
-        let open = offers.into_iter().filter_map(|offer| {
-            Some(Open {
-                offer,
-                agent: fleet.agent(offer.agent)?,
-                free: offer.resources.clone(),
-                placement: Placement::new(offer.id),
-            })
-        });
-        open.collect()
-    }
-
-    /// Whether instances of that service may have something of it.
-    pub(super) fn is_for(&self, spec: &ServiceSpec) -> bool {
-        self.placement.changes.is_empty() && self.offer.role == spec.holding.role
-    }
-
-    /// An instance gets these; false if it cannot be launched.
-    fn launch(
-        &mut self,
-        (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
-        ports: Vec<u16>,
-        wanted: Resources,
-    ) -> bool {
-        let taken = self.free.subtract(&wanted);
-        let place = (self.offer.agent, self.agent);
-        let launch = launch(id, definition, instance, &ports, wanted, place);
-        let (Ok(()), Some(launch)) = (taken, launch) else {
-            return false;
-        };
-        self.placement.launches.push(launch);
-        self.placement.claims.push(Claim {
-            instance,
-            ports,
-            home: None,
-        });
-        true
-    }
-}
+pub(super) type Open<'a> = crate::plan::Open<'a, Claim>;
 
 /// Plans for `offers` as the ledger stands. Every offer whose agent is known is in the plan exactly once.
 pub fn place<'a>(
@@ -99,8 +50,7 @@ pub fn place<'a>(
     now: Context<'a>,
     offers: impl IntoIterator<Item = &'a Offer>,
 ) -> Plan<Claim> {
-    let (mut plan, mut excess) = (Plan::default(), Excess::default());
-    let mut open = Open::all(offers, now.fleet);
+    let (mut plan, mut open) = (Plan::default(), Open::all(offers, now.fleet));
     let (mut placed, mut search) = (0, Search::new(&open));
     // Of one service and one definition, all ask for the same.
     let line = services.line(now.time);
@@ -115,94 +65,49 @@ pub fn place<'a>(
         if spec.is_resident() {
             let most = PLACEMENTS_PER_PLAN.saturating_sub(placed) / tasks;
             let (service, bound) = ((id, row, definition), (most, &mut plan));
-            placed += tasks * homes::place(services, service, &mut open, now, bound);
+            placed += tasks * homes::place(services, service, (&mut open, &mut search), now, bound);
             continue;
         }
-        let (wanted, is_plain) = (&spec.task.resources, spec.holding.role == Role::any());
-        if is_plain && excess.covers(wanted) {
+        if search.is_exhausted(&Needs::service(spec)) {
             plan.unplaced += 1;
             continue;
         }
-        let mut rules = Eligibility::new(services, row, spec, now);
-        let closed = kept.closed_to(spec);
-        search.seeks_empty_group = true;
+        let (mut filter, closed) = (services.filter(row, spec, now), kept.closed_to(spec));
+        let awaited = services.awaited_agents(row, spec, now);
         for (instance, definition) in services.pending(row, definition) {
             if placed + tasks > PLACEMENTS_PER_PLAN {
                 plan.deferred += 1;
                 break;
             }
-            let fits = |one: &Open<'_>| {
-                let agent = one.offer.agent;
-                let is_free = one.is_for(spec)
-                    && !closed.contains(&agent)
-                    && !rules.is_crowded(instance, agent);
-                (is_free && rules.allows(instance, agent, one.agent))
-                    .then(|| reserved::fit(&one.free, spec, instance))?
-            };
-            let Some((at, (ports, wanted))) = search.find(&open, (&rules, instance), fits) else {
+            let found = search.find(&open, &mut filter, instance, |filter, one| {
+                let is_better = |other: &Target<'_>| {
+                    filter.load(other.agent) < filter.load(one.target.agent)
+                        && filter.fit(instance, other).is_some()
+                };
+                !closed.contains(&one.target.agent) && !awaited.iter().any(is_better)
+            });
+            let Some((at, fit)) = found else {
                 plan.unplaced += 1;
-                if rules.affinity(instance).is_some() {
-                    continue;
+                match filter.affinity(instance) {
+                    Some(_) => continue,
+                    None => break,
                 }
-                if is_plain && !open.iter().any(|offer| offer.free.contains(wanted)) {
-                    excess.add(wanted);
-                }
-                break;
             };
             let chosen = &mut open[at];
-            if chosen.launch((id, definition, instance), ports, wanted) {
-                rules.add(chosen.offer.agent, chosen.agent);
+            chosen.target.take(&fit, &mut filter);
+            let (place, ports) = ((chosen.target.agent, chosen.target.info), fit.ports);
+            if let Some(launch) = launch(id, definition, instance, &ports, fit.resources, place) {
+                chosen.placement.launches.push(launch);
+                chosen.placement.claims.push(Claim {
+                    instance,
+                    ports,
+                    home: None,
+                });
                 placed += tasks;
             }
         }
     }
-    for offer in open {
-        plan.push(offer.placement);
-    }
-    plan
-}
-
-/// The order in which offers are tried.
-struct Search {
-    /// Where the next round-robin search begins.
-    next: usize,
-    by_agent: BTreeSet<(AgentId, usize)>,
-    /// Whether an offer from an empty GROUP_BY group may still be left for the current service.
-    seeks_empty_group: bool,
-}
-
-impl Search {
-    fn new(open: &[Open<'_>]) -> Search {
-        Search {
-            next: 0,
-            by_agent: open.iter().map(|one| one.offer.agent).zip(0..).collect(),
-            seeks_empty_group: true,
-        }
-    }
-
-    /// The position of the first offer that `fits` accepts, with its result.
-    fn find<T>(
-        &mut self,
-        open: &[Open<'_>],
-        (rules, instance): (&Eligibility<'_>, InstanceId),
-        fits: impl Fn(&Open<'_>) -> Option<T>,
-    ) -> Option<(usize, T)> {
-        let attempt = |at: usize| Some((at, fits(&open[at])?));
-        if let Some(Affinity::Only(agent)) = rules.affinity(instance) {
-            let own = self.by_agent.range((agent, 0)..=(agent, usize::MAX));
-            return own.map(|(_, at)| *at).find_map(attempt);
-        }
-        let mut turns = (self.next..open.len()).chain(0..self.next);
-        let mut found = None;
-        if self.seeks_empty_group {
-            let is_empty = |at: &usize| rules.is_in_empty_group(open[*at].agent);
-            found = turns.clone().filter(is_empty).find_map(attempt);
-            self.seeks_empty_group = found.is_some();
-        }
-        let (at, fit) = found.or_else(|| turns.find_map(attempt))?;
-        self.next = (at + 1) % open.len();
-        Some((at, fit))
-    }
+    plan.finish(open)
 }
 
 /// What an instance that waits is to run.
@@ -276,25 +181,8 @@ impl Services {
     }
 }
 
-/// The ports that an instance gets out of what is free, and all that it takes with them.
-pub(super) fn fit(
-    free: &Resources,
-    spec: &ServiceSpec,
-    instance: InstanceId,
-) -> Option<(Vec<u16>, Resources)> {
-    if !free.contains(&spec.task.resources) {
-        return None;
-    }
-    if spec.ports.is_empty() {
-        return Some((Vec::new(), spec.task.resources.clone()));
-    }
-    let (ports, taken) = choose_ports(free, spec, instance)?;
-    let wanted = with_ports(&spec.task.resources, &taken)?;
-    Some((ports, wanted))
-}
-
 /// The ports that an instance gets out of what is free, and which of these are of the machine.
-pub(super) fn choose_ports(
+pub(crate) fn choose_ports(
     free: &Resources,
     spec: &ServiceSpec,
     instance: InstanceId,
@@ -339,7 +227,7 @@ pub(super) fn choose_ports(
 }
 
 /// These resources, and these ports.
-pub(super) fn with_ports(resources: &Resources, ports: &[u16]) -> Option<Resources> {
+pub(crate) fn with_ports(resources: &Resources, ports: &[u16]) -> Option<Resources> {
     let all = ports.iter().map(|port| {
         let number = u64::from(*port);
         let range = Range {
@@ -381,7 +269,7 @@ pub(super) fn launch(
             instance,
             ports,
             resources,
-            (agent, host),
+            (agent, info),
         );
     }
     let mut spec = task_spec(service, definition, instance, ports, resources, host)?;
@@ -537,61 +425,7 @@ fn probe(probe: &ServiceProbe, host: IpAddr, ports: &[u16]) -> Option<Probe> {
 
 /// How many of these agents could have an instance each of a service that is to be on every one.
 pub fn places<'a>(spec: &ServiceSpec, agents: impl IntoIterator<Item = &'a AgentInfo>) -> u32 {
-    let spread = Spread::new(&spec.task.constraints, []);
+    let spread = Spread::new(&spec.task.constraints);
     let fit = agents.into_iter().filter(|agent| spread.allows(agent));
     u32::try_from(fit.count()).unwrap_or(u32::MAX)
-}
-
-/// Why an agent holds no further instance of a service, in the order in which it is looked at.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
-    /// The constraints keep it off.
-    Constraint,
-    /// Too little is free of this; `volumes` are those that wait for an instance.
-    Scarce(&'static str),
-}
-
-/// What keeps a service's next instance off each of these agents, with what is free there; `None` is nothing.
-pub fn obstacles<'a>(
-    services: &Services,
-    service: &ServiceId,
-    free: impl IntoIterator<Item = (AgentId, &'a Resources)>,
-    now: Context<'_>,
-) -> Vec<Option<Obstacle>> {
-    let Some(row) = services.service(service) else {
-        return Vec::new();
-    };
-    let spec = &row.goal.spec;
-    let rules = Eligibility::new(services, row, spec, now);
-    let pinned = rules.pinned();
-    let mut all = services.instances_of(row.number);
-    let pending = all.find(|(_, one)| one.placed().is_none());
-    let any = InstanceId {
-        service: row.number,
-        number: 0,
-    };
-    let next = pending.map_or(any, |(id, _)| id);
-    let homes = homes::pending_agents(services, row, next, now.fleet);
-    let looked = free.into_iter().map(|(agent, free)| {
-        if !homes.is_empty() {
-            return (!homes.contains(&agent)).then_some(Obstacle::Scarce("volumes"));
-        }
-        let instance = pinned.get(&agent).copied().unwrap_or(next);
-        let info = now.fleet.agent(agent);
-        if !info.is_some_and(|info| rules.allows(instance, agent, info)) {
-            return Some(Obstacle::Constraint);
-        }
-        let Some(wanted) = homes::needs(next, spec, free) else {
-            return Some(Obstacle::Scarce("disk"));
-        };
-        let scarce = ["cpus", "mem", "disk", "gpus"];
-        let mut scarce = scarce.into_iter();
-        let scarce = scarce.find(|name| reserved::amount(free, name, spec) < wanted.scalar(name));
-        let ports = || {
-            let fit = reserved::fit(free, spec, next);
-            fit.is_none().then_some("ports")
-        };
-        scarce.or_else(ports).map(Obstacle::Scarce)
-    });
-    looked.collect()
 }

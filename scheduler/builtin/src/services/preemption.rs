@@ -13,7 +13,6 @@ use shoal_api::{
     AgentId, AgentInfo, InstanceId, Instant, Resources, ServiceId, ServiceSpec, Slot, Timestamp,
 };
 
-use super::eligible::Eligibility;
 use super::plan::Definition;
 use super::{
     Consequence, Context, Fate, InstanceRow, Moment, Placed, ServiceRow, Services, reserved,
@@ -111,7 +110,7 @@ pub fn make_room<'a>(
     pressing.into_iter().find_map(|one| {
         let (row, definition, instance) = one;
         let spec = definition.spec;
-        let rules = Eligibility::new(services, row, spec, now);
+        let rules = services.filter(row, spec, now);
         let pinned = rules.pinned();
         let instance_on = |agent: AgentId| pinned.get(&agent).copied().unwrap_or(instance);
         let may =

@@ -133,8 +133,8 @@ impl<'a> Forecast<'a> {
                 balanced.insert(loads.class(from));
                 return None;
             }
-            let spread = self.spread(instance.service, spec, |id| id == instance);
-            let at = better.find(|at| spread.allows(self.targets[*at].info))?;
+            let filter = self.filter(instance.service, spec, |id| id == instance);
+            let at = better.find(|at| filter.fit(instance, &self.targets[*at]).is_some())?;
             Some((from, at))
         })
     }

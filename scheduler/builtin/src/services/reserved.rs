@@ -4,9 +4,10 @@
 //! They are fitted as if nothing were reserved, and what they take gets its terms afterwards.
 
 use shoal_api::holding::{Accepts, Holding};
-use shoal_api::{Amount, InstanceId, Range, Resource, Resources, Role, ServiceSpec, Terms, Value};
+use shoal_api::{Amount, InstanceId, Range, Resource, Resources, ServiceSpec, Value};
 
-use super::{homes, plan};
+use super::homes;
+use crate::placement::Needs;
 
 /// The ports that an instance gets out of what is free, and all that it takes with them.
 pub(super) fn fit(
@@ -14,35 +15,12 @@ pub(super) fn fit(
     spec: &ServiceSpec,
     instance: InstanceId,
 ) -> Option<(Vec<u16>, Resources)> {
-    let holding = &spec.holding;
-    let is_unreserved = free.is_plain() && holding.accepts != Accepts::Reserved;
-    if is_unreserved || holding.role == Role::any() {
-        return plan::fit(free, spec, instance);
-    }
-    let open = free.filter(|resource| is_open(resource, holding));
-    let plain = open.on_terms(|_| Terms::default()).ok()?;
-    let (ports, wanted) = plan::fit(&plain, spec, instance)?;
-    Some((ports, on_their_terms(&wanted, &open)?))
-}
-
-/// How much of a resource instances may take.
-pub(super) fn amount(free: &Resources, name: &str, spec: &ServiceSpec) -> Amount {
-    let holding = &spec.holding;
-    // New volumes, too, are made of what is reserved for nobody.
-    let is_plain = holding.role == Role::any() || !holding.volumes.is_empty();
-    let open = free.named(name).filter(|resource| match is_plain {
-        true => resource.terms.is_none(),
-        false => is_open(resource, holding),
-    });
-    let amounts = open.map(|resource| match resource.value {
-        Value::Scalar(amount) => amount.0,
-        Value::Ranges(_) | Value::Set(_) => 0,
-    });
-    Amount(amounts.fold(0, i64::saturating_add))
+    let fit = Needs::service(spec).fit(free, instance)?;
+    Some((fit.ports, fit.resources))
 }
 
 /// Whether instances may take a resource.
-pub(super) fn is_open(resource: &Resource, holding: &Holding) -> bool {
+pub(crate) fn is_open(resource: &Resource, holding: &Holding) -> bool {
     let Some(terms) = &resource.terms else {
         return holding.accepts != Accepts::Reserved;
     };
@@ -52,7 +30,7 @@ pub(super) fn is_open(resource: &Resource, holding: &Holding) -> bool {
 }
 
 /// So much of what is open, on the terms on which it is there.
-pub(super) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Resources> {
+pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Resources> {
     let mut taken = Vec::new();
     for resource in wanted {
         let mut left = match resource.value {
@@ -69,6 +47,10 @@ pub(super) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Res
                     Value::Scalar(Amount(part))
                 }
                 (Value::Ranges(wanted), Value::Ranges(have)) => Value::Ranges(common(wanted, have)),
+                (Value::Set(wanted), Value::Set(have)) => {
+                    let both = wanted.iter().filter(|item| have.contains(item));
+                    Value::Set(both.cloned().collect())
+                }
                 (Value::Scalar(_) | Value::Ranges(_) | Value::Set(_), _) => continue,
             };
             taken.push(Resource {
@@ -95,6 +77,7 @@ fn common(some: &[Range], others: &[Range]) -> Vec<Range> {
 #[cfg(test)]
 mod tests {
     use shoal_api::terms::Reservation;
+    use shoal_api::{Role, Terms};
 
     use super::super::tests::spec;
     use super::*;
@@ -128,6 +111,7 @@ mod tests {
         assert_eq!(fit(Accepts::Both), Some((500, 32_000)));
         assert_eq!(fit(Accepts::Unreserved), Some((0, 0)));
         assert_eq!(fit(Accepts::Reserved), None, "there is half a cpu");
+        let usable = |spec: &ServiceSpec| Needs::service(spec).usable(&free).scalar("cpus");
         for (accepts, cpus) in [
             (Accepts::Both, 4500),
             (Accepts::Unreserved, 4000),
@@ -136,9 +120,9 @@ mod tests {
             let mut spec = spec(1, 1);
             spec.holding.role = Role::new("shop").unwrap();
             spec.holding.accepts = accepts;
-            assert_eq!(amount(&free, "cpus", &spec), Amount(cpus));
+            assert_eq!(usable(&spec), Amount(cpus));
         }
-        assert_eq!(amount(&free, "cpus", &spec(1, 1)), Amount(4000));
+        assert_eq!(usable(&spec(1, 1)), Amount(4000));
         let far = Range { begin: 5, end: 9 };
         let near = Range { begin: 1, end: 6 };
         assert_eq!(common(&[near], &[far]), [Range { begin: 5, end: 6 }]);

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, InstanceId, Instant, ServiceSpec};
 use shoal_builtin::Fleet;
-use shoal_builtin::services::{Fate, Forecast, InstanceRow, Move, NoPlacement, Obstacle, Placed};
+use shoal_builtin::placement::Cause;
+use shoal_builtin::services::{Fate, Forecast, InstanceRow, Move, NoPlacement, Placed};
 
 use crate::built_in::services_framework;
 use crate::preemption::is_within_quota;
@@ -79,8 +80,8 @@ impl Step {
             }
             Step::Unplaceable(cause) => match cause.obstacle {
                 None => "no other agent is schedulable",
-                Some(Obstacle::Constraint) => "no other agent satisfies its constraints",
-                Some(Obstacle::Scarce(name)) => {
+                Some(Cause::Constraint) => "no other agent satisfies its constraints",
+                Some(Cause::Scarce(name)) => {
                     return format!("no other agent has enough free {name}");
                 }
             },

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use shoal_api::lane::{LanePin, LaneSpec};
 use shoal_api::task::Demand;
-use shoal_api::{FormatLevel, Resources, TaskId, TaskSpec};
-use shoal_builtin::{Fleet, Spread};
+use shoal_api::{Resources, TaskId, TaskSpec};
+use shoal_builtin::Fleet;
+use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Target};
 use shoal_lanes::LaneRecord;
 use shoal_offers::TaskRef;
 
@@ -38,7 +39,9 @@ pub(super) fn compare(state: &State, changes: &mut Changes) {
         let Some(wanted) = task_of(name, &record, &lane).map(Arc::new) else {
             continue;
         };
-        let mut spread = Spread::new(&lane.task.constraints, []).in_region(fleet.home_region());
+        let mut needs = Needs::new(&wanted.resources, &lane.task.constraints);
+        needs.level = wanted.demands_level();
+        let mut filter = Filter::new(needs, &fleet, []);
         let mut served = std::collections::BTreeSet::new();
         for task in pins {
             let (agent, pin) = (
@@ -48,20 +51,20 @@ pub(super) fn compare(state: &State, changes: &mut Changes) {
             let is_current = pin.is_some_and(|pin| pin.version == record.version);
             match fleet
                 .agent(agent)
-                .filter(|info| is_current && spread.allows(info))
+                .filter(|info| is_current && filter.allows(ANY_INSTANCE, agent, info))
             {
-                Some(info) if served.insert(agent) => spread.add(info),
+                Some(info) if served.insert(agent) => filter.add(agent, info),
                 Some(_) | None => changes.kill.push(task.key.clone()),
             }
         }
         for (agent, row) in state.offers.agents() {
             if !served.contains(&agent)
                 && fleet.is_schedulable(agent)
-                && FormatLevel::of_agent(&row.info.version) > FormatLevel::FIRST
-                && spread.allows(&row.info)
-                && fleet.available(agent, None).contains(&wanted.resources)
+                && filter.allows(ANY_INSTANCE, agent, &row.info)
+                && Target::of(&fleet, agent)
+                    .is_some_and(|it| filter.fit(ANY_INSTANCE, &it).is_some())
             {
-                spread.add(&row.info);
+                filter.add(agent, &row.info);
                 let pin = Missing::Lane(Arc::clone(&wanted));
                 changes.launch.push((agent, lane.role.clone(), pin));
             }

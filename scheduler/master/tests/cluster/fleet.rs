@@ -1,8 +1,9 @@
 //! Services follow their agents: addresses, regions and free resources.
 
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
+use shoal_api::task::Demand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
-use shoal_builtin::{Fleet, ServicesCommand};
+use shoal_builtin::{Fleet, JobsCommand, ServicesCommand};
 
 use super::everywhere::everywhere;
 use super::*;
@@ -144,5 +145,90 @@ fn a_system_instance_waits_until_its_expunged_predecessor_has_stopped() {
         cluster.step(MASTER, Input::Session { conn, message });
         cluster.run(3 * second);
         assert_eq!(cluster.hosts(1), [host]);
+    }
+}
+
+fn on_host(name: &str) -> Vec<Constraint> {
+    let (field, rule) = (Field::Hostname, Rule::Is(Arc::from(name)));
+    vec![Constraint { field, rule }]
+}
+
+fn in_role(role: &str) -> Demand {
+    Demand::Role(Role::new(role).unwrap())
+}
+
+fn run_with(demand: Demand) -> Request {
+    let Request::CreateRun(spec) = run_of_three() else {
+        unreachable!()
+    };
+    Request::CreateRunWith(spec, Vec::new(), vec![demand])
+}
+
+fn job_in(role: &str) -> Request {
+    let Request::ChangeJobs(JobsCommand::Write(mut write)) = restore::duplicates::local_job()
+    else {
+        unreachable!()
+    };
+    write.spec.task.resources = Resources::parse("cpus:0.5;mem:32").unwrap();
+    write.demands = vec![in_role(role)];
+    Request::ChangeJobs(JobsCommand::Write(write))
+}
+
+impl Cluster {
+    /// Sends a request. Returns the agent and the role of each task afterwards.
+    fn tasks_after(&mut self, request: Request) -> Vec<String> {
+        let answer = self.ask(MASTER, request);
+        assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
+        self.run(Duration::from_millis(1500));
+        let offers = &self.masters[&MASTER].state().offers;
+        let all = offers.tasks().map(|task| {
+            let task = &task.row.assignment;
+            assert!(task.spec.demands_level() < FormatLevel(3));
+            let agent = &offers.agent(task.agent).unwrap().info.name;
+            format!("{agent} {}", task.role)
+        });
+        all.collect()
+    }
+}
+
+#[test]
+fn a_run_uses_a_remote_agent_only_if_it_names_it() {
+    let mut cluster = Cluster::in_two_regions();
+    assert_eq!(cluster.tasks_after(run_of_three()), ["a1 *"; 2]);
+    let found = cluster.tasks_after(run_with(Demand::Constraints(on_host("a2"))));
+    assert_eq!(found, ["a1 *", "a1 *", "a2 *", "a2 *"]);
+}
+
+#[test]
+fn jobs_and_runs_use_the_reservations_of_their_role() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(5));
+    let mut agent = hello(1, "home");
+    agent.info.attributes.clear();
+    agent.info.resources = Resources::parse("cpus(db):1;mem:100").unwrap();
+    cluster.connect(agent);
+    assert!(cluster.tasks_after(job_in("web")).is_empty());
+    assert_eq!(cluster.tasks_after(job_in("db")), ["a1 db"]);
+    assert_eq!(cluster.tasks_after(run_of_three()), ["a1 db"]);
+    assert_eq!(cluster.tasks_after(run_with(in_role("db"))), ["a1 db"; 2]);
+}
+
+#[test]
+fn roles_and_agent_names_need_level_3() {
+    for (version, is_old) in [("0.2.0", true), (env!("CARGO_PKG_VERSION"), false)] {
+        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+        cluster.run(Duration::from_secs(5));
+        let mut agent = hello(11, "home");
+        agent.info.attributes.clear();
+        cluster.connect(agent);
+        let mut spec = everywhere();
+        spec.task.constraints = on_host("a11");
+        cluster.create("/logs", spec);
+        assert_eq!(cluster.hosts(1) != ["10.0.0.11"], is_old);
+        for request in [job_in("db"), run_with(in_role("db"))] {
+            let answer = cluster.ask(MASTER, request);
+            let is_refused = matches!(answer, Answer::Refused(Refused::NeedsLevel(_)));
+            assert_eq!(is_refused, is_old, "{answer:?}");
+        }
     }
 }

@@ -13,7 +13,7 @@ use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapsh
 
 use super::*;
 
-mod duplicates;
+pub(super) mod duplicates;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -20,7 +20,7 @@ impl Abilities {
     /// What a client can take; nothing while it is not connected.
     pub(super) fn set(&mut self, client: u32, id: &FrameworkId, info: Option<&FrameworkInfo>) {
         match id.as_str() {
-            "shoal-services" | shoal_api::job::FRAMEWORK_ID | PINS_FRAMEWORK => {
+            "shoal-services" | "shoal-runs" | shoal_api::job::FRAMEWORK_ID | PINS_FRAMEWORK => {
                 self.sites.insert(client)
             }
             _ => self.sites.remove(client),

@@ -238,7 +238,7 @@ fn on_rack(rack: &str) -> Vec<RoleConstraints> {
 
 #[test]
 fn a_confined_agent_is_offered_only_to_frameworks_that_place_by_site() {
-    for (name, offers) in [("spark", 0), ("shoal-runs", 0), ("shoal-services", 1)] {
+    for (name, offers) in [("spark", 0), ("shoal-runs", 1), ("shoal-services", 1)] {
         let mut fake = Fake::default();
         let agent = fake.add_agent(1, "cpus:4;mem:100");
         let info = &mut fake.agents.get_mut(&agent).unwrap().info;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use shoal_api::job::Switch;
 use shoal_api::lane::LaneSpec;
 use shoal_api::secret::{Secret, SecretPlace};
+use shoal_api::service::{Constraint, Field, Rule};
+use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
 use shoal_builtin::jobs::{LetterDelivery, OutputRow, RunOrder};
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
@@ -67,6 +69,7 @@ impl Cluster {
             }
         }
         self.set_clocks();
+        self.apply_file();
         let mut requests = self.removals();
         requests.extend(self.teardowns());
         requests.extend(self.maintain_jobs());
@@ -99,7 +102,9 @@ impl Cluster {
                 Request::ChangeRecords(records)
             }
             2 if features.has(Feature::Secrets) && may_run(features, state) => {
-                Request::CreateRunWithSecrets(Box::new(self.operator.spec()), vec![secret()])
+                let is_placed = state.level() >= FormatLevel(3) && dice.chance(600);
+                let demands = if is_placed { placement() } else { Vec::new() };
+                Request::CreateRunWith(Box::new(self.operator.spec()), vec![secret()], demands)
             }
             3 if features.has(Feature::Lanes) => {
                 records.put(LANE, &lane(dice, state));
@@ -254,4 +259,13 @@ fn partial_update(dice: &mut Dice, state: &State) -> ServicesCommand {
         others: Others::Cancel,
         indexes: vec![(index, index)],
     }
+}
+
+/// A role, and a constraint that every agent satisfies.
+fn placement() -> Vec<Demand> {
+    let (field, rule) = (Field::Hostname, Rule::Unlike(Arc::from("absent")));
+    vec![
+        Demand::Role(Role::new("batch").expect("it is a role")),
+        Demand::Constraints(vec![Constraint { field, rule }]),
+    ]
 }

@@ -1,32 +1,30 @@
 //! Explains and predicts placement, for `shoal why`, `shoal plan` and `shoal status`.
 //!
-//! A [`Cluster`] is a copy of the agents' capacity, on which placements can be tried. The rules come from the planner in
-//! `shoal_builtin`. Preemption and the guarantees of other roles are not modelled.
+//! A [`Cluster`] is a copy of the agents' capacity, on which placements can be tried. The rules and the ranking are those of
+//! [`shoal_builtin::placement`]. Preemption and the guarantees of other roles are not modelled.
 
 mod obstacle;
 pub mod plan;
 #[cfg(test)]
 mod tests;
-mod workload;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use shoal_api::{AgentId, AgentInfo, Amount, Amounts, FormatLevel, Resources, Role};
-use shoal_builtin::{Fleet, Spread};
+use shoal_api::{AgentId, Amount, Amounts, Resources, Role};
+use shoal_builtin::Fleet;
+pub use shoal_builtin::placement::Unavailable;
+use shoal_builtin::placement::{ANY_INSTANCE, Candidate, Filter, Needs, Obstacle, Target};
 use shoal_master::{State, jobs_framework, runs_framework, services_framework};
 use shoal_offers::DrainState;
 use shoal_v1::placement::{Placement, Reason};
 
 use crate::limits::NAMED_AGENTS;
-pub use obstacle::Unavailable;
-use obstacle::{Obstacle, quantity};
-pub use workload::Workload;
+use obstacle::{describe, kind, quantity};
 
 /// The agents and quotas at one moment.
 #[derive(Debug, Default)]
 pub struct Cluster<'a> {
     agents: Vec<Agent<'a>>,
-    home_region: Option<&'a str>,
     /// The limits and the consumption of each top-level role that has a quota.
     quotas: BTreeMap<Role, (Amounts, Amounts)>,
     /// Whether reasons may name agents.
@@ -35,24 +33,11 @@ pub struct Cluster<'a> {
 
 #[derive(Debug)]
 struct Agent<'a> {
-    id: AgentId,
-    info: &'a AgentInfo,
+    /// Its free resources include what is offered and what stopping tasks hold.
+    target: Target<'a>,
     unavailable: Option<Unavailable>,
-    /// Includes what is offered and what stopping tasks hold.
-    free: Resources,
-    /// The part of `free` that is offered to external frameworks.
+    /// The free resources that are offered to external frameworks.
     offered: Resources,
-}
-
-/// What a service's other instances mean for the next one.
-#[derive(Debug)]
-pub struct Siblings<'a> {
-    /// The state of the constraints.
-    pub spread: Spread<'a>,
-    /// The agents that already run an instance of a system service.
-    pub occupied: BTreeSet<AgentId>,
-    /// The agents that hold the next instance's volumes.
-    pub volumes: Vec<AgentId>,
 }
 
 /// Why an agent accepts no new task, if that is so.
@@ -81,10 +66,12 @@ impl<'a> Cluster<'a> {
                 let _ = offered.add(&offer.resources);
             }
             Agent {
-                id,
-                info: &row.info,
+                target: Target {
+                    agent: id,
+                    info: &row.info,
+                    free: fleet.available(id, None),
+                },
                 unavailable: unavailable(state, id),
-                free: fleet.available(id, None),
                 offered,
             }
         });
@@ -93,7 +80,6 @@ impl<'a> Cluster<'a> {
             .map(|(role, quota)| (role.clone(), (quota.limits.clone(), offers.consumed(role))));
         Cluster {
             agents: agents.collect(),
-            home_region: state.charter.region(),
             quotas: quotas.collect(),
             names_agents: false,
         }
@@ -107,30 +93,28 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The siblings of a workload's first task.
-    pub fn no_siblings<'w>(&self, workload: Workload<'w>) -> Siblings<'w>
-    where
-        'a: 'w,
-    {
-        Siblings {
-            spread: Spread::new(workload.constraints(), []).in_region(self.home_region),
-            occupied: BTreeSet::new(),
-            volumes: Vec::new(),
-        }
+    /// Every reason that keeps the workload's next task off each agent.
+    pub fn explain(&self, filter: &Filter<'_>) -> Placement {
+        self.summarize(&filter.needs, |target| {
+            filter.check(ANY_INSTANCE, target).err().unwrap_or_default()
+        })
     }
 
-    /// Every reason that keeps the workload's next task off each agent.
-    pub fn explain(&self, workload: Workload<'_>, siblings: &Siblings<'_>) -> Placement {
-        let alone = self.no_siblings(workload).spread;
+    /// Groups the agents by the obstacles that `diagnose` finds.
+    pub fn summarize(
+        &self,
+        needs: &Needs<'_>,
+        diagnose: impl Fn(&Target<'_>) -> Vec<(Obstacle, Amount)>,
+    ) -> Placement {
         let mut groups: BTreeMap<Obstacle, (Vec<&str>, Amount)> = BTreeMap::new();
         let (mut feasible, mut excluded) = (0, 0);
         for agent in &self.agents {
-            let obstacles = agent.obstacles(workload, &alone, siblings);
+            let obstacles = agent.obstacles(&diagnose);
             feasible += u32::from(obstacles.is_empty());
             excluded += usize::from(obstacles.iter().any(|(one, _)| one.is_permanent()));
             for (obstacle, amount) in obstacles {
                 let (names, most) = groups.entry(obstacle).or_insert((Vec::new(), amount));
-                names.push(agent.info.name.as_str());
+                names.push(agent.target.info.name.as_str());
                 *most = amount.max(*most);
             }
         }
@@ -138,14 +122,14 @@ impl<'a> Cluster<'a> {
             names.sort_unstable();
             let shown = if self.names_agents { NAMED_AGENTS } else { 0 };
             Reason {
-                kind: obstacle.kind().to_owned(),
+                kind: kind(&obstacle).to_owned(),
                 permanent: obstacle.is_permanent(),
-                message: obstacle.describe(workload, most, names.len() == self.agents.len()),
+                message: describe(&obstacle, needs, most, names.len() == self.agents.len()),
                 agents: names.len() as u32,
                 names: names.into_iter().take(shown).map(str::to_owned).collect(),
             }
         });
-        let quota = self.over_quota(workload);
+        let quota = self.over_quota(needs);
         let feasible = if quota.is_empty() { feasible } else { 0 };
         let mut reasons: Vec<Reason> = reasons.chain(quota).collect();
         reasons.sort_by_key(|reason| !reason.permanent);
@@ -158,13 +142,13 @@ impl<'a> Cluster<'a> {
     }
 
     /// One reason for each limit of the role's quota that another task would exceed.
-    fn over_quota(&self, workload: Workload<'_>) -> Vec<Reason> {
-        let role = workload.role().top();
+    fn over_quota(&self, needs: &Needs<'_>) -> Vec<Reason> {
+        let role = needs.role.top();
         let Some((limits, consumed)) = self.quotas.get(&role) else {
             return Vec::new();
         };
         let exceeded = limits.iter().filter_map(|(name, limit)| {
-            let needed = workload.resources().scalar(name);
+            let needed = needs.resources.scalar(name);
             let used = consumed.get(name).unwrap_or_default();
             (needed.0 > 0 && used.0.saturating_add(needed.0) > limit.0).then(|| Reason {
                 kind: "quota".to_owned(),
@@ -181,62 +165,57 @@ impl<'a> Cluster<'a> {
     }
 
     /// Counts a task that starts (1) or stops (-1) against its role's quota.
-    fn charge(&mut self, workload: Workload<'_>, tasks: i64) {
-        if let Some((limits, consumed)) = self.quotas.get_mut(&workload.role().top()) {
+    fn charge(&mut self, needs: &Needs<'_>, tasks: i64) {
+        if let Some((limits, consumed)) = self.quotas.get_mut(&needs.role.top()) {
             for (name, _) in limits.iter() {
                 let used = consumed.get(name).unwrap_or_default().0;
-                let change = workload.resources().scalar(name).0 * tasks;
+                let change = needs.resources.scalar(name).0 * tasks;
                 consumed.set(name, Amount(used.saturating_add(change).max(0)));
             }
         }
     }
 }
 
-impl Agent<'_> {
-    fn supports(&self, workload: Workload<'_>) -> bool {
-        let level = workload.level();
-        level == FormatLevel::FIRST || FormatLevel::of_agent(&self.info.version) >= level
+impl Candidate for Agent<'_> {
+    fn target(&self) -> &Target<'_> {
+        &self.target
     }
 
-    /// Each obstacle, with the amount that the agent has if it is about a resource.
+    fn is_open_to(&self, _: &Role) -> bool {
+        self.unavailable.is_none()
+    }
+}
+
+impl Agent<'_> {
+    /// Adds why the agent makes no offer to the filter's obstacles, and omits those that follow from others.
     fn obstacles(
         &self,
-        workload: Workload<'_>,
-        alone: &Spread<'_>,
-        siblings: &Siblings<'_>,
+        diagnose: impl Fn(&Target<'_>) -> Vec<(Obstacle, Amount)>,
     ) -> Vec<(Obstacle, Amount)> {
-        let mismatches = alone.violations(self.info);
-        let mut crowded = siblings.spread.violations(self.info);
-        crowded.retain(|at| !mismatches.contains(at));
-        let mut found: Vec<Obstacle> = mismatches.into_iter().map(Obstacle::Mismatch).collect();
-        found.extend(crowded.into_iter().map(Obstacle::Crowded));
-        found.extend(alone.is_remote(self.info).then_some(Obstacle::Remote));
-        // Work of another site already fails its constraint.
-        let is_confined = found.is_empty() && alone.is_foreign(self.info);
-        found.extend(is_confined.then_some(Obstacle::Confined));
-        found.extend((!self.supports(workload)).then_some(Obstacle::Outdated));
-        found.extend(self.unavailable.map(Obstacle::Unavailable));
-        let is_occupied = siblings.occupied.contains(&self.id);
-        found.extend(is_occupied.then_some(Obstacle::Occupied));
-        let mut shortages = Vec::new();
-        if siblings.volumes.is_empty() && !is_occupied {
-            shortages = workload.shortages(&self.info.resources, &self.free);
-            found.extend(
-                (shortages.is_empty() && self.is_held(workload)).then_some(Obstacle::Offered),
-            );
-        } else if !is_occupied && !siblings.volumes.contains(&self.id) {
-            // The resources of an instance with volumes stay reserved on their agent.
-            found = vec![Obstacle::VolumesElsewhere];
+        let mut found = diagnose(&self.target);
+        let has = |test: fn(&Obstacle) -> bool| found.iter().any(|(one, _)| test(one));
+        if has(|it| *it == Obstacle::VolumesElsewhere) {
+            return found;
         }
-        shortages.extend(found.into_iter().map(|one| (one, Amount(0))));
-        shortages
-    }
-
-    /// Whether a task fits only with resources that are offered to an external framework.
-    fn is_held(&self, workload: Workload<'_>) -> bool {
-        let mut rest = self.free.clone();
-        !self.offered.is_empty()
-            && rest.subtract(&self.offered).is_ok()
-            && workload.claim(&rest).is_none()
+        let is_occupied = has(|it| *it == Obstacle::Occupied);
+        let is_excluded = has(|it| matches!(it, Obstacle::Mismatch(_) | Obstacle::Remote));
+        if found.is_empty() && !self.offered.is_empty() {
+            let mut rest = self.target.clone();
+            let is_held = rest.free.subtract(&self.offered).is_ok() && !diagnose(&rest).is_empty();
+            found.extend(is_held.then_some((Obstacle::Offered, Amount(0))));
+        }
+        found.extend((self.unavailable).map(|why| (Obstacle::Unavailable(why), Amount(0))));
+        let has_several = found.len() > 1;
+        found.retain(|(it, _)| {
+            let is_shortage = matches!(
+                it,
+                Obstacle::Short(..) | Obstacle::Port(..) | Obstacle::NoDisk
+            );
+            let is_implied = (is_occupied && is_shortage)
+                || (is_excluded && *it == Obstacle::Confined)
+                || (has_several && *it == Obstacle::AssignedElsewhere);
+            !is_implied
+        });
+        found
     }
 }

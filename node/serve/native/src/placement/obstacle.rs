@@ -1,151 +1,79 @@
-//! The reasons that keep a task off an agent, and their wording.
-
-use std::sync::Arc;
+//! The wording of the reasons that keep a task off an agent.
 
 use shoal_api::Amount;
 use shoal_builtin::extension::site;
+use shoal_builtin::placement::{Needs, Obstacle, Scope};
 use shoal_spec::export;
 
-use super::workload::Workload;
-
-/// Why an agent accepts no new task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Unavailable {
-    /// It has no session with a master.
-    Disconnected,
-    /// Its disk is full or read-only.
-    DiskFull,
-    /// Its tasks are being moved or stopped.
-    Draining,
-    /// Its drain has finished.
-    Drained,
-    /// An operator stopped scheduling on it.
-    Cordoned,
-}
-
-impl Unavailable {
-    /// The words that follow "the agent is".
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Unavailable::Disconnected => "disconnected",
-            Unavailable::DiskFull => "out of disk space",
-            Unavailable::Draining => "draining",
-            Unavailable::Drained => "drained",
-            Unavailable::Cordoned => "cordoned",
-        }
+/// The `kind` of a reason in the API.
+pub fn kind(obstacle: &Obstacle) -> &str {
+    match obstacle {
+        Obstacle::Mismatch(_) | Obstacle::Crowded(_) | Obstacle::AssignedElsewhere => "constraint",
+        Obstacle::Remote => "region",
+        Obstacle::Confined => "site",
+        Obstacle::Outdated => "version",
+        Obstacle::Unavailable(_) => "agent_state",
+        Obstacle::Occupied => "occupied",
+        Obstacle::Short(_, name, _) => name,
+        Obstacle::Port(..) | Obstacle::ValuesTaken => "ports",
+        Obstacle::NoDisk | Obstacle::VolumesElsewhere => "volumes",
+        Obstacle::Offered => "offered",
     }
 }
 
-/// Which of an agent's resources are too few.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
-    /// All that it has.
-    Total,
-    /// Those that the reservations leave to the role.
-    Role,
-    /// Those of the role that no task uses.
-    Free,
-}
-
-/// One reason, in the order in which reasons are shown.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
-    /// The agent's attributes violate the constraint at this position.
-    Mismatch(usize),
-    Remote,
-    Confined,
-    Outdated,
-    Unavailable(Unavailable),
-    /// The other instances leave no room under the constraint at this position.
-    Crowded(usize),
-    Occupied,
-    /// The agent has less than this amount of a resource.
-    Short(Scope, Arc<str>, Amount),
-    Port(Scope, u16),
-    NoDisk,
-    VolumesElsewhere,
-    Offered,
-}
-
-impl Obstacle {
-    /// Whether it would also apply to an idle cluster.
-    pub fn is_permanent(&self) -> bool {
-        match self {
-            Obstacle::Mismatch(_) | Obstacle::Remote | Obstacle::Confined | Obstacle::Outdated => {
-                true
-            }
-            Obstacle::Short(scope, ..) | Obstacle::Port(scope, _) => *scope == Scope::Total,
-            Obstacle::Unavailable(_)
-            | Obstacle::Crowded(_)
-            | Obstacle::Occupied
-            | Obstacle::NoDisk
-            | Obstacle::VolumesElsewhere
-            | Obstacle::Offered => false,
+/// The message for a group of agents, of which the best has `most`.
+pub fn describe(
+    obstacle: &Obstacle,
+    needs: &Needs<'_>,
+    most: Amount,
+    is_every_agent: bool,
+) -> String {
+    // The constraint that `site` implies is shown like the key.
+    let constraint = |at: &usize| {
+        let text = export::constraint(&needs.constraints[*at]).to_string();
+        text.replacen(site::FIELD, "site", 1)
+    };
+    let role = &needs.role;
+    match obstacle {
+        Obstacle::Mismatch(at) => format!("constraint `{}` does not match", constraint(at)),
+        Obstacle::Crowded(at) => {
+            format!("constraint `{}` allows no further instance", constraint(at))
         }
-    }
-
-    pub fn kind(&self) -> &str {
-        match self {
-            Obstacle::Mismatch(_) | Obstacle::Crowded(_) => "constraint",
-            Obstacle::Remote => "region",
-            Obstacle::Confined => "site",
-            Obstacle::Outdated => "version",
-            Obstacle::Unavailable(_) => "agent_state",
-            Obstacle::Occupied => "occupied",
-            Obstacle::Short(_, name, _) => name,
-            Obstacle::Port(..) => "ports",
-            Obstacle::NoDisk | Obstacle::VolumesElsewhere => "volumes",
-            Obstacle::Offered => "offered",
+        Obstacle::Remote => {
+            "outside the masters' region, and no constraint selects a region".to_owned()
         }
-    }
-
-    /// The message for a group of agents, of which the best has `most`.
-    pub fn describe(&self, workload: Workload<'_>, most: Amount, is_every_agent: bool) -> String {
-        // The constraint that `site` implies is shown like the key.
-        let constraint = |at: &usize| {
-            let text = export::constraint(&workload.constraints()[*at]).to_string();
-            text.replacen(site::FIELD, "site", 1)
-        };
-        let role = workload.role();
-        match self {
-            Obstacle::Mismatch(at) => format!("constraint `{}` does not match", constraint(at)),
-            Obstacle::Crowded(at) => {
-                format!("constraint `{}` allows no further instance", constraint(at))
-            }
-            Obstacle::Remote => {
-                "outside the masters' region, and no constraint selects a region".to_owned()
-            }
-            Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
-            Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
-            Obstacle::Unavailable(why) => format!("the agent is {}", why.as_str()),
-            Obstacle::Occupied => "an instance already runs there".to_owned(),
-            Obstacle::Short(scope, name, needed) => {
-                let (needed, most) = (quantity(name, *needed), with_unit(name, most));
-                match scope {
-                    Scope::Total if is_every_agent => {
-                        format!("needs {needed}, the largest agent has {most}")
-                    }
-                    Scope::Total => {
-                        format!("needs {needed}, the largest of these agents has {most}")
-                    }
-                    Scope::Role => format!(
-                        "needs {needed}, reservations leave at most {most} to role `{role}`"
-                    ),
-                    Scope::Free => format!("needs {needed}, at most {most} free"),
+        Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
+        Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
+        Obstacle::Unavailable(why) => format!("the agent is {}", why.as_str()),
+        Obstacle::Occupied => "an instance already runs there".to_owned(),
+        Obstacle::Short(scope, name, needed) => {
+            let (needed, most) = (quantity(name, *needed), with_unit(name, most));
+            match scope {
+                Scope::Total if is_every_agent => {
+                    format!("needs {needed}, the largest agent has {most}")
                 }
+                Scope::Total => {
+                    format!("needs {needed}, the largest of these agents has {most}")
+                }
+                Scope::Role => {
+                    format!("needs {needed}, reservations leave at most {most} to role `{role}`")
+                }
+                Scope::Free => format!("needs {needed}, at most {most} free"),
             }
-            Obstacle::Port(Scope::Total, port) => {
-                format!("host port {port} is outside the agent's port ranges")
-            }
-            Obstacle::Port(Scope::Role, port) => {
-                format!("host port {port} is not available to role `{role}`")
-            }
-            Obstacle::Port(Scope::Free, port) => format!("host port {port} is in use"),
-            Obstacle::NoDisk => "no free disk matches the type and size of a volume".to_owned(),
-            Obstacle::VolumesElsewhere => "the instance's volumes are on another agent".to_owned(),
-            Obstacle::Offered => {
-                "the free resources are offered to another framework; see `shoal offers`".to_owned()
-            }
+        }
+        Obstacle::Port(Scope::Total, port) => {
+            format!("host port {port} is outside the agent's port ranges")
+        }
+        Obstacle::Port(Scope::Role, port) => {
+            format!("host port {port} is not available to role `{role}`")
+        }
+        Obstacle::Port(Scope::Free, port) => format!("host port {port} is in use"),
+        Obstacle::ValuesTaken => "a requested range or set is not free".to_owned(),
+        Obstacle::AssignedElsewhere => "the instance must start on another agent".to_owned(),
+        Obstacle::NoDisk => "no free disk matches the type and size of a volume".to_owned(),
+        Obstacle::VolumesElsewhere => "the instance's volumes are on another agent".to_owned(),
+        Obstacle::Offered => {
+            "the free resources are offered to another framework; see `shoal offers`".to_owned()
         }
     }
 }

@@ -1,19 +1,21 @@
 //! Tries the placement of several definitions together.
 //!
 //! The instances that would be removed or replaced release their resources first. Services are then placed in the
-//! planner's order, round-robin over the agents.
+//! planner's order.
 
 use std::cmp::Reverse;
 
-use shoal_api::job::JobName;
-use shoal_api::service::{ServiceKind, TaskTemplate};
-use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::job::{JobName, JobSpec};
+use shoal_api::service::ServiceKind;
+use shoal_api::task::Demand;
+use shoal_api::{AgentId, Amount, InstanceId, Resource, Resources, ServiceId, ServiceSpec, Value};
 use shoal_builtin::Fleet;
+use shoal_builtin::placement::{ANY_INSTANCE, Filter, Fit, Needs, Obstacle, Search, Target};
 use shoal_builtin::services::{Fate, ServiceRow};
 use shoal_master::State;
 use shoal_v1::placement::{Forecast, Placement, Shortfall, Unplaced};
 
-use super::{Cluster, Siblings, Workload};
+use super::Cluster;
 use crate::limits::PLAN_ATTEMPTS;
 
 /// What would be applied.
@@ -24,7 +26,7 @@ pub struct Changes<'a> {
     /// The services that would be removed.
     pub removed: Vec<&'a ServiceRow>,
     /// The jobs that would be created or updated.
-    pub jobs: Vec<(JobName, TaskTemplate)>,
+    pub jobs: Vec<(JobName, JobSpec, Vec<Demand>)>,
 }
 
 /// A service's new definition.
@@ -40,7 +42,8 @@ pub struct Change<'a> {
 
 /// What would not fit if the changes were applied to `cluster`, which is a copy of `state`.
 pub fn forecast(state: &State, cluster: Cluster<'_>, mut changes: Changes<'_>) -> Forecast {
-    let mut trial = Trial::new(cluster);
+    let fleet = state.fleet();
+    let mut trial = Trial::new(cluster, &fleet);
     changes
         .services
         .sort_by_key(|change| (Reverse(change.spec.level()), change.id.clone()));
@@ -56,10 +59,15 @@ pub fn forecast(state: &State, cluster: Cluster<'_>, mut changes: Changes<'_>) -
         .clone()
         .map(|change| trial.keep(state, change))
         .collect();
+    // Resources were released since the last search.
+    trial.search = Search::new(&trial.cluster.agents);
     let mut unplaced = Vec::new();
     for ((change, kept), stalled) in services.zip(kept).zip(stalled) {
         let stalled = stalled.map(|placement| (Shortfall::Surge, placement));
-        let found = trial.place(&change.spec, &kept).or(stalled);
+        let outgrown = change
+            .old
+            .and_then(|row| trial.grow(&row.goal.spec, &change.spec, &kept));
+        let found = outgrown.or(trial.place(&change.spec, &kept)).or(stalled);
         unplaced.extend(found.map(|(shortfall, placement)| Unplaced {
             name: change.id.to_string(),
             shortfall,
@@ -67,19 +75,14 @@ pub fn forecast(state: &State, cluster: Cluster<'_>, mut changes: Changes<'_>) -
             placement,
         }));
     }
-    for (name, task) in &changes.jobs {
-        let workload = Workload::Job(task);
-        let siblings = trial.cluster.no_siblings(workload);
-        unplaced.extend(
-            trial
-                .obstacles(workload, &siblings)
-                .map(|placement| Unplaced {
-                    name: name.to_string(),
-                    shortfall: Shortfall::Run,
-                    may_preempt: false,
-                    placement,
-                }),
-        );
+    for (name, spec, demands) in &changes.jobs {
+        let mut filter = Filter::new(Needs::job(spec, demands), &fleet, []);
+        unplaced.extend(trial.obstacles(&mut filter).map(|placement| Unplaced {
+            name: name.to_string(),
+            shortfall: Shortfall::Run,
+            may_preempt: false,
+            placement,
+        }));
     }
     Forecast {
         unplaced,
@@ -96,19 +99,19 @@ fn placed(state: &State, row: &ServiceRow) -> Vec<(InstanceId, AgentId)> {
 }
 
 /// A cluster on which instances are placed and removed.
-#[derive(Debug)]
 pub(super) struct Trial<'a> {
     cluster: Cluster<'a>,
-    /// The agent at which the next search begins.
-    next: usize,
+    fleet: &'a dyn Fleet,
+    search: Search,
     attempts: usize,
 }
 
 impl<'a> Trial<'a> {
-    pub(super) fn new(cluster: Cluster<'a>) -> Trial<'a> {
+    pub(super) fn new(cluster: Cluster<'a>, fleet: &'a dyn Fleet) -> Trial<'a> {
         Trial {
+            search: Search::new(&cluster.agents),
             cluster,
-            next: 0,
+            fleet,
             attempts: 0,
         }
     }
@@ -116,7 +119,7 @@ impl<'a> Trial<'a> {
     fn position(&self, agent: AgentId) -> Option<usize> {
         self.cluster
             .agents
-            .binary_search_by_key(&agent, |one| one.id)
+            .binary_search_by_key(&agent, |one| one.target.agent)
             .ok()
     }
 
@@ -126,9 +129,9 @@ impl<'a> Trial<'a> {
             let mut held = fleet.available(*agent, Some(*instance));
             if let Some(at) = self.position(*agent)
                 && held.subtract(&fleet.available(*agent, None)).is_ok()
-                && self.cluster.agents[at].free.add(&held).is_ok()
+                && self.cluster.agents[at].target.free.add(&held).is_ok()
             {
-                self.cluster.charge(Workload::Service(&row.goal.spec), -1);
+                self.cluster.charge(&Needs::service(&row.goal.spec), -1);
             }
         }
     }
@@ -158,6 +161,41 @@ impl<'a> Trial<'a> {
         kept.into_iter().map(|(_, agent)| agent).collect()
     }
 
+    /// Enlarges the reservations of a service whose volumes are on `homes`. Returns what does not fit there, and why.
+    fn grow(
+        &mut self,
+        old: &ServiceSpec,
+        new: &ServiceSpec,
+        homes: &[AgentId],
+    ) -> Option<(Shortfall, Placement)> {
+        let more = new
+            .task
+            .resources
+            .iter()
+            .filter_map(|Resource { name, .. }| {
+                let more = new.task.resources.scalar(name).0 - old.task.resources.scalar(name).0;
+                (more > 0).then(|| Resource::plain(name, Value::Scalar(Amount(more))))
+            });
+        let more = Resources::from_list(more)
+            .ok()
+            .filter(|_| new.is_resident() && new.instances > 0)?;
+        let mut full = homes.to_vec();
+        full.retain(|agent| {
+            self.position(*agent)
+                .is_some_and(|at| self.cluster.agents[at].target.free.subtract(&more).is_err())
+        });
+        full.first()?;
+        let filter = Filter::new(Needs::new(&more, &[]), self.fleet, []);
+        let placement =
+            self.cluster
+                .summarize(&filter.needs, |it| match full.contains(&it.agent) {
+                    true => filter.check(ANY_INSTANCE, it).err().unwrap_or_default(),
+                    false => vec![(Obstacle::VolumesElsewhere, Amount(0))],
+                });
+        let (missing, wanted) = (full.len() as u32, new.instances.max(homes.len() as u32));
+        Some((Shortfall::Instances { missing, wanted }, placement))
+    }
+
     /// Why a rolling update could not start its first instance, if it may not stop an old one before that.
     fn surge(&mut self, state: &State, change: &Change<'_>) -> Option<Placement> {
         let (row, spec) = (change.old?, &change.spec);
@@ -172,34 +210,14 @@ impl<'a> Trial<'a> {
         if !must_surge {
             return None;
         }
-        let agents: Vec<AgentId> = old.iter().map(|placed| placed.agent).collect();
-        let siblings = self.siblings(spec, &agents);
-        self.obstacles(Workload::Service(spec), &siblings)
-    }
-
-    fn siblings<'s>(&self, spec: &'s ServiceSpec, agents: &[AgentId]) -> Siblings<'s>
-    where
-        'a: 's,
-    {
-        let mut siblings = self.cluster.no_siblings(Workload::Service(spec));
-        for at in agents.iter().filter_map(|agent| self.position(*agent)) {
-            self.add_sibling(spec, &mut siblings, at);
-        }
-        siblings
-    }
-
-    fn add_sibling(&self, spec: &ServiceSpec, siblings: &mut Siblings<'_>, at: usize) {
-        let agent = &self.cluster.agents[at];
-        siblings.spread.add(agent.info);
-        if spec.kind == ServiceKind::Everywhere {
-            siblings.occupied.insert(agent.id);
-        }
+        let agents = old.iter().map(|placed| placed.agent);
+        self.obstacles(&mut Filter::new(Needs::service(spec), self.fleet, agents))
     }
 
     /// The reasons, if no agent can start the next task. Offers to other frameworks do not last, so they do not count.
-    fn obstacles(&mut self, workload: Workload<'_>, siblings: &Siblings<'_>) -> Option<Placement> {
-        let fits = self.find(workload, siblings).is_some();
-        (!fits && self.attempts < PLAN_ATTEMPTS).then(|| self.cluster.explain(workload, siblings))
+    fn obstacles(&mut self, filter: &mut Filter<'_>) -> Option<Placement> {
+        let fits = self.find(filter).is_some();
+        (!fits && self.attempts < PLAN_ATTEMPTS).then(|| self.cluster.explain(filter))
     }
 
     /// Places the instances that a service needs besides those on `kept`. Returns what is missing, and why.
@@ -208,56 +226,44 @@ impl<'a> Trial<'a> {
         spec: &ServiceSpec,
         kept: &[AgentId],
     ) -> Option<(Shortfall, Placement)> {
-        let (workload, mut siblings) = (Workload::Service(spec), self.siblings(spec, kept));
+        let filter = || Filter::new(Needs::service(spec), self.fleet, kept.iter().copied());
         let wanted = match spec.kind == ServiceKind::Everywhere && spec.instances > 0 {
-            true => self.matching_agents(spec, kept).max(1),
+            true => (kept.len() as u32 + self.vacant_agents(filter())).max(1),
             false => spec.instances,
         };
+        let mut filter = filter();
         for count in kept.len() as u32..wanted {
-            let Some(at) = self.find(workload, &siblings) else {
-                let missing = wanted - count;
-                let placement = self.obstacles(workload, &siblings)?;
+            let Some((at, fit)) = self.find(&mut filter) else {
+                let (missing, placement) = (wanted - count, self.obstacles(&mut filter)?);
                 return Some((Shortfall::Instances { missing, wanted }, placement));
             };
-            let free = &mut self.cluster.agents[at].free;
-            let taken = workload.claim(free).expect("the instance fits");
-            free.subtract(&taken).expect("the claim is free");
-            self.cluster.charge(workload, 1);
-            self.add_sibling(spec, &mut siblings, at);
-            self.next = at + 1;
+            self.cluster.agents[at].target.take(&fit, &mut filter);
+            self.cluster.charge(&filter.needs, 1);
         }
         None
     }
 
-    /// How many instances a system service would have if every agent had room.
-    fn matching_agents(&self, spec: &ServiceSpec, kept: &[AgentId]) -> u32 {
-        let mut siblings = self.siblings(spec, kept);
-        for at in 0..self.cluster.agents.len() {
-            if self.is_eligible(at, Workload::Service(spec), &siblings) {
-                self.add_sibling(spec, &mut siblings, at);
+    /// How many more instances a system service would have if every agent had room.
+    fn vacant_agents(&self, mut filter: Filter<'_>) -> u32 {
+        let mut count = 0;
+        for one in &self.cluster.agents {
+            let Target { agent, info, .. } = one.target;
+            if one.unavailable.is_none() && filter.allows(ANY_INSTANCE, agent, info) {
+                filter.add(agent, info);
+                count += 1;
             }
         }
-        siblings.occupied.len() as u32
+        count
     }
 
-    fn is_eligible(&self, at: usize, workload: Workload<'_>, siblings: &Siblings<'_>) -> bool {
-        let agent = &self.cluster.agents[at];
-        agent.unavailable.is_none()
-            && agent.supports(workload)
-            && !siblings.occupied.contains(&agent.id)
-            && siblings.spread.allows(agent.info)
-    }
-
-    /// The next agent that can start a task.
-    fn find(&mut self, workload: Workload<'_>, siblings: &Siblings<'_>) -> Option<usize> {
-        if self.attempts >= PLAN_ATTEMPTS || !self.cluster.over_quota(workload).is_empty() {
+    /// The agent on which the planner would start the next task.
+    fn find(&mut self, filter: &mut Filter<'_>) -> Option<(usize, Fit)> {
+        if self.attempts >= PLAN_ATTEMPTS || !self.cluster.over_quota(&filter.needs).is_empty() {
             return None;
         }
-        let count = self.cluster.agents.len();
-        (self.next..count).chain(0..self.next).find(|at| {
+        (self.search).find(&self.cluster.agents, filter, ANY_INSTANCE, |_, _| {
             self.attempts += 1;
-            self.is_eligible(*at, workload, siblings)
-                && workload.claim(&self.cluster.agents[*at].free).is_some()
+            true
         })
     }
 }

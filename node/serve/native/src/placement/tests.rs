@@ -1,12 +1,14 @@
 //! Reasons and trial placements on small clusters.
 
 use serde_json::{Value, json};
-use shoal_api::{HostPort, Name, NodeId, Origin, ServiceSpec};
+use shoal_api::{AgentInfo, HostPort, Name, NodeId, Origin, ServiceSpec};
 use shoal_marathon::App;
 use shoal_v1::placement::Shortfall;
 
 use super::plan::Trial;
 use super::*;
+
+static NO_REGION: Vec<(AgentId, AgentInfo)> = Vec::new();
 
 fn infos(resources: &[&str]) -> Vec<AgentInfo> {
     let all = resources
@@ -25,13 +27,15 @@ fn infos(resources: &[&str]) -> Vec<AgentInfo> {
 
 fn idle(infos: &[AgentInfo]) -> Cluster<'_> {
     let agents = infos.iter().zip(1..).map(|(info, number)| Agent {
-        id: AgentId {
-            origin: Origin(1),
-            number,
+        target: Target {
+            agent: AgentId {
+                origin: Origin(1),
+                number,
+            },
+            info,
+            free: info.resources.clone(),
         },
-        info,
         unavailable: None,
-        free: info.resources.clone(),
         offered: Resources::new(),
     });
     Cluster {
@@ -51,8 +55,7 @@ fn spec(fields: Value) -> ServiceSpec {
 
 fn explain(cluster: &Cluster<'_>, fields: Value) -> Placement {
     let spec = spec(fields);
-    let workload = Workload::Service(&spec);
-    cluster.explain(workload, &cluster.no_siblings(workload))
+    cluster.explain(&Filter::new(Needs::service(&spec), &NO_REGION, []))
 }
 
 /// One line for each reason; `!` marks a permanent one.
@@ -73,7 +76,7 @@ fn lines(placement: &Placement) -> Vec<String> {
 fn every_reason_is_given_and_permanent_ones_come_first() {
     let infos = infos(&["cpus:2;mem:1024", "cpus:2;mem:512"]);
     let mut cluster = idle(&infos);
-    cluster.agents[0].free = Resources::parse("cpus:0.5;mem:1000").unwrap();
+    cluster.agents[0].target.free = Resources::parse("cpus:0.5;mem:1000").unwrap();
     cluster.agents[1].unavailable = Some(Unavailable::Drained);
     let constraints = json!([["hostname", "LIKE", ".*1"]]);
     let found = explain(
@@ -99,7 +102,7 @@ fn ports_reservations_offers_and_quota_are_named() {
         "cpus(db):2;mem:64;ports:[90-91]",
     ]);
     let mut cluster = idle(&infos);
-    cluster.agents[0].free = Resources::parse("cpus:2;mem:64;ports:[81-81]").unwrap();
+    cluster.agents[0].target.free = Resources::parse("cpus:2;mem:64;ports:[81-81]").unwrap();
     let fixed = json!({ "portDefinitions": [{ "port": 80 }], "requirePorts": true });
     let expected = [
         "!a2: host port 80 is outside the agent's port ranges",
@@ -109,11 +112,11 @@ fn ports_reservations_offers_and_quota_are_named() {
     assert_eq!(lines(&explain(&cluster, fixed)), expected);
 
     cluster.agents.truncate(1);
-    cluster.agents[0].offered = cluster.agents[0].free.clone();
+    cluster.agents[0].offered = cluster.agents[0].target.free.clone();
     let mut limits = Amounts::new();
     limits.set(&"cpus".into(), Amount(1500));
     cluster.quotas.insert(Role::any(), (limits, Amounts::new()));
-    cluster.charge(Workload::Service(&spec(json!({}))), 1);
+    cluster.charge(&Needs::service(&spec(json!({}))), 1);
     let expected = [
         "a1: the free resources are offered to another framework; see `shoal offers`",
         ": needs 1 CPU, role `*` uses 1 of its quota of 1.5",
@@ -124,7 +127,7 @@ fn ports_reservations_offers_and_quota_are_named() {
 #[test]
 fn the_services_of_a_plan_share_the_capacity() {
     let infos = infos(&["cpus:2;mem:1024", "cpus:2;mem:1024"]);
-    let mut trial = Trial::new(idle(&infos));
+    let mut trial = Trial::new(idle(&infos), &NO_REGION);
     let three = spec(json!({ "instances": 3 }));
     assert_eq!(trial.place(&three, &[]), None);
     let (shortfall, placement) = trial.place(&three, &[]).unwrap();
@@ -143,7 +146,9 @@ fn a_plan_counts_instances_against_constraints() {
     let infos = infos(&["cpus:8;mem:1024", "cpus:8;mem:1024", "cpus:0.5;mem:1024"]);
     let unique =
         spec(json!({ "instances": 4, "cpus": 0.5, "constraints": [["hostname", "UNIQUE"]] }));
-    let (shortfall, placement) = Trial::new(idle(&infos[..2])).place(&unique, &[]).unwrap();
+    let (shortfall, placement) = Trial::new(idle(&infos[..2]), &NO_REGION)
+        .place(&unique, &[])
+        .unwrap();
     assert_eq!(
         shortfall,
         Shortfall::Instances {
@@ -157,7 +162,9 @@ fn a_plan_counts_instances_against_constraints() {
     );
 
     let system = spec(json!({ "labels": { "SHOAL_KIND": "everywhere" } }));
-    let (shortfall, _) = Trial::new(idle(&infos)).place(&system, &[]).unwrap();
+    let (shortfall, _) = Trial::new(idle(&infos), &NO_REGION)
+        .place(&system, &[])
+        .unwrap();
     assert_eq!(
         shortfall,
         Shortfall::Instances {

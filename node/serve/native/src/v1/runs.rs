@@ -6,17 +6,22 @@ use http::StatusCode;
 use shoal_agent::image::ImageName;
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::standing::Priority;
-use shoal_api::{AgentId, Command, Image, Resources, RunId, RunRefusal, RunSpec, Slot, SlotState};
+use shoal_api::task::Demand;
+use shoal_api::{
+    AgentId, Command, Image, Resources, Role, RunId, RunRefusal, RunSpec, Slot, SlotState,
+};
 use shoal_auth::authorize::{List, Object};
 use shoal_auth::workload::Workload;
 use shoal_client::secrets::RunSecret;
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request, State};
+use shoal_serve_core::authorization::demanded_role;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunTask};
+use shoal_workload::model::Constraint;
 
 use super::{Call, Outcome, allowed, done, listing, refusal, unexpected};
-use crate::limits::{COMMAND_BYTES, RUN_SECRET_PLACE_BYTES, RUN_SECRETS};
+use crate::limits::{COMMAND_BYTES, RUN_CONSTRAINTS, RUN_SECRET_PLACE_BYTES, RUN_SECRETS};
 
 fn spec(run: NewRun) -> Result<RunSpec, String> {
     if run.name.is_empty() {
@@ -74,6 +79,28 @@ fn spec(run: NewRun) -> Result<RunSpec, String> {
     })
 }
 
+/// The role and the constraints of a run.
+fn demands(run: &NewRun) -> Result<Vec<Demand>, String> {
+    let mut demands = Vec::new();
+    if let Some(name) = run.role.as_deref().filter(|name| *name != "*") {
+        let role = Role::new(name).map_err(|why| format!("invalid role: {why}"))?;
+        demands.push(Demand::Role(role));
+    }
+    if run.constraints.len() > RUN_CONSTRAINTS {
+        return Err(format!(
+            "a run can have at most {RUN_CONSTRAINTS} constraints"
+        ));
+    }
+    if !run.constraints.is_empty() {
+        let all = serde_json::from_value(run.constraints.clone().into());
+        let all: Vec<Constraint> = all.map_err(|why| why.to_string())?;
+        demands.push(Demand::Constraints(
+            all.iter().map(Constraint::compile).collect(),
+        ));
+    }
+    Ok(demands)
+}
+
 fn secrets(given: &[RunSecret]) -> Result<Vec<Secret>, String> {
     if given.len() > RUN_SECRETS {
         return Err(format!("a run can have at most {RUN_SECRETS} secrets"));
@@ -127,8 +154,7 @@ fn resources(text: &str) -> Result<Resources, String> {
     match resources.iter().find(|resource| resource.terms.is_some()) {
         None => Ok(resources),
         Some(reserved) => Err(format!(
-            "resource '{reserved}' is reserved, but a run uses only unreserved resources: omit \
-             the (ROLE)"
+            "resource '{reserved}' names a reservation: omit the (ROLE), and set `role` instead"
         )),
     }
 }
@@ -141,6 +167,7 @@ impl Call<'_> {
         };
         let run: NewRun = self.json()?;
         let secrets = secrets(&run.secrets).map_err(bad)?;
+        let demands = demands(&run).map_err(bad)?;
         let mut spec = spec(run).map_err(bad)?;
         if let Some(prefix) = self
             .caller
@@ -156,10 +183,11 @@ impl Call<'_> {
             secrets: &secrets,
             ..Workload::of_user(user)
         }))?;
+        allowed(demanded_role(&self.api.policy, self.caller, &demands))?;
         let (name, count) = (Arc::clone(&spec.name), spec.count);
-        let request = match secrets.is_empty() {
+        let request = match secrets.is_empty() && demands.is_empty() {
             true => Request::CreateRun(Box::new(spec)),
-            false => Request::CreateRunWithSecrets(Box::new(spec), secrets),
+            false => Request::CreateRunWith(Box::new(spec), secrets, demands),
         };
         match self.master.ask(request).await {
             Answer::RunCreated(run) => {
@@ -174,6 +202,7 @@ impl Call<'_> {
             Answer::Done
             | Answer::State(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_)
             | Answer::Explained(_) => Err(Box::new(unexpected())),
         }
@@ -211,6 +240,8 @@ impl Call<'_> {
             if !self.sight().covers_name(name) {
                 return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
             }
+            let demands = view.state.runs.demands_of(run);
+            allowed(demanded_role(&self.api.policy, self.caller, demands))?;
             let user = user_of(&view.state, run);
             allowed(
                 self.caller

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use shoal_api::{FrameworkId, Role, SlotState, TaskId};
+use shoal_builtin::placement::{ANY_INSTANCE, Needs};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Request, State, is_built_in, runs_framework};
 use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
@@ -52,6 +53,7 @@ impl Call<'_> {
             | Answer::State(_)
             | Answer::RunCreated(_)
             | Answer::Deployed(_)
+            | Answer::Batch(_)
             | Answer::File(_) => Err(Box::new(unexpected())),
         }
     }
@@ -99,17 +101,19 @@ fn waiting(
     if !matches!(row.state, SlotState::Waiting) || !seen.run(slot.run) {
         return None;
     }
-    let wanted = &state.runs.run(slot.run)?.spec.resources;
+    let spec = &state.runs.run(slot.run)?.spec;
+    let needs = Needs::run(spec, state.runs.demands_of(slot.run));
+    let fits = |resources| needs.fit(resources, ANY_INSTANCE).is_some();
     let connected = || state.offers.agents().filter(|(_, row)| row.is_connected());
-    let large = connected().filter(|(_, row)| row.info.resources.contains(wanted));
-    let free = connected().filter(|(_, row)| row.free.contains(wanted));
+    let large = connected().filter(|(_, row)| fits(&row.info.resources));
+    let free = connected().filter(|(_, row)| fits(&row.free));
     Some(TaskDiagnosis {
         id: name.to_owned(),
-        resources: wanted.to_string(),
+        resources: spec.resources.to_string(),
         agents: connected().count() as u32,
         large_enough: large.count() as u32,
         free_enough: free.count() as u32,
-        placement: inspector.placement_of_run(wanted),
+        placement: inspector.placement_of_run(slot.run),
     })
 }
 
@@ -188,7 +192,7 @@ fn quota(state: &State, top: &Role) -> Option<QuotaDiagnosis> {
 
 /// The number of agents whose confinement excludes a framework. The allocator counts them under its constraints.
 fn confined(state: &State, framework: &FrameworkId) -> u32 {
-    if is_built_in(framework) && *framework != runs_framework() {
+    if is_built_in(framework) {
         return 0;
     }
     let agents = state.offers.agents();

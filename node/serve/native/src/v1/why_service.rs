@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{ServiceId, TaskState};
-use shoal_builtin::services::{
-    Fate, Moment, Obstacle, Placed, RoomGiven, RoomMade, ServiceRow, obstacles,
-};
+use shoal_builtin::placement::Cause;
+use shoal_builtin::services::{Fate, Moment, Placed, RoomGiven, RoomMade, ServiceRow, obstacles};
 use shoal_builtin::{Fleet, Services};
 use shoal_master::{State, View, is_within_quota};
 use shoal_serve_core::visibility::Seen;
@@ -133,8 +132,8 @@ fn agents(state: &State, id: &ServiceId) -> AgentObstacles {
             None if !fleet.is_schedulable(*agent) => "not_schedulable",
             None if has_quota => "free_enough",
             None => "quota_limit",
-            Some(Obstacle::Constraint) => "excluded_by_constraints",
-            Some(Obstacle::Scarce(name)) => name,
+            Some(Cause::Constraint) => "excluded_by_constraints",
+            Some(Cause::Scarce(name)) => name,
         };
         *counts.entry(name.to_owned()).or_default() += 1;
     }

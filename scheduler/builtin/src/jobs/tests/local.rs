@@ -50,7 +50,7 @@ impl World {
         let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
         let (mut ends, time) = (Vec::new(), self.now.time);
         for job in self.jobs.locals().collect::<Vec<u64>>() {
-            if let Some(order) = self.jobs.repin(job, &there, |_| true, None, time) {
+            if let Some(order) = self.jobs.repin(job, &there, &infos.to_vec(), time) {
                 ends.extend(self.apply(JobsCommand::Pin(order.clone())).unwrap());
                 assert_eq!(self.apply(JobsCommand::Pin(order)), Ok(Vec::new()));
             }
@@ -250,13 +250,8 @@ fn a_job_comes_to_an_agent_by_its_own_offer() {
         role: Role::any(),
         resources: info.resources.clone(),
     };
-    let plan = place(
-        &world.jobs,
-        [&offer],
-        |_| Some(&info),
-        |_| FormatLevel::NEWEST,
-        None,
-    );
+    let fleet = vec![(other(), info)];
+    let plan = place(&world.jobs, &fleet, [&offer], |_| FormatLevel::NEWEST);
     assert_eq!((plan.placements.len(), plan.unplaced), (1, 1));
     let [pin] = plan.placements[0].claims[..] else {
         panic!("{plan:?}");
@@ -299,12 +294,16 @@ fn a_job_uses_a_remote_agent_only_if_a_constraint_asks_for_it() {
         };
         let there = BTreeMap::from([(other(), candidate)]);
         let (number, time) = (world.jobs.locals().next().unwrap(), world.now.time);
-        let repin = |region| world.jobs.repin(number, &there, |_| true, region, time);
-        assert_eq!(repin(Some("home")).iter().count(), placed);
-        let order = repin(None).unwrap();
+        let at_home = crate::services::tests::Agents {
+            list: vec![(other(), far.clone())],
+            cordoned: [].into(),
+        };
+        let repin = |fleet: &dyn crate::Fleet| world.jobs.repin(number, &there, fleet, time);
+        assert_eq!(repin(&at_home).iter().count(), placed);
+        let order = repin(&at_home.list).unwrap();
         world.apply(JobsCommand::Pin(order)).unwrap();
         let level = |_: &AgentInfo| FormatLevel::NEWEST;
-        let plan = place(&world.jobs, [&offer], |_| Some(&far), level, Some("home"));
+        let plan = place(&world.jobs, &at_home, [&offer], level);
         assert_eq!(plan.placements.len(), placed);
     }
 }

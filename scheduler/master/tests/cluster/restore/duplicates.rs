@@ -10,7 +10,7 @@ use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 
 use super::*;
 
-fn local_job() -> Request {
+pub(crate) fn local_job() -> Request {
     let now = Timestamp::default();
     let spec = JobSpec {
         task: web(1, 1).task,

@@ -14,7 +14,6 @@ use super::super::jobs::describe;
 use super::nodes::subject;
 use super::{Inspector, blocker, problem};
 use crate::limits::{STATUS_HISTORY, STATUS_STALLED};
-use crate::placement::Workload;
 
 impl Inspector<'_> {
     /// Summarizes the visible jobs, and adds their problems.
@@ -93,10 +92,7 @@ impl Inspector<'_> {
         .ok()?;
         let row = jobs.job(&name).filter(|row| sees(self.sight, &name, row))?;
         let (summary, placement) = self.examine_job(&name, row, problems);
-        let hopeless = || {
-            self.placement_alone(Workload::Job(&row.spec.task))
-                .filter(|found| found.permanent)
-        };
+        let hopeless = || self.placement_of_job(row).filter(|found| found.permanent);
         let mut runs: Vec<RunStatus> = jobs.history_of(row.number).iter().map(ended).collect();
         runs.drain(..runs.len().saturating_sub(STATUS_HISTORY));
         runs.extend(
@@ -138,9 +134,7 @@ impl Inspector<'_> {
         let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
         let is_unheld = describe::lacks_holder(jobs, row);
         let is_pending = is_unheld || stages().any(|stage| *stage == Stage::Waiting);
-        let placement = is_pending
-            .then(|| self.placement_alone(Workload::Job(&row.spec.task)))
-            .flatten();
+        let placement = is_pending.then(|| self.placement_of_job(row)).flatten();
         let last = jobs.history_of(row.number).last().map(ended);
         let is_enabled = row.spec.switch == Switch::On;
         let argument = shell_word(name.as_str());

@@ -16,8 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
-use shoal_api::Resources;
+use shoal_api::RunId;
 use shoal_auth::authorize::Sight;
+use shoal_builtin::jobs::JobRow;
+use shoal_builtin::placement::{Filter, Needs};
 use shoal_host::telemetry::metrics::catalogue::conditions::Condition;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Site, View};
@@ -29,7 +31,7 @@ use shoal_v1::status::{Detail, Overview, Problem, Severity};
 
 use super::{Call, Outcome, listing};
 use crate::limits::STATUS_ANALYSES;
-use crate::placement::{Cluster, Workload};
+use crate::placement::Cluster;
 
 impl Call<'_> {
     pub(super) async fn status(&self, route: StatusRoute) -> Outcome {
@@ -156,14 +158,17 @@ impl<'a> Inspector<'a> {
         (done < STATUS_ANALYSES).then(|| self.cluster.get_or_init(|| self.new_cluster()))
     }
 
-    fn placement_alone(&self, workload: Workload<'_>) -> Option<Placement> {
-        let cluster = self.cluster()?;
-        Some(cluster.explain(workload, &cluster.no_siblings(workload)))
+    fn placement_of_job(&self, row: &JobRow) -> Option<Placement> {
+        let (state, cluster) = (&self.view.state, self.cluster()?);
+        let needs = Needs::job(&row.spec, state.jobs.demands_of(row.number));
+        Some(cluster.explain(&Filter::new(needs, &state.fleet(), [])))
     }
 
     /// Where a task of `shoal run` can start.
-    pub(super) fn placement_of_run(&self, resources: &Resources) -> Option<Placement> {
-        self.placement_alone(Workload::Run(resources))
+    pub(super) fn placement_of_run(&self, run: RunId) -> Option<Placement> {
+        let state = &self.view.state;
+        let filter = state.runs.filter(run, state.runs.run(run)?, &state.fleet());
+        Some(self.cluster()?.explain(&filter))
     }
 }
 

@@ -5,7 +5,8 @@ use shoal_api::ServiceId;
 use shoal_chronos::Dialect;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::App;
-use shoal_v1::placement::{Plan, PlanRequest, PlannedService};
+use shoal_v1::placement::{PlanRequest, PlannedService};
+use shoal_v1::services::Plan;
 
 use super::super::apply::{Foreign, Planner, aside};
 use super::super::{Call, Outcome, allowed, put_age};

@@ -6,9 +6,8 @@ use std::time::Duration;
 use shoal_api::service::{DeploymentId, ServiceKind};
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
 use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
-use shoal_builtin::services::{
-    DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, feasibility,
-};
+use shoal_builtin::placement::Needs;
+use shoal_builtin::services::{DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow};
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
 use shoal_offers::Presence;
@@ -21,7 +20,6 @@ use super::{Inspector, blocker, problem, sites};
 use crate::limits::{
     STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_RECONNECT, STATUS_SLOW_ROLLOUT,
 };
-use crate::placement::{Siblings, Workload};
 
 pub(super) type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
 
@@ -111,24 +109,12 @@ impl<'a> Inspector<'a> {
 
     fn placement(&self, row: &ServiceRow) -> Option<Placement> {
         let (state, spec) = (&self.view.state, &*row.goal.spec);
-        let instances = || {
-            state
-                .services
-                .instances_of(row.number)
-                .map(|(_, one)| one.placed())
-        };
-        instances().find(Option::is_none)?;
+        let mut instances = state.services.instances_of(row.number);
+        instances.find(|(_, one)| one.placed().is_none())?;
         let (cluster, fleet) = (self.cluster()?, state.fleet());
         let now = Moment::new(self.view.time, shoal_host::clock::calendar());
-        let occupied = instances()
-            .flatten()
-            .filter(|_| spec.kind == ServiceKind::Everywhere);
-        let siblings = Siblings {
-            spread: feasibility::spread(&state.services, row, now.with(&fleet)),
-            occupied: occupied.map(|placed| placed.agent).collect(),
-            volumes: feasibility::volume_agents(&state.services, row, &fleet),
-        };
-        Some(cluster.explain(Workload::Service(spec), &siblings))
+        let diagnose = state.services.diagnose(row, now.with(&fleet));
+        Some(cluster.summarize(&Needs::service(spec), diagnose))
     }
 
     /// The newest visible deployment of each service, by the service's number.

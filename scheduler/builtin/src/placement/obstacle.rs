@@ -1,0 +1,133 @@
+//! The reasons that keep a task off an agent.
+
+use std::sync::Arc;
+
+use shoal_api::Amount;
+
+/// Why an agent accepts no new task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unavailable {
+    /// It has no session with a master.
+    Disconnected,
+    /// Its disk is full or read-only.
+    DiskFull,
+    /// Its tasks are being moved or stopped.
+    Draining,
+    /// Its drain has finished.
+    Drained,
+    /// An operator stopped scheduling on it.
+    Cordoned,
+}
+
+impl Unavailable {
+    /// The words that follow "the agent is".
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Unavailable::Disconnected => "disconnected",
+            Unavailable::DiskFull => "out of disk space",
+            Unavailable::Draining => "draining",
+            Unavailable::Drained => "drained",
+            Unavailable::Cordoned => "cordoned",
+        }
+    }
+}
+
+/// Which of an agent's resources are too few.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// All that it has.
+    Total,
+    /// Those that the reservations leave to the role.
+    Role,
+    /// Those of the role that no task uses.
+    Free,
+}
+
+/// One reason, in the order in which reasons are shown.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The agent's attributes violate the constraint at this position.
+    Mismatch(usize),
+    /// The agent is outside the masters' region.
+    Remote,
+    /// The agent accepts only work that names its site.
+    Confined,
+    /// The agent is too old to decode the task.
+    Outdated,
+    /// The agent accepts no new task, so it makes no offers.
+    Unavailable(Unavailable),
+    /// The other instances leave no room under the constraint at this position.
+    Crowded(usize),
+    /// The agent has an instance of the system service.
+    Occupied,
+    /// The instance belongs to another agent, or migrates away from this one.
+    AssignedElsewhere,
+    /// The agent has less than this amount of a resource.
+    Short(Scope, Arc<str>, Amount),
+    /// The agent lacks this host port.
+    Port(Scope, u16),
+    /// A requested range or set is not free.
+    ValuesTaken,
+    /// No PATH or MOUNT disk matches a volume.
+    NoDisk,
+    /// The instance's volumes are on another agent.
+    VolumesElsewhere,
+    /// The resources are offered to an external framework.
+    Offered,
+}
+
+impl Obstacle {
+    /// Whether it would also apply to an idle cluster.
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Obstacle::Mismatch(_) | Obstacle::Remote | Obstacle::Confined | Obstacle::Outdated => {
+                true
+            }
+            Obstacle::Short(scope, ..) | Obstacle::Port(scope, _) => *scope == Scope::Total,
+            Obstacle::Unavailable(_)
+            | Obstacle::Crowded(_)
+            | Obstacle::Occupied
+            | Obstacle::AssignedElsewhere
+            | Obstacle::ValuesTaken
+            | Obstacle::NoDisk
+            | Obstacle::VolumesElsewhere
+            | Obstacle::Offered => false,
+        }
+    }
+}
+
+/// A summary of an agent's obstacles, as Marathon reports them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// A rule excludes the agent.
+    Constraint,
+    /// Too little of this resource is free. `volumes` are those that the instance must return to.
+    Scarce(&'static str),
+}
+
+impl Cause {
+    /// The first cause in Marathon's order, if there is an obstacle.
+    pub fn of(obstacles: &[(Obstacle, Amount)]) -> Option<Cause> {
+        let scalars = || (2..).zip(["cpus", "mem", "disk", "gpus"]);
+        let ports = (u8::MAX, Cause::Scarce("ports"));
+        let causes = obstacles.iter().map(|(obstacle, _)| match obstacle {
+            Obstacle::Mismatch(_)
+            | Obstacle::Remote
+            | Obstacle::Confined
+            | Obstacle::Outdated
+            | Obstacle::Unavailable(_)
+            | Obstacle::Crowded(_)
+            | Obstacle::Occupied
+            | Obstacle::AssignedElsewhere
+            | Obstacle::Offered => (0, Cause::Constraint),
+            Obstacle::VolumesElsewhere => (1, Cause::Scarce("volumes")),
+            Obstacle::NoDisk => (1, Cause::Scarce("disk")),
+            Obstacle::Short(_, name, _) => {
+                let known = scalars().find(|(_, own)| **own == **name);
+                known.map_or(ports, |(rank, name)| (rank, Cause::Scarce(name)))
+            }
+            Obstacle::Port(..) | Obstacle::ValuesTaken => ports,
+        });
+        causes.min().map(|(_, cause)| cause)
+    }
+}
