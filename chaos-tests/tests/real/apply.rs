@@ -49,3 +49,35 @@ fn a_file_is_saved_completely_or_not_at_all() {
     }
     cluster.end();
 }
+
+#[test]
+fn a_viewer_plans_within_its_prefix_and_cannot_apply() {
+    let cluster = Cluster::start_by(1, 1, &["--tls"], &[]);
+    let (path, token) = (cluster.scratch("shop.toml"), cluster.scratch("token"));
+    let name = path.to_str().unwrap();
+    let created = cluster.run(&[
+        "token",
+        "create",
+        "review",
+        "--role=viewer",
+        "--prefix=/shop",
+        "-o=json",
+    ]);
+    let created: serde_json::Value = serde_json::from_str(&created).unwrap();
+    fs::write(&token, created["token"].as_str().unwrap()).unwrap();
+    let viewer =
+        |command| cluster.output(&[command, name, "--token-file", token.to_str().unwrap()]);
+    fs::write(&path, "service.'shop/web'.command = 'exec sleep 1000'").unwrap();
+    cluster.run(&["apply", "--wait", name]);
+
+    fs::write(&path, "service.'shop/web'.command = 'exec sleep 2000'").unwrap();
+    let plan = viewer("plan");
+    assert!(
+        String::from_utf8_lossy(&plan.stdout).contains("1 replaced"),
+        "{plan:?}"
+    );
+    assert!(!viewer("apply").status.success());
+    fs::write(&path, "service.other.command = 'true'").unwrap();
+    assert!(!viewer("plan").status.success());
+    cluster.end();
+}

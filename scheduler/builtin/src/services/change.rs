@@ -540,7 +540,7 @@ impl Services {
 
     /// Says how many instances services get whose author does not alone say it. What is on every agent keeps its
     /// number, which only the agents change.
-    pub(super) fn count(&self, changes: &mut [ServiceChange]) {
+    pub fn count(&self, changes: &mut [ServiceChange]) {
         for change in changes {
             let is_kept = matches!(change.wanted, Wanted::Kept(_));
             let Some(spec) = change.wanted.spec_mut().filter(|spec| spec.instances > 0) else {

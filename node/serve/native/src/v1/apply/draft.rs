@@ -32,7 +32,7 @@ pub struct Planner {
     pub(super) api: Arc<Api>,
     pub(super) caller: Caller,
     pub(super) view: View,
-    now: Moment,
+    pub(super) now: Moment,
 }
 
 /// A request that the ledger would accept.

@@ -6,6 +6,7 @@
 mod deployments;
 mod draft;
 mod plan;
+mod preview;
 mod refusal;
 
 use std::sync::Arc;

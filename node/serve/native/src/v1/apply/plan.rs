@@ -19,10 +19,10 @@ use shoal_serve_core::visibility::sees;
 use shoal_serve_core::{changes, listing};
 use shoal_spec::apply::{Apply, Outcome, differing_keys};
 use shoal_spec::export::Specs;
-use shoal_v1::placement::{Forecast, Plan};
-use shoal_v1::services::{PlannedChange, PlannedInstances};
+use shoal_v1::placement::Forecast;
+use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
 
-use super::draft::Planner;
+use super::draft::{Planner, may_deploy};
 use super::refusal::Refusal;
 use crate::placement::Cluster;
 use crate::placement::plan::{Change, Changes, forecast};
@@ -45,8 +45,14 @@ impl Planner {
     /// # Errors
     /// What `shoal apply` would be refused with.
     pub fn plan(&self, request: &Apply, mut all: Foreign) -> Result<Plan, Refusal> {
-        let draft = self.draft(request, std::mem::take(&mut all.jobs))?;
-        self.check_marathon(request, &all)?;
+        let jobs = std::mem::take(&mut all.jobs);
+        let draft = if may_deploy(&self.api, &self.caller).is_ok() {
+            let draft = self.draft(request, jobs)?;
+            self.check_marathon(request, &all)?;
+            draft
+        } else {
+            self.preview(request, jobs)?
+        };
         let (view, sight) = (&self.view, self.api.policy.sight(&self.caller));
         let (outcomes, mut changes) = (draft.outcomes, Vec::new());
         for change in draft.services {
@@ -103,7 +109,7 @@ impl Planner {
         forecast(&self.view.state, cluster, changes)
     }
 
-    fn visible(&self, id: &ServiceId) -> Option<&ServiceRow> {
+    pub(super) fn visible(&self, id: &ServiceId) -> Option<&ServiceRow> {
         let row = self.view.state.services.service(id);
         row.filter(|row| self.api.policy.sight(&self.caller).service(id, &row.spec))
     }
