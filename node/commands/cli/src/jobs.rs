@@ -1,8 +1,5 @@
 //! `shoal jobs` and `shoal job`: tasks that run at times, through Chronos' API and our own.
 
-use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Map, Value, json};
@@ -274,58 +271,6 @@ fn graph(client: &Client, form: OutputForm, written: GraphForm) -> Result<(), Fa
     print_text(&String::from_utf8_lossy(&answer.body))
 }
 
-/// Definitions in an order in which jobs come after those that they wait for.
-///
-/// # Errors
-/// Some wait for each other.
-pub fn parents_first<T: Borrow<Value>>(mut open: Vec<T>) -> Result<Vec<T>, Failure> {
-    let mut sorted = Vec::with_capacity(open.len());
-    while !open.is_empty() {
-        let names: BTreeSet<String> = open
-            .iter()
-            .map(|job| text_at(job.borrow(), "/name"))
-            .collect();
-        let waits = |job: &T| {
-            let parents = job.borrow()["parents"].as_array().into_iter().flatten();
-            let mut parents = parents.filter_map(Value::as_str);
-            parents.any(|parent| names.contains(parent))
-        };
-        let (later, ready): (Vec<T>, Vec<T>) = open.into_iter().partition(waits);
-        if ready.is_empty() {
-            let way = circle(later.iter().map(T::borrow));
-            let (job, way) = (&way[0], way.join(" -> "));
-            let why = format!("job '{job}' would depend on itself: {way}");
-            return Err(Failure::new(Exit::Usage, why, ""));
-        }
-        sorted.extend(ready);
-        open = later;
-    }
-    Ok(sorted)
-}
-
-/// The way from a job over those that wait for it back to itself. Each of these jobs waits for one of them.
-fn circle<'a>(jobs: impl Iterator<Item = &'a Value>) -> Vec<String> {
-    let parents: BTreeMap<String, &Value> = jobs
-        .map(|job| (text_at(job, "/name"), &job["parents"]))
-        .collect();
-    let mut way: Vec<String> = parents.keys().take(1).cloned().collect();
-    while let Some(all) = way.last().and_then(|job| parents.get(job)) {
-        let mut all = all.as_array().into_iter().flatten();
-        let Some(next) = all.find_map(|parent| parents.get_key_value(parent.as_str()?)) else {
-            break;
-        };
-        let next = next.0.clone();
-        let first = way.iter().position(|job| *job == next);
-        way.push(next);
-        if let Some(first) = first {
-            way.drain(..first);
-            break;
-        }
-    }
-    way.reverse();
-    way
-}
-
 /// The job of that name, if there is one.
 pub(crate) fn known(client: &Client, name: &str) -> Result<Option<JobInfo>, Failure> {
     match client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(name))) {
@@ -590,17 +535,5 @@ mod tests {
             &stored,
             now
         ));
-    }
-
-    #[test]
-    fn jobs_come_after_their_parents_and_circles_are_told() {
-        let job = |name: &str, parents: &[&str]| json!({ "name": name, "parents": parents });
-        let jobs = vec![job("c", &["b"]), job("b", &["a", "there"]), job("a", &[])];
-        let sorted = parents_first(jobs).unwrap();
-        let names: Vec<String> = sorted.iter().map(|job| text_at(job, "/name")).collect();
-        assert_eq!(names, ["a", "b", "c"]);
-        let jobs = vec![job("a", &["b"]), job("b", &["c"]), job("c", &["b"])];
-        let failure = parents_first(jobs).unwrap_err();
-        assert_eq!(failure.error, "job 'b' would depend on itself: b -> c -> b");
     }
 }

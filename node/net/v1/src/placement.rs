@@ -51,17 +51,6 @@ pub struct PlanRequest {
     pub apply: Option<shoal_spec::apply::Apply>,
 }
 
-/// What applying definitions would do.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Plan {
-    /// Whether they would fit.
-    #[serde(flatten)]
-    pub forecast: Forecast,
-    /// One element for each definition in `apply`.
-    #[serde(default)]
-    pub changes: Vec<crate::services::PlannedChange>,
-}
-
 /// An app or a pod whose placement is tried.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

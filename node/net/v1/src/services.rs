@@ -172,3 +172,14 @@ pub struct PlannedInstances {
     /// How many would be replaced by a rolling update.
     pub replaced: u32,
 }
+
+/// What applying definitions would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    /// Whether they would fit.
+    #[serde(flatten)]
+    pub forecast: Forecast,
+    /// One element for each definition in `apply`.
+    #[serde(default)]
+    pub changes: Vec<PlannedChange>,
+}

@@ -1,65 +1,13 @@
-//! The values of the token and ACL columns of the route tables, and the check of a token against a route.
+//! Checks a token against a route.
 //!
 //! These checks precede the handler. The handler checks the objects that a request names: their prefix, their
 //! privileges and their secrets. It also filters what it shows.
 
 use http::Method;
-use shoal_auth::authorize::{Action, Caller, Denied, List, Object};
-use shoal_auth::grant::TokenRole;
+use shoal_auth::authorize::{Caller, Denied};
 
 use crate::route::Route;
-
-/// What a request needs in a TLS cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
-    /// Nothing.
-    Public,
-    /// The token that an executor received from its agent.
-    Executor,
-    /// At least this role. The handler keeps a token with a prefix within that prefix.
-    Scoped(TokenRole),
-    /// At least this role, without a prefix: the handler shows or changes the whole cluster.
-    Cluster(TokenRole),
-    /// The permission to inject faults.
-    Chaos,
-}
-
-pub(crate) const PUBLIC: Need = Need::Public;
-pub(crate) const EXECUTOR: Need = Need::Executor;
-pub(crate) const CHAOS: Need = Need::Chaos;
-pub(crate) const ANY: Need = Need::Scoped(TokenRole::Metrics);
-pub(crate) const METRICS: Need = Need::Cluster(TokenRole::Metrics);
-pub(crate) const VIEW: Need = Need::Scoped(TokenRole::Viewer);
-pub(crate) const VIEW_ALL: Need = Need::Cluster(TokenRole::Viewer);
-pub(crate) const DEPLOY: Need = Need::Scoped(TokenRole::Deployer);
-pub(crate) const DEPLOY_ALL: Need = Need::Cluster(TokenRole::Deployer);
-pub(crate) const ADMIN: Need = Need::Cluster(TokenRole::Admin);
-
-/// An ACL action and its object.
-pub type Wanted = (Action, Object<'static>);
-
-pub(crate) const OBSERVE: Wanted = (Action::Observe, Object::Everything);
-/// On a route that also changes something, the handler checks the ACL of the change.
-pub(crate) const READ: Wanted = (Action::Read, Object::Something);
-pub(crate) const CALL: Wanted = (Action::Call, Object::Something);
-
-/// The ACL must allow at least one object. The handler checks the actual one.
-pub(crate) const fn some(list: List) -> Wanted {
-    (Action::Ruled(list), Object::Something)
-}
-
-/// The ACL must allow every object.
-pub(crate) const fn all(list: List) -> Wanted {
-    (Action::Ruled(list), Object::Everything)
-}
-
-pub(crate) const fn get(path: &'static str) -> Wanted {
-    (Action::Ruled(List::GetEndpoints), Object::Named(path))
-}
-
-pub(crate) const fn admin(part: &'static str) -> Wanted {
-    (Action::Ruled(List::AdministerCluster), Object::Named(part))
-}
+use crate::route::needs::Need;
 
 /// Checks a caller's token, if it has one, against a route. `path` is for the message.
 ///
@@ -88,6 +36,8 @@ pub fn check_token(
 
 #[cfg(test)]
 mod tests {
+    use shoal_auth::authorize::Action;
+
     use std::net::{Ipv4Addr, SocketAddr};
     use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use shoal_pki::delegation::Delegation;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
 
-use crate::access::Need;
+use crate::route::needs::Need;
 use crate::route::security::{SecurityRoute, TokenRoute};
 use crate::route::{Door, Endpoint, LaneRoute, Ours, Own, Routed, route};
 use crate::state::Api;

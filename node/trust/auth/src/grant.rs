@@ -1,6 +1,6 @@
 //! What an API token permits: its role, its prefix, and whether it may run tasks as root.
 //!
-//! `shoal_serve_core::permissions` decides which role may call which endpoint.
+//! `shoal_serve_core::route` decides which role may call which endpoint.
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -5,6 +5,7 @@
 
 mod job;
 mod native;
+mod order;
 mod report;
 mod service;
 mod sources;
@@ -26,8 +27,8 @@ use shoal_spec::read::{MultiSite, Variables, is_native};
 use shoal_spec::store;
 use shoal_workload::{KeyError, Workload};
 
-use crate::jobs::parents_first;
 use crate::output::text_at;
+use order::parents_first;
 pub use report::Warnings;
 use report::{Findings, Report};
 pub use variables::VariableFlags;

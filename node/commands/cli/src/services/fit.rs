@@ -3,9 +3,8 @@
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, stored};
-use shoal_v1::placement::{
-    Forecast, PLAN_PATH, Plan, PlanRequest, PlannedService, Shortfall, Unplaced,
-};
+use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, PlannedService, Shortfall, Unplaced};
+use shoal_v1::services::Plan;
 
 use super::stored::found;
 use crate::output::printable;

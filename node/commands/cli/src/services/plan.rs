@@ -14,8 +14,8 @@ use shoal_marathon::{
     read_group, replaces_instances, stored, with_defaults,
 };
 use shoal_spec::apply::Outcome;
-use shoal_v1::placement::{Forecast, Plan, PlanRequest};
-use shoal_v1::services::{PlannedChange, PlannedInstances};
+use shoal_v1::placement::{Forecast, PlanRequest};
+use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
 use shoal_v1::why::{self, Diagnosis};
 use shoal_workload::KeyError;
 

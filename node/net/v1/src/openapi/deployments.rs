@@ -6,11 +6,12 @@ use shoal_spec::export::Specs;
 
 use super::Operation;
 use crate::deployments::{Deployment, DeploymentList};
-use crate::placement::{Plan, PlanRequest};
+use crate::placement::PlanRequest;
 use crate::published::Published;
 use crate::responses::{Empty, SlowResult};
 use crate::rollouts::{History, Rollouts, StoredDefinition};
 use crate::scaling::AutoscalingList;
+use crate::services::Plan;
 use crate::targets::ScrapeTarget;
 use crate::traefik::Configuration;
 use crate::why::Diagnosis;

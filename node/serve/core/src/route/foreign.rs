@@ -14,12 +14,12 @@ use shoal_mesos::operator::form::Form;
 
 use super::chronos::Chronos;
 use super::marathon::{Marathon, Pods};
-use super::row::{Route, routes};
-use super::{Door, Endpoint, Files, Listing, Maintenance, Own};
-use crate::access::{
+use super::needs::{
     ADMIN, ANY, CALL, DEPLOY, DEPLOY_ALL, EXECUTOR, METRICS, OBSERVE, PUBLIC, READ, VIEW, VIEW_ALL,
     all, get, some,
 };
+use super::row::{Route, routes};
+use super::{Door, Endpoint, Files, Listing, Maintenance, Own};
 
 /// The Mesos routes that also match the paths below them. The operator APIs check each call again by its type.
 pub(super) const MESOS: &[Route] = routes! {

@@ -11,6 +11,7 @@ pub mod kv;
 mod lanes;
 pub mod marathon;
 mod native;
+pub mod needs;
 pub mod orders;
 pub mod rollouts;
 mod row;

@@ -14,6 +14,10 @@ use shoal_builtin::services::Steer;
 
 use super::chaos::ChaosRoute;
 use super::kv::KvRoute;
+use super::needs::{
+    ADMIN, ANY, CHAOS, DEPLOY, METRICS, OBSERVE, PUBLIC, READ, VIEW, VIEW_ALL, admin, all, get,
+    some,
+};
 use super::orders::{
     AgentVerb, Deployments, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute,
 };
@@ -23,10 +27,6 @@ use super::security::{ClusterRoute, JoinTokenRoute, SecretRoute, SecurityRoute, 
 use super::services::{EditorRoute, ServiceVerb};
 use super::sites::SiteRoute;
 use super::{Endpoint, KeyringRoute, LaneRoute, Ours, Page};
-use crate::access::{
-    ADMIN, ANY, CHAOS, DEPLOY, METRICS, OBSERVE, PUBLIC, READ, VIEW, VIEW_ALL, admin, all, get,
-    some,
-};
 
 /// The routes that match before all others, and only without additional slashes.
 pub(super) const ROOT: &[Route] = routes! {

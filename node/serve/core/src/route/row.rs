@@ -3,8 +3,8 @@
 use http::Method;
 use shoal_auth::credentials::Realm;
 
+use super::needs::{Need, Wanted};
 use super::{Door, Endpoint};
-use crate::access::{Need, Wanted};
 
 /// One row of a route table. No column has a default.
 #[derive(Debug)]

@@ -20,10 +20,10 @@ use shoal_mesos::proto::v1;
 use shoal_mesos::proto::v1::agent::Call;
 use shoal_mesos::proto::v1::agent::call::Type;
 use shoal_mesos::refusal::Refusal;
-use shoal_serve_core::access::Wanted;
 use shoal_serve_core::identity;
 use shoal_serve_core::lines::Written;
 use shoal_serve_core::listing::aside;
+use shoal_serve_core::route::needs::Wanted;
 use shoal_serve_core::state::Api;
 
 use super::attached::{self, MESSAGE_ACCEPT};

@@ -13,11 +13,11 @@ use shoal_mesos::operator::{self, Asked};
 use shoal_mesos::proto::v1::master::Call;
 use shoal_mesos::proto::v1::master::call::Type;
 use shoal_mesos::refusal::Refusal;
-use shoal_serve_core::access::Wanted;
 use shoal_serve_core::basics::disk_full;
 use shoal_serve_core::lines::Written;
 use shoal_serve_core::listing::{self, aside, with_identity};
 use shoal_serve_core::moment::{self, Moment};
+use shoal_serve_core::route::needs::Wanted;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{authorization, responses};
 
