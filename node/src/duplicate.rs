@@ -47,7 +47,7 @@ pub async fn refuse(config: &NodeConfig, secrecy: Secrecy) -> Result<(), Failure
             );
             Ok(())
         }
-        Verdict::Duplicate(original) => Err(data.mark_as_copy(original).into()),
+        Verdict::Duplicate(original) => Err(Failure::of_storage(data.mark_as_copy(original))),
         Verdict::Unconfirmed(address) => Err(Failure::new(
             Exit::Failed,
             format!(

@@ -218,7 +218,8 @@ impl Node {
         let started = clock::calendar();
         let mut data = open_data(&config)?;
         if config.roles.master {
-            data.renew_voter(Minted::from_entropy(entropy::draw))?;
+            data.renew_voter(Minted::from_entropy(entropy::draw))
+                .map_err(Failure::of_storage)?;
         }
         let audit = config.data.join("audit");
         shoal_auth::audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
@@ -286,7 +287,9 @@ impl Node {
             () = stop.wanted() => return Ok(()),
             () = leaving.wanted() => return Ok(()),
         }
-        self.data.record_address(self.config.gossip_advertise)?;
+        self.data
+            .record_address(self.config.gossip_advertise)
+            .map_err(Failure::of_storage)?;
         self.remember();
         if self.config.roles.agent {
             self.start_agent(lifeline)?;

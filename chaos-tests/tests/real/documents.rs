@@ -97,11 +97,11 @@ fn every_document_with_commands_has_a_test() {
 #[test]
 fn the_reference_names_every_command() {
     let output = Command::new(machine::shoal())
-        .arg("-h")
+        .args(["help", "--all"])
         .output()
         .expect("shoal can be run");
     let help = String::from_utf8_lossy(&output.stdout).into_owned();
-    let listed = help.lines().take_while(|line| *line != "Options:");
+    let listed = help.lines().take_while(|line| *line != "Global options:");
     let listed = listed.filter_map(|line| line.strip_prefix("  "));
     let names = listed.filter_map(|line| line.split_whitespace().next());
     let names: Vec<&str> = names.collect();
@@ -240,6 +240,12 @@ fn run(path: &Path) {
         steps.iter().any(Step::is_command),
         "remove {path:?} from `documents!`: it has no commands"
     );
+    for tool in ["curl", "openssl", "python3"] {
+        let uses_it = |step: &Step| step.text().contains(&format!("{tool} "));
+        if steps.iter().any(uses_it) && !shoal_testkit::require_tool(tool) {
+            return;
+        }
+    }
     let listens = steps.iter().any(|step| {
         USES_TASK_PORTS
             .iter()

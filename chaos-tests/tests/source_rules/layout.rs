@@ -13,21 +13,29 @@ const ARROWS: &[(&str, &str)] = &[
     ("offers", "api ledger"),
     ("calendar", "api"),
     ("builtin", "api calendar ledger"),
+    ("workload", "api builtin calendar"),
     ("quorum", "api"),
     ("site", "api"),
     ("lanes", "api ledger"),
     ("kv", "api ledger"),
-    ("master", "api ledger quorum offers builtin kv lanes site"),
+    (
+        "master",
+        "api ledger quorum offers builtin kv lanes site workload",
+    ),
     ("zookeeper", "api kv master"),
     ("membership", "api"),
     ("agent", "api lanes site"),
     ("failpoint", ""),
     ("disk", "api failpoint quorum"),
     ("keeper", "failpoint"),
-    ("document", ""),
-    ("chronos", "api builtin document"),
-    ("marathon", "api builtin document"),
-    ("spec", "api builtin chronos document marathon"),
+    ("document", "api"),
+    ("chronos", "api builtin calendar document workload"),
+    ("marathon", "api builtin document workload"),
+    ("spec", "api builtin chronos document marathon workload"),
+    (
+        "controllers",
+        "api builtin chronos ledger marathon master spec workload",
+    ),
     ("mesos", "api"),
     ("catalogue", ""),
     ("dashboards", "catalogue"),
@@ -62,7 +70,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("serve-mesos", "serve-core v1"),
     ("serve-marathon", "serve-core v1"),
     ("serve-native", "serve-core v1"),
-    ("serve-edge", "serve-marathon serve-native"),
+    ("serve-edge", "serve-native"),
     ("config", "agent-shell master-shell"),
     ("cli", "trash v1"),
     ("experiment", "chaos cli"),
@@ -70,12 +78,12 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("setup", "cli config security"),
     (
         "node",
-        "bench console experiment serve-chaos serve-edge serve-kv serve-mesos setup",
+        "bench console experiment serve-chaos serve-edge serve-kv serve-marathon serve-mesos setup",
     ),
 ];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.
-const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fuzz", "sim", "testkit"];
+const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fixture", "fuzz", "sim", "testkit"];
 
 fn short(name: &str) -> &str {
     name.strip_prefix("shoal-").unwrap_or(name)

@@ -87,6 +87,7 @@ pub mod terms;
 pub mod text;
 pub mod time;
 pub mod trash;
+pub mod units;
 pub mod usage;
 pub mod zone;
 

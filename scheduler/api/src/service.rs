@@ -310,6 +310,18 @@ pub enum Field {
     Attribute(Arc<str>),
 }
 
+impl Field {
+    /// The field that a constraint names.
+    pub fn named(name: &str) -> Field {
+        match name {
+            "hostname" | "@hostname" => Field::Hostname,
+            "@region" => Field::Region,
+            "@zone" => Field::Zone,
+            name => Field::Attribute(Arc::from(name)),
+        }
+    }
+}
+
 /// Where an instance may be. Source: Marathon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {

@@ -3,5 +3,6 @@
 pub mod calendar;
 pub mod cron;
 pub mod cursor;
+pub mod interval;
 pub mod limits;
 mod start;

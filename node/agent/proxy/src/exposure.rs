@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use shoal_api::extension::{Exposure, Extension};
+use shoal_api::extension::Exposure;
 use shoal_api::service::Constraint;
 use shoal_api::{AgentInfo, ServiceSpec};
 
@@ -20,8 +20,7 @@ pub fn exposures(spec: &ServiceSpec) -> Exposures {
     {
         return Exposures::new();
     }
-    let extension = shoal_marathon::stored(spec).remove(Extension::KEY);
-    let extension = extension.and_then(|value| serde_json::from_value::<Extension>(value).ok());
+    let extension = shoal_workload::extension_of(&spec.definition);
     let mut ports = extension.unwrap_or_default().ports;
     ports.retain(|_, port| port.is_routed());
     ports

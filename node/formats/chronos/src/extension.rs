@@ -2,23 +2,23 @@
 //!
 //! Only the translation of the native format sets them. Chronos' API neither shows nor accepts them.
 
-use std::sync::Arc;
-
 use serde_json::{Map, Value, json};
 use shoal_api::extension::Extension;
-use shoal_api::job::{Completion, Delivery, JobSpec, Overlap, Trigger};
+use shoal_api::job::JobSpec;
 use shoal_api::task::Demand;
-use shoal_builtin::extension::{self as shared, Invalid, Subject, parameters, site};
+use shoal_builtin::extension::{self as shared, Invalid};
+use shoal_workload::compile::extension::add_to_job;
+use shoal_workload::extension_of;
 
 /// The native-only fields of a job. They are empty for one that Chronos' API defined.
 pub fn extension(spec: &JobSpec) -> Extension {
-    shared::of_definition(&spec.definition).unwrap_or_default()
+    extension_of(&spec.definition).unwrap_or_default()
 }
 
 /// Replaces the native-only fields in a client's definition with those of `old`.
 pub fn keep_extension(given: &mut Map<String, Value>, old: Option<&JobSpec>) {
     given.remove(Extension::KEY);
-    if let Some(kept) = old.and_then(|old| shared::of_definition(&old.definition)) {
+    if let Some(kept) = old.and_then(|old| extension_of(&old.definition)) {
         given.insert(Extension::KEY.to_owned(), json!(kept));
     }
 }
@@ -34,72 +34,20 @@ pub(crate) fn apply(
     };
     let describe = |problem: &Invalid| format!("{}: {}", problem.key, problem.message);
     let extension = shared::parse(given).map_err(|problem| problem.message)?;
-    let subject = Subject {
-        ports: None,
-        environment: &spec.task.environment,
-        secrets: &spec.secrets,
-    };
-    let additions = shared::additions(&extension, subject);
-    let additions = additions.map_err(|problems| describe(&problems[0]))?;
-    let is_manual = matches!(&spec.trigger, Trigger::Schedule(own) if own.times == Some(0));
-    if let Some(name) = parameters::required(&extension).find(|_| !is_manual) {
-        return Err(format!(
-            "parameters/{name}: a job with `schedule` or `depends_on` needs a default for every parameter"
-        ));
-    }
-    for (name, default) in &extension.parameters {
-        let variable = Arc::from(parameters::variable(name));
-        let default = default.as_deref().map(Arc::from);
-        (spec.task.context).extend(default.map(|value| (variable, value)));
-    }
-    spec.secrets.extend(additions.secrets);
-    demands.extend(additions.demand);
-    apply_site(&extension, spec, demands).map_err(|problem| describe(&problem))?;
+    add_to_job(&extension, spec, demands).map_err(|problems| describe(&problems[0]))?;
     let mut kept: Map<String, Value> = serde_json::from_slice(&spec.definition).unwrap_or_default();
     kept.insert(Extension::KEY.to_owned(), json!(extension));
     spec.definition = Value::Object(kept).to_string().into();
     Ok(())
 }
 
-/// Makes a job with a site a local job of that site's agents.
-fn apply_site(
-    extension: &Extension,
-    spec: &mut JobSpec,
-    demands: &mut Vec<Demand>,
-) -> Result<(), Invalid> {
-    let Some(policy) = site::policy(extension)? else {
-        return Ok(());
-    };
-    let obstacles = [
-        (
-            !matches!(&spec.trigger, Trigger::Schedule(own) if own.times != Some(0)),
-            "a site job needs a `schedule`; to run another job in the site, use the constraint `site == NAME`",
-        ),
-        (
-            spec.overlap == Overlap::Allow,
-            "a site job has resources for one run on each agent; set `overlap` to skip, queue or replace",
-        ),
-        (
-            spec.completion == Completion::Call,
-            "a site job cannot complete asynchronously, because the call might not reach its site",
-        ),
-        (
-            matches!(spec.delivery, Delivery::AtMostOnce | Delivery::AtLeastOnce),
-            "the site's agents decide where the job runs; remove `delivery`",
-        ),
-    ];
-    if let Some((_, why)) = obstacles.iter().find(|(applies, _)| *applies) {
-        return Err(Invalid::new("site", *why));
-    }
-    spec.delivery = Delivery::Local;
-    spec.task.constraints.push(site::constraint(&policy.site));
-    demands.push(Demand::Site(Arc::new(policy)));
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use shoal_api::Timestamp;
+    use shoal_api::job::Delivery;
+    use shoal_builtin::extension::site;
 
     use super::*;
     use crate::{Dialect, Job, read};

@@ -16,6 +16,7 @@ use shoal_api::service::{Backoff, Constraint, Field, Rule, TaskTemplate};
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Command, Resources, Timestamp};
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
+use shoal_workload::compile::context;
 
 use crate::limits::{ARGUMENT_BYTES, URIS};
 use crate::{container, extension, image, interval, secret};
@@ -435,22 +436,10 @@ fn task(
     });
     let variables: Vec<(Arc<str>, Arc<str>)> = variables.collect();
     check_texts(&command, &variables)?;
-    let owner = text(given, "owner");
-    let context = [
-        ("CHRONOS_JOB_OWNER", owner),
-        ("CHRONOS_RESOURCE_MEM", resources.scalar("mem").to_string()),
-        ("CHRONOS_RESOURCE_CPU", resources.scalar("cpus").to_string()),
-        (
-            "CHRONOS_RESOURCE_DISK",
-            resources.scalar("disk").to_string(),
-        ),
-    ];
     let user = text(given, "runAsUser");
     Ok(TaskTemplate {
         command,
-        context: context
-            .map(|(key, value)| (Arc::from(key), Arc::from(value)))
-            .to_vec(),
+        context: context::of_job(&text(given, "owner"), &resources),
         environment: variables,
         user: (!user.is_empty()).then(|| Arc::from(user)),
         resources,
@@ -528,19 +517,14 @@ fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
         if matches!(rule, Rule::Like(_) | Rule::Unlike(_)) {
             Pattern::new(value)?;
         }
-        let field = match field.as_str() {
-            "hostname" | "@hostname" => Field::Hostname,
-            "@region" => Field::Region,
-            "@zone" => Field::Zone,
-            name => Field::Attribute(Arc::from(name)),
-        };
+        let field = Field::named(field);
         Ok(Constraint { field, rule })
     });
     read.collect()
 }
 
 /// The fields that are always written, as they were sent or by their defaults. Source: 3.
-fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
+pub(crate) fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
     let mut kept = Map::new();
     for key in [
         "command",

@@ -15,7 +15,7 @@ use crate::interval;
 
 /// A job with what became of it.
 pub fn job(name: &JobName, row: &JobRow) -> Value {
-    let kept: Map<String, Value> = serde_json::from_slice(&row.spec.definition).unwrap_or_default();
+    let kept = crate::stored(&row.spec);
     let kept_zone = kept.get("scheduleTimeZone").cloned().unwrap_or_default();
     let mut job = kept;
     job.remove(Extension::KEY);
@@ -182,7 +182,7 @@ pub fn histogram(jobs: &Jobs, row: &JobRow) -> Value {
 
 /// Whether runs of a job tell what they have worked off.
 pub fn counts_elements(row: &JobRow) -> bool {
-    let kept: Map<String, Value> = serde_json::from_slice(&row.spec.definition).unwrap_or_default();
+    let kept = crate::stored(&row.spec);
     kept.get("dataProcessingJobType") == Some(&json!(true))
 }
 

@@ -85,9 +85,9 @@ impl Type {
             Type::CpuLimit | Type::MemoryLimit if text.eq_ignore_ascii_case("unlimited") => {
                 Some(Value::from("unlimited"))
             }
-            Type::Cpus | Type::CpuLimit => number(scalar::cpus),
-            Type::Megabytes | Type::MemoryLimit => number(scalar::megabytes),
-            Type::Seconds => number(scalar::seconds),
+            Type::Cpus | Type::CpuLimit => number(shoal_api::units::cpus),
+            Type::Megabytes | Type::MemoryLimit => number(shoal_api::units::megabytes),
+            Type::Seconds => number(shoal_api::units::seconds),
             Type::List | Type::Object => None,
         }
     }

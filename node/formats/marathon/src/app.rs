@@ -13,8 +13,10 @@ use shoal_api::service::{
 };
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
+use shoal_workload::compile::context;
+use shoal_workload::model::Service;
 
-use crate::enums::{OF_APPS, canonical};
+use crate::enums::{OF_APPS, OF_PODS, canonical};
 use crate::extension::strip_routing;
 use crate::fields::{Fields, Mistakes, number};
 use crate::limits::{INSTANCES, PORTS, URIS};
@@ -64,9 +66,14 @@ pub fn merge(old: &ServiceSpec, given: &Map<String, Value>) -> Map<String, Value
     merged
 }
 
-/// The definition as it is kept: without id, version and the number of instances.
+/// The definition in Marathon's format, without id, version and the number of instances.
 pub fn stored(spec: &ServiceSpec) -> Map<String, Value> {
-    serde_json::from_slice(&spec.definition).unwrap_or_default()
+    let Some(service) = Service::stored(&spec.definition) else {
+        return serde_json::from_slice(&spec.definition).unwrap_or_default();
+    };
+    // The reader adds Marathon's defaults. A rendering has no relative paths, so any id gives the same result.
+    let id = ServiceId::new("/a").expect("it is a path");
+    stored(&App::read_leniently(&id, &crate::render("", &service)).0)
 }
 
 /// Reads a path that may be relative to a group.
@@ -137,6 +144,23 @@ impl App {
         Ok(App { id, spec })
     }
 
+    /// Reads an app or a pod as far as possible, and reports its problems separately.
+    pub fn read_leniently(
+        id: &ServiceId,
+        given: &Map<String, Value>,
+    ) -> (ServiceSpec, Result<(), Problem>) {
+        let (is_pod, mut mistakes) = (given.contains_key("containers"), Mistakes::default());
+        let given = canonical(into_labels(given), if is_pod { OF_PODS } else { OF_APPS });
+        let reader = Reader {
+            id,
+            fields: Fields::new(&given, ""),
+            mistakes: &mut mistakes,
+            out: Map::new(),
+        };
+        let spec = if is_pod { reader.pod() } else { reader.read() };
+        (spec, mistakes.finish())
+    }
+
     /// Reads an app with its own id, of a document of its own.
     ///
     /// # Errors
@@ -190,7 +214,7 @@ impl Reader<'_> {
         let (priority, restarts) = (self.priority(&labels), self.restarts(&labels, &kind));
         let holding = self.holding(volumes, &kind);
         let (limits, linux) = (self.container_limits(&resources), self.app_linux());
-        let context = context(self.id, &resources, &told(&labels));
+        let context = context::of_service(self.id, &resources, &told(&labels));
         let ports = self.ports_in(&networks);
         let health = self.health(ports.len());
         let readiness = self.readiness(&ports);
@@ -647,64 +671,8 @@ pub fn constraint(value: &Value) -> Result<Constraint, String> {
             return Err(why.to_owned());
         }
     };
-    let field = match field {
-        "hostname" | "@hostname" => Field::Hostname,
-        "@region" => Field::Region,
-        "@zone" => Field::Zone,
-        name => Field::Attribute(Arc::from(name)),
-    };
+    let field = Field::named(field);
     Ok(Constraint { field, rule })
-}
-
-/// What an app's tasks are told of it. Source: 8.1.
-fn context(
-    id: &ServiceId,
-    resources: &Resources,
-    labels: &[(Arc<str>, Arc<str>)],
-) -> Vec<(Arc<str>, Arc<str>)> {
-    let mut all: Vec<(Arc<str>, Arc<str>)> = Vec::new();
-    let mut push = |name: &str, value: String| all.push((Arc::from(name), Arc::from(value)));
-    push("MARATHON_APP_ID", id.to_string());
-    for name in ["cpus", "mem", "disk", "gpus"] {
-        let amount = resources.scalar(name).as_f64();
-        let key = format!("MARATHON_APP_RESOURCE_{}", name.to_ascii_uppercase());
-        push(&key, format!("{amount:?}"));
-    }
-    push("MARATHON_APP_ENFORCE_GROUP_ROLE", "false".to_owned());
-    all.extend(of_labels(labels));
-    all
-}
-
-/// What tasks are told of labels.
-pub(crate) fn of_labels(labels: &[(Arc<str>, Arc<str>)]) -> Vec<(Arc<str>, Arc<str>)> {
-    /// Longer ones are left out.
-    const KEY: usize = 493;
-    const VALUE: usize = 512;
-    let mut all: Vec<(Arc<str>, Arc<str>)> = Vec::new();
-    let mut push = |name: &str, value: String| all.push((Arc::from(name), Arc::from(value)));
-    let fits = labels
-        .iter()
-        .filter(|(key, value)| key.len() < KEY && value.len() < VALUE);
-    let fits: Vec<(String, &Arc<str>)> = fits.map(|(key, value)| (plain(key), value)).collect();
-    let names: Vec<&str> = fits.iter().map(|(key, _)| key.as_str()).collect();
-    push("MARATHON_APP_LABELS", names.join(" "));
-    for (key, value) in &fits {
-        push(&format!("MARATHON_APP_LABEL_{key}"), value.to_string());
-    }
-    all
-}
-
-/// In capitals, with one `_` for each run of other characters.
-fn plain(key: &str) -> String {
-    let mut name = String::new();
-    for c in key.chars() {
-        match c.is_ascii_alphanumeric() {
-            true => name.push(c.to_ascii_uppercase()),
-            false if name.ends_with('_') => {}
-            false => name.push('_'),
-        }
-    }
-    name
 }
 
 #[cfg(test)]

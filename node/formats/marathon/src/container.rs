@@ -17,12 +17,12 @@ use shoal_api::service::{
 };
 use shoal_api::task::{Demand, SharedFolder};
 use shoal_api::{Amount, Command, Image, InstanceId, Resources};
+use shoal_workload::compile::{context, mount_point};
 
-use crate::app::{Reader, TASK, of_labels};
+use crate::app::{Reader, TASK};
 use crate::checks::{by_http, seconds};
 use crate::fields::{Fields, Mistakes};
 use crate::secrets::{Sources, demand};
-use crate::volumes::mount_point;
 
 /// What a container has of its pod.
 pub(crate) struct Around<'a> {
@@ -92,7 +92,7 @@ impl Reader<'_> {
         }
         let task = TaskTemplate {
             command,
-            context: self.container_context(&name, &resources, &labels),
+            context: context::of_container(self.id, &name, &resources, &labels),
             environment,
             user: own.or(around.user).map(Arc::from),
             resources,
@@ -382,30 +382,6 @@ impl Reader<'_> {
             }
         }
         self.environment("environment", sources, secrets)
-    }
-
-    /// What a container is told of itself. Source: Marathon.
-    fn container_context(
-        &self,
-        name: &str,
-        resources: &Resources,
-        labels: &[(Arc<str>, Arc<str>)],
-    ) -> Vec<(Arc<str>, Arc<str>)> {
-        let mut all: Vec<(Arc<str>, Arc<str>)> = vec![
-            (Arc::from("MARATHON_APP_ID"), Arc::from(self.id.as_str())),
-            (Arc::from("MARATHON_CONTAINER_ID"), Arc::from(name)),
-            (
-                Arc::from("MARATHON_APP_ENFORCE_GROUP_ROLE"),
-                Arc::from("FALSE"),
-            ),
-        ];
-        for (name, _, _) in TASK {
-            let amount = resources.scalar(name).as_f64();
-            let key = format!("MARATHON_CONTAINER_RESOURCE_{}", name.to_ascii_uppercase());
-            all.push((Arc::from(key), Arc::from(format!("{amount:?}"))));
-        }
-        all.extend(of_labels(labels));
-        all
     }
 }
 

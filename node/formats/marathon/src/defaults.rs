@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use shoal_api::ServiceSpec;
 use shoal_api::extension::Extension;
 use shoal_builtin::services::PORTS;
+use shoal_workload::model::Service;
 
 use crate::app::{config_of, stored};
 use crate::fields::number;
@@ -29,6 +30,10 @@ pub fn with_defaults(mut definition: Object) -> Object {
 /// still apply.
 pub fn keep_equivalent(old: &ServiceSpec, new: &mut ServiceSpec) {
     if old.config == new.config || old.is_pod() != new.is_pod() || !same_ports(old, new) {
+        return;
+    }
+    if Service::stored(&new.definition).is_some() {
+        // Its rendering may omit the key that changed.
         return;
     }
     let (mut kept, given) = (stored(old), stored(new));

@@ -5,19 +5,16 @@
 use serde_json::{Map, Value, json};
 use shoal_api::ServiceSpec;
 use shoal_api::extension::Extension;
-use shoal_api::pod::Container;
-use shoal_api::secret::Secret;
-use shoal_api::service::{ServicePort, TaskTemplate};
-use shoal_api::task::Demand;
-use shoal_builtin::extension::{self as shared, Invalid, Subject};
+use shoal_builtin::extension::{self as shared, Invalid};
+use shoal_workload::compile::extension::add_to_service;
+use shoal_workload::extension_of;
 
 use crate::app::{Reader, config_of, constraint, stored};
-use crate::site;
 use crate::standing::OFFLINE;
 
 /// The native-only fields of a service. They are empty for one that Marathon's API defined.
 pub fn extension(spec: &ServiceSpec) -> Extension {
-    shared::of_definition(&spec.definition).unwrap_or_default()
+    extension_of(&spec.definition).unwrap_or_default()
 }
 
 /// Replaces the native-only fields in a client's definition with those of `old`.
@@ -46,8 +43,8 @@ impl Reader<'_> {
             let labels = self.out.get("labels");
             let sets_offline = labels.is_some_and(|labels| labels.get(OFFLINE).is_some());
             let applied = parsed.and_then(|extension| {
-                site::apply(&extension, &mut spec, sets_offline).map_err(|one| vec![one])?;
-                apply(&extension, &mut spec).map(|()| extension)
+                check(&extension, &spec).map_err(|one| vec![one])?;
+                add_to_service(&extension, &mut spec, sets_offline).map(|()| extension)
             });
             match applied {
                 Ok(extension) => self.put(Extension::KEY, json!(extension)),
@@ -63,31 +60,13 @@ impl Reader<'_> {
     }
 }
 
-fn apply(extension: &Extension, spec: &mut ServiceSpec) -> Result<(), Vec<Invalid>> {
-    check_selectors(extension).map_err(|problem| vec![problem])?;
-    let Some(pod) = &mut spec.pod else {
-        return add(extension, &spec.ports, &spec.task, &mut spec.demands);
-    };
-    let is_main = |container: &Container| *container.name == *Extension::MAIN;
-    if !pod.containers.iter().any(is_main) {
-        if shared::has_steps(extension) {
-            let message = "templates and hooks need a container named `main`".to_owned();
-            let key = String::new();
-            return Err(vec![Invalid { key, message }]);
-        }
-        // The remaining fields still need validation.
-        add(extension, &spec.ports, &spec.task, &mut Vec::new())?;
+fn check(extension: &Extension, spec: &ServiceSpec) -> Result<(), Invalid> {
+    if extension.site.is_some() && spec.is_pod() {
+        return Err(Invalid::new(
+            "site",
+            "a pod in Marathon's format cannot have a site",
+        ));
     }
-    for one in &mut pod.containers {
-        match is_main(one) {
-            true => add(extension, &spec.ports, &one.task, &mut one.demands)?,
-            false => one.demands.extend(shared::sidecar_demand(extension)),
-        }
-    }
-    Ok(())
-}
-
-fn check_selectors(extension: &Extension) -> Result<(), Invalid> {
     for (name, port) in &extension.ports {
         for words in &port.publish_on {
             let key = format!("ports/{name}/publish_on");
@@ -97,39 +76,10 @@ fn check_selectors(extension: &Extension) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Adds the templates, their secrets and the hooks to the demands of a task.
-fn add(
-    extension: &Extension,
-    ports: &[ServicePort],
-    task: &TaskTemplate,
-    demands: &mut Vec<Demand>,
-) -> Result<(), Vec<Invalid>> {
-    let secrets = secrets_of(demands);
-    let subject = Subject {
-        ports: Some(ports),
-        environment: &task.environment,
-        secrets: secrets.map_or(&[][..], |secrets| secrets.as_slice()),
-    };
-    let additions = shared::additions(extension, subject)?;
-    match secrets_of(demands) {
-        Some(secrets) => secrets.extend(additions.secrets),
-        None => demands.extend(crate::secrets::demand(additions.secrets)),
-    }
-    demands.extend(additions.demand);
-    Ok(())
-}
-
-fn secrets_of(demands: &mut [Demand]) -> Option<&mut Vec<Secret>> {
-    demands.iter_mut().find_map(|demand| {
-        let Demand::Secrets(secrets) = demand else {
-            return None;
-        };
-        Some(secrets)
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use shoal_api::secret::Secret;
+    use shoal_api::task::Demand;
     use std::time::Duration;
 
     use shoal_api::lifecycle::Lifecycle;

@@ -29,6 +29,7 @@ mod persistent;
 mod pod;
 mod policy;
 mod problem;
+mod render;
 mod scale;
 mod schema;
 mod secrets;
@@ -36,9 +37,10 @@ mod selector;
 pub mod show;
 pub mod show_pods;
 mod single;
-mod site;
 mod standing;
 mod task_stats;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod volumes;
 
@@ -54,6 +56,7 @@ pub use offers::unused;
 pub use outline::{Outline, Unparsed};
 pub use policy::{STANDARD_WATCH, are_stops, replaces_instances};
 pub use problem::{Detail, Problem, parse};
+pub use render::render;
 pub use schema::{app_schema, key_of_label, pod_schema};
 pub use selector::Selector;
 pub use single::check_single;

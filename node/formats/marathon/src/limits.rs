@@ -1,25 +1,10 @@
 //! Limits on the definitions of apps, pods and groups. A definition that exceeds one is refused.
 
-/// Instances of one app or pod.
-pub const INSTANCES: u64 = 100_000;
-/// Ports of one app or pod.
-pub const PORTS: usize = 100;
-/// Health checks of one app.
-pub const CHECKS: usize = 16;
-/// Containers of one pod.
-pub const CONTAINERS: usize = 64;
-/// Bytes of the environment variables and labels of all containers of a pod. Each container has a copy of the pod's.
-pub const VARIABLES_BYTES: usize = 4 * 1024 * 1024;
-/// Canary steps of one update.
-pub const STOPS: usize = 20;
-/// Bytes of the Prometheus expression of an autoscaled service.
-pub const QUERY_BYTES: usize = 4096;
-/// Volumes of one app, and persistent volumes of one pod.
-pub const VOLUMES: usize = 20;
-/// Size of one persistent volume, in MB.
-pub const SIZE: u64 = 1 << 40;
-/// Constraints on the disk of one persistent volume.
-pub const DISK_CONSTRAINTS: usize = 8;
+pub use shoal_workload::limits::{
+    CHECKS, CONTAINERS, DISK_CONSTRAINTS, INSTANCES, PORTS, QUERY_BYTES, SIZE, STOPS,
+    VARIABLES_BYTES, VOLUMES,
+};
+
 /// Levels of nested groups in one request.
 pub const DEPTH: usize = 32;
 /// Validation errors that one refusal lists; the rest are omitted.

@@ -1,6 +1,8 @@
 //! Which events of a service send a notification. The setting is stored in labels, so a change replaces no instance.
 
 use shoal_api::ServiceSpec;
+use shoal_workload::model::Service;
+pub use shoal_workload::model::ServiceEvent;
 
 use crate::app::stored;
 
@@ -10,47 +12,6 @@ pub(crate) const EVENTS: &str = "SHOAL_NOTIFY";
 pub(crate) const OWNER: &str = "SHOAL_NOTIFY_OWNER";
 pub(crate) const INVALID_EVENTS: &str = "must be a comma-separated list of down, crash-loop, recovered, \
      deployment-failed, deployment-rolled-back and deployment-succeeded";
-
-/// An event of a service that can send a notification.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ServiceEvent {
-    /// No instance is healthy.
-    Down,
-    /// Instances fail repeatedly.
-    CrashLoop,
-    /// The service is healthy again after one of the two.
-    Recovered,
-    /// A deployment failed.
-    DeploymentFailed,
-    /// An automatic rollback finished.
-    DeploymentRolledBack,
-    /// A deployment succeeded.
-    DeploymentSucceeded,
-}
-
-impl ServiceEvent {
-    /// Every event.
-    pub const ALL: [ServiceEvent; 6] = [
-        ServiceEvent::Down,
-        ServiceEvent::CrashLoop,
-        ServiceEvent::Recovered,
-        ServiceEvent::DeploymentFailed,
-        ServiceEvent::DeploymentRolledBack,
-        ServiceEvent::DeploymentSucceeded,
-    ];
-
-    /// The name in definitions, channel filters and notifications.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ServiceEvent::Down => "down",
-            ServiceEvent::CrashLoop => "crash-loop",
-            ServiceEvent::Recovered => "recovered",
-            ServiceEvent::DeploymentFailed => "deployment-failed",
-            ServiceEvent::DeploymentRolledBack => "deployment-rolled-back",
-            ServiceEvent::DeploymentSucceeded => "deployment-succeeded",
-        }
-    }
-}
 
 /// The notification settings of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +27,18 @@ impl Subscription {
     pub fn of(spec: &ServiceSpec) -> Option<Subscription> {
         // Most definitions have neither label, and need not be parsed.
         let text = std::str::from_utf8(&spec.definition).ok();
-        text.filter(|text| text.contains(EVENTS))?;
+        let text = text.filter(|text| {
+            [EVENTS, "\"notify\"", "\"owner\""]
+                .iter()
+                .any(|key| text.contains(key))
+        })?;
+        if let Some(Service { notify, owner, .. }) = Service::stored(text.as_bytes()) {
+            let is_set = !notify.is_empty() || owner.is_some();
+            return is_set.then(|| Subscription {
+                events: notify,
+                owner: owner.unwrap_or_default(),
+            });
+        }
         let definition = stored(spec);
         let label = |name: &str| definition.get("labels")?.get(name)?.as_str();
         label(EVENTS).or(label(OWNER))?;

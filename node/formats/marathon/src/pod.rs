@@ -10,7 +10,8 @@ use shoal_api::pod::{Container, Pod};
 use shoal_api::service::{
     Backoff, Constraint, ServicePort, TaskTemplate, Unreachable, Upgrade, Victim,
 };
-use shoal_api::{Command, Resources, Role, ServiceId, ServiceSpec};
+use shoal_api::{Role, ServiceId, ServiceSpec};
+use shoal_workload::compile::together;
 
 use crate::app::{App, Reader, constraint, own_id};
 use crate::container::{Around, Volume, name_of};
@@ -71,7 +72,7 @@ impl App {
 }
 
 impl Reader<'_> {
-    fn pod(mut self) -> ServiceSpec {
+    pub(crate) fn pod(mut self) -> ServiceSpec {
         self.refuse(&REFUSED);
         let networks = self.pod_networks();
         let instances = self.fixed_scaling();
@@ -317,27 +318,6 @@ impl Reader<'_> {
         }
         self.keep("constraints");
         (read, self.accepts(role, kept))
-    }
-}
-
-/// What the containers of a pod are as one.
-fn together(containers: &[Container], user: Option<&str>, overhead: &Resources) -> TaskTemplate {
-    let mut resources = overhead.clone();
-    for container in containers {
-        // Each has one amount of a name, so that nothing can clash.
-        let _ = resources.add(&container.task.resources);
-    }
-    let first = containers.first().map(|one| one.task.command.clone());
-    TaskTemplate {
-        command: first.unwrap_or_else(|| Command::Shell(Arc::from(""))),
-        context: Vec::new(),
-        environment: Vec::new(),
-        user: user.map(Arc::from),
-        resources,
-        uris: Vec::new(),
-        constraints: Vec::new(),
-        kill_grace: None,
-        image: None,
     }
 }
 

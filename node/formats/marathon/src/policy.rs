@@ -41,7 +41,7 @@ const KIND: &str = "SHOAL_KIND";
 pub(crate) const WATCH: &str = "SHOAL_UPDATE_WATCH_SECONDS";
 /// How long instances are watched whose failures count. Ours: what fails does so soon, and who has no health check
 /// would have ended all old ones by then.
-pub const STANDARD_WATCH: Duration = Duration::from_secs(5);
+pub const STANDARD_WATCH: Duration = shoal_workload::defaults::UPDATE_WATCH;
 
 /// Whether a label is one of these: instances know nothing of them, and are not replaced for them.
 pub fn is_policy(label: &str) -> bool {

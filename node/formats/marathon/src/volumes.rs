@@ -11,6 +11,7 @@ use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{ServiceKind, Unreachable, Upgrade};
 use shoal_api::task::Demand;
+use shoal_workload::compile::{components, mount_point};
 
 use crate::app::Reader;
 use crate::fields::Fields;
@@ -19,7 +20,7 @@ use crate::persistent::Persistent;
 use crate::secrets::Sources;
 
 /// The role of those with persistent volumes that name none: nothing can be reserved for everybody. Ours.
-const ROLE: &str = "marathon";
+const ROLE: &str = shoal_workload::defaults::VOLUME_ROLE;
 
 impl Reader<'_> {
     /// The volumes of its container: those that are kept, what of its machine it sees, and secrets.
@@ -276,21 +277,6 @@ impl Reader<'_> {
         }
         (upgrade, unreachable)
     }
-}
-
-/// The components of a path, without empty ones and `.`, joined by slashes. `None` if it contains `..`.
-fn components(path: &str) -> Option<String> {
-    let parts = path.split('/').filter(|part| !matches!(*part, "" | "."));
-    let parts: Vec<&str> = parts.collect();
-    (!parts.contains(&"..")).then(|| parts.join("/"))
-}
-
-/// Normalizes the path at which a task sees a volume.
-pub(crate) fn mount_point(path: &str) -> Result<String, &'static str> {
-    let inside = components(path).filter(|inside| !inside.is_empty());
-    let inside = inside.ok_or("must be a path below / or the sandbox, without '..'")?;
-    let root = if path.starts_with('/') { "/" } else { "" };
-    Ok(format!("{root}{inside}"))
 }
 
 /// What an app asks of its agent, so that it finds these.

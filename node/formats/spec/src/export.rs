@@ -19,10 +19,12 @@ use shoal_api::extension::Extension;
 use shoal_api::job::JobSpec;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_marathon::{App, replaces_instances, stored};
+use shoal_workload::KeyError;
+use shoal_workload::compile::{self, VALIDATED_AT};
 
-use crate::model::{Document, Job, Service};
+use crate::model::{Document, Instances, Job, Service};
 use crate::read::MultiSite;
-use crate::translate::{self, KeyError};
+use crate::store::level2;
 pub use extension::native_only;
 pub use policy::constraint;
 
@@ -60,7 +62,7 @@ impl Specs {
     /// Adds a service.
     pub fn add_service(&mut self, id: &ServiceId, spec: &ServiceSpec) {
         let Exported { native, warnings } = service(spec);
-        let errors = translate::service(id.as_str(), &native).err();
+        let errors = compile::service(id.as_str(), &native).err();
         self.warn(&format!("service {id}"), warnings, errors);
         let name = id.as_str().trim_start_matches('/');
         self.document.service.insert(name.to_owned(), native);
@@ -69,7 +71,7 @@ impl Specs {
     /// Adds a job.
     pub fn add_job(&mut self, name: &str, spec: &JobSpec) {
         let Exported { native, warnings } = job(spec);
-        let errors = translate::job(name, &native).err();
+        let errors = compile::job(name, &native, VALIDATED_AT).err();
         self.warn(&format!("job {name}"), warnings, errors);
         self.document.job.insert(name.to_owned(), native);
     }
@@ -126,19 +128,49 @@ fn escape(file: &str) -> String {
     file.replace("${var.", "$${var.")
 }
 
-/// Converts an app or a pod.
+/// Converts a service. One that Marathon's format can express has the same spelling in whichever form it is stored, so
+/// that exports can be compared. Any other is exported as it was written.
 pub fn service(spec: &ServiceSpec) -> Exported<Service> {
-    service::export(spec)
+    let Some(mut native) = Service::stored(&spec.definition) else {
+        return service::export(spec);
+    };
+    if let Some(ServiceSpec { definition, .. }) = level2::service("a", &native) {
+        return service::export(&ServiceSpec {
+            definition,
+            ..spec.clone()
+        });
+    }
+    let is_implied = spec.instances == 1 || native.autoscale.is_some() && spec.instances > 0;
+    native.instances = native
+        .instances
+        .or((!is_implied).then_some(Instances::Count(spec.instances)));
+    let warnings = Vec::new();
+    Exported { native, warnings }
 }
 
-/// Converts a job.
+/// Converts a job, with the same rule for its spelling.
 pub fn job(spec: &JobSpec) -> Exported<Job> {
-    job::export(spec)
+    let Some(mut native) = Job::stored(&spec.definition) else {
+        return job::export(spec);
+    };
+    if let Some(read) = level2::job("a", &native, VALIDATED_AT) {
+        let definition = read.spec.definition;
+        return job::export(&JobSpec {
+            definition,
+            ..spec.clone()
+        });
+    }
+    // The ledger disables a job and replaces its trigger without writing a definition.
+    (native.schedule, native.depends_on) = Default::default();
+    job::trigger(spec, &mut native);
+    native.disabled = spec.switch == shoal_api::job::Switch::Off;
+    let warnings = Vec::new();
+    Exported { native, warnings }
 }
 
 /// Keeps the stored definition of a service if the native definition `new` only spells it differently.
 ///
-/// Call this whenever a native service replaces `old`, after parsing its translation and before comparing or writing
+/// Call this whenever a native service replaces `old`, before comparing or writing
 /// it. That is what makes applying the output of `shoal get` restart nothing, whichever format `old` was written in.
 /// If nothing differs, `new` becomes equal to `old`. If only the instance count, the policies or the routing differ,
 /// `new` becomes `old` with those changes. Otherwise `new` is left alone.
@@ -147,6 +179,35 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
     if service(old).native == wanted && (old.instances == 0) == (new.instances == 0) {
         return new.clone_from(old);
     }
+    match [old, new].map(|spec| Service::stored(&spec.definition)) {
+        [_, None] => keep_marathon_fields(id, old, new, &wanted),
+        // Another release may have computed the stored hash, so compare the hashes of this one.
+        [Some(before), Some(_)] => {
+            if compile::service(id.as_str(), &before).is_ok_and(|(_, it)| it.config == new.config) {
+                new.config = old.config;
+            }
+        }
+        [None, Some(after)] => {
+            let Some(mut lowered) = level2::service(id.as_str(), &after) else {
+                return;
+            };
+            lowered.instances = new.instances;
+            keep_marathon_fields(id, old, &mut lowered, &wanted);
+            shoal_marathon::keep_equivalent(old, &mut lowered);
+            if lowered.config == old.config {
+                *new = lowered;
+            }
+        }
+    }
+}
+
+/// Both definitions are in Marathon's format, and `wanted` is the export of `new`.
+fn keep_marathon_fields(
+    id: &ServiceId,
+    old: &ServiceSpec,
+    new: &mut ServiceSpec,
+    wanted: &Service,
+) {
     let (mut kept, mut given) = (stored(old), stored(new));
     let labels = |definition: &serde_json::Map<_, _>| {
         let labels = definition.get("labels");
@@ -169,7 +230,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
         }
     };
     if let Ok(App { spec, .. }) = changed
-        && service(&spec).native == wanted
+        && service(&spec).native == *wanted
     {
         *new = spec;
     }

@@ -6,10 +6,6 @@ pub const EXPANSION_BYTES: usize = 64 * 1024 * 1024;
 pub const REQUEST_EXPANSION_BYTES: usize = 6 * 1024 * 1024;
 /// Invalid keys that are reported for one service or job. The rest appear once these are corrected.
 pub const ERRORS_PER_OBJECT: usize = 20;
-/// Slots of a lane on one agent. More are refused.
-pub const LANE_MAX_SLOTS: u32 = 1_024;
-/// The `timeout` of a lane. A longer one is refused.
-pub const LANE_MAX_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
 /// Bytes of a definition with `sites`, as JSON. A larger one is refused.
 pub const SITE_DEFINITION_BYTES: usize = 256 * 1024;
 /// Bytes that the site variables of one definition may expand to, for one site. A larger definition is refused.

@@ -1,6 +1,6 @@
 //! Reads files in the native format strictly, and reports each problem with its position.
 //!
-//! A file passes through four stages: variables, the typed reader, template sources, and translation. A stage runs
+//! A file passes through four stages: variables, the typed reader, template sources, and validation. A stage runs
 //! only on what the earlier ones accepted, so one mistake gives one error.
 
 mod deserializer;
@@ -15,9 +15,9 @@ mod variables;
 use std::collections::BTreeMap;
 
 use shoal_document::{Content, Diagnostic, Node, Position};
+use shoal_workload::{KeyError, Workload};
 
-use crate::model::{Job, Lane, Service, Template};
-use crate::translate::{self, KeyError, Translated};
+use crate::model::Template;
 use path::Step;
 pub use sites::{Kind, MultiSite, Rendered};
 use variables::Scope;
@@ -34,22 +34,9 @@ pub struct Object {
     /// Where that key is.
     pub position: Position,
     /// Its definition, without variables and template sources.
-    pub spec: Spec,
-    /// The same in Marathon's or Chronos' format. A lane has no such form, and this is empty.
-    pub translated: Translated,
-    /// If it has `sites`, the definition as written. `spec` and `translated` are then those of a sample site.
+    pub spec: Workload,
+    /// If it has `sites`, the definition as written. `spec` is then that of a sample site.
     pub sites: Option<MultiSite>,
-}
-
-/// A definition in the native format.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Spec {
-    /// A service.
-    Service(Box<Service>),
-    /// A job.
-    Job(Box<Job>),
-    /// A lane.
-    Lane(Box<Lane>),
 }
 
 /// Whether a document is in the native format, or is meant to be and misspells its tables.
@@ -202,30 +189,29 @@ impl File<'_> {
             references: self.scope.references(),
         };
         let mut spec = match table {
-            Table::Service => Spec::Service(typed.read(&node, self.errors)?),
-            Table::Job => Spec::Job(typed.read(&node, self.errors)?),
-            Table::Lane => Spec::Lane(typed.read(&node, self.errors)?),
+            Table::Service => Workload::Service(typed.read(&node, self.errors)?),
+            Table::Job => Workload::Job(typed.read(&node, self.errors)?),
+            Table::Lane => Workload::Lane(typed.read(&node, self.errors)?),
         };
-        let translated = match &mut spec {
-            Spec::Service(service) => (self.inline(&mut service.templates))
-                .and_then(|()| translate::service(&name, service)),
-            Spec::Job(job) => {
-                (self.inline(&mut job.templates)).and_then(|()| translate::job(&name, job))
-            }
-            Spec::Lane(lane) => translate::lane(&name, lane).map(|_| Translated::default()),
+        let inlined = match &mut spec {
+            Workload::Service(service) => self.inline(&mut service.templates),
+            Workload::Job(job) => self.inline(&mut job.templates),
+            Workload::Lane(_) => Ok(()),
         };
-        let translated = translated.map_err(|problems| {
-            for KeyError { path, message } in problems {
-                let path = path::of_keys(&node, path);
-                let (at, key) = (path::nearest(&node, &path), path::display(&root, &path));
-                (self.errors).push(Diagnostic::of_key(at.position, &key, &message));
-            }
-        });
+        let checked = inlined
+            .and_then(|()| spec.validate(&name))
+            .map_err(|problems| {
+                for KeyError { path, message } in problems {
+                    let path = path::of_keys(&node, path);
+                    let (at, key) = (path::nearest(&node, &path), path::display(&root, &path));
+                    (self.errors).push(Diagnostic::of_key(at.position, &key, &message));
+                }
+            });
+        checked.ok()?;
         Some(Object {
             name,
             position,
             spec,
-            translated: translated.ok()?,
             sites: None,
         })
     }
@@ -234,23 +220,11 @@ impl File<'_> {
         self.inline_tree(&mut node)?;
         let source = sites::Source::new(kind, &name, &node, self.scope.references().clone());
         let (sites, mut samples) = source.check(self.errors)?;
-        let Rendered {
-            spec,
-            mut translated,
-            ..
-        } = samples.swap_remove(0);
-        let key = match kind {
-            Kind::Service => "id",
-            Kind::Job => "name",
-        };
-        translated
-            .definition
-            .insert(key.to_owned(), sites.name.clone().into());
+        let spec = samples.swap_remove(0).spec;
         Some(Object {
             name,
             position: node.position,
             spec,
-            translated,
             sites: Some(sites),
         })
     }
@@ -277,7 +251,7 @@ impl File<'_> {
         Some(())
     }
 
-    /// Replaces the `source` of each template with its content. Translation refuses a template that has both.
+    /// Replaces the `source` of each template with its content. Validation refuses a template that has both.
     fn inline(&mut self, templates: &mut BTreeMap<String, Template>) -> Result<(), Vec<KeyError>> {
         let mut errors = Vec::new();
         for (name, template) in templates {

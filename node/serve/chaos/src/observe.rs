@@ -38,7 +38,7 @@ pub(crate) async fn health(
     parameters: Option<&str>,
 ) -> Served {
     let wait = query(parameters, "wait");
-    let wait = wait.map_or(Some(0.0), |text| shoal_document::scalar::seconds(&text));
+    let wait = wait.map_or(Some(0.0), |text| shoal_api::units::seconds(&text));
     let wait = wait.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     let invalid = || {
         problem(

@@ -58,7 +58,10 @@ pub struct Additions {
     pub secrets: Vec<Secret>,
 }
 
-/// The extension in a stored definition. Only definitions in the native format have one.
+/// How a stored definition starts if it is a workload, and not Marathon's or Chronos' JSON.
+pub const WORKLOAD_PREFIX: &str = r#"{"workload":"#;
+
+/// The extension in Marathon's or Chronos' JSON. Use `shoal_workload::extension_of`, which also reads workloads.
 pub fn of_definition(definition: &[u8]) -> Option<Extension> {
     #[derive(Deserialize)]
     struct Definition {

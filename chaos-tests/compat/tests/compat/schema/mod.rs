@@ -36,13 +36,14 @@ const MARKERS: [&str; 8] = [
 const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
 
 /// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
-const TEXT_CRATES: [&str; 13] = [
+const TEXT_CRATES: [&str; 14] = [
     "node/commands/cli/",
     "node/commands/experiment/",
     "node/commands/setup/",
     "node/formats/spec/",
     "node/net/client/",
     "node/net/v1/",
+    "scheduler/workload/",
     // The same crates, at their paths in the schema of 0.2.0.
     "node/cli/",
     "node/client/",

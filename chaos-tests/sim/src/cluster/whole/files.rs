@@ -27,7 +27,7 @@ const FILES: u16 = 40;
 struct Receipt {}
 
 impl Record for Receipt {
-    const KIND: u32 = 1_001;
+    const KIND: u32 = 1_002;
 }
 
 fn names(file: &str) -> ([ServiceId; 2], JobName) {

@@ -123,7 +123,7 @@ fn secrets(spec: &JobSpec, job: &mut Job) {
     }
 }
 
-fn trigger(spec: &JobSpec, job: &mut Job) {
+pub(super) fn trigger(spec: &JobSpec, job: &mut Job) {
     let schedule = match &spec.trigger {
         Trigger::Schedule(schedule) => schedule,
         Trigger::Parents(parents) => {

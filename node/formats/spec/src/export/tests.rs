@@ -95,7 +95,7 @@ fn parse(definition: &Value) -> ServiceSpec {
 }
 
 fn store(native: &Service) -> ServiceSpec {
-    parse(&translate::service("web", native).unwrap().definition.into())
+    compile::service("web", native).unwrap().1
 }
 
 fn store_job(definition: &serde_json::Map<String, Value>, seconds: i64) -> JobSpec {
@@ -113,8 +113,8 @@ fn native_definitions_are_exported_as_they_were_written() {
         assert_eq!(toml::from_str(&specs.to_toml()), Ok(specs.document.clone()));
     }
     for text in [JOB, "command = ['a', 'b']"] {
-        let translated = translate::job("a", &toml::from_str(text).unwrap()).unwrap();
-        specs.add_job("a", &store_job(&translated.definition, 1_800_000_000));
+        let compiled = compile::job("a", &toml::from_str(text).unwrap(), VALIDATED_AT).unwrap();
+        specs.add_job("a", &compiled.spec);
         assert_eq!(specs.document.job["a"], toml::from_str(text).unwrap());
         let read: Document = serde_json::from_str(&specs.to_json()).unwrap();
         assert_eq!(read, specs.document);
@@ -159,12 +159,7 @@ fn a_chronos_job_equals_its_export_at_any_later_time() {
         let given = json!({ "name": "a", "command": "b", "schedule": schedule, "uris": ["c"] });
         let old = store_job(given.as_object().unwrap(), 1_800_000_000);
         let mut native = job(&old).native;
-        let stored = |native: &Job| {
-            store_job(
-                &translate::job("a", native).unwrap().definition,
-                1_900_000_000,
-            )
-        };
+        let stored = |native: &Job| store_job(&shoal_chronos::render("a", native), 1_900_000_000);
         assert!(is_same_job(&old, &stored(&native)));
         native.retries = None;
         assert!(!is_same_job(&old, &stored(&native)));
@@ -198,7 +193,7 @@ fn what_a_site_implies_is_not_exported() {
         assert_eq!(service(&store(&native)), Exported { native, warnings });
     }
     let native: Job = toml::from_str("command = 'a'\nsite = 'a'\nschedule = '0 3 * * *'").unwrap();
-    let stored = store_job(&translate::job("a", &native).unwrap().definition, 1);
+    let stored = store_job(&shoal_chronos::render("a", &native), 1);
     let warnings = Vec::new();
     assert_eq!(job(&stored), Exported { native, warnings });
 }

@@ -8,14 +8,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shoal_document::{Content, Diagnostic, Node, Position, nearest};
+use shoal_workload::KeyError;
 
-use super::Spec;
+use super::Workload;
 use super::path::{self, Step};
 use super::typed::Reading;
 use super::variables::{is_name, placed, size};
 use crate::limits::{SITE_DEFINITION_BYTES, SITE_EXPANSION_BYTES, SITE_SAMPLES_BYTES};
 use crate::model::{Constraint, Job, Service, Sites, is_site_name};
-use crate::translate::{self, KeyError, Translated};
 
 /// The key that makes a definition one for many sites.
 pub(super) const KEY: &str = "sites";
@@ -63,9 +63,9 @@ pub struct MultiSite {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rendered {
     /// In the native format.
-    pub spec: Spec,
-    /// In Marathon's or Chronos' format.
-    pub translated: Translated,
+    pub spec: Workload,
+    /// Its name, which includes that of the site.
+    pub name: String,
     /// Its constraints that compare the attributes of one agent, as Marathon's words.
     pub comparisons: Vec<Vec<String>>,
     /// `spec` as JSON.
@@ -308,17 +308,16 @@ impl<'a> Source<'a> {
     ) -> Option<Rendered> {
         let (root, name) = (&self.root, member(self.kind, &self.name, site));
         let (reading, site) = (Reading { root, references }, Some(site.to_owned()));
-        let (translated, typed, constraints, spec) = match self.kind {
+        let (typed, constraints, spec) = match self.kind {
             Kind::Service => {
                 let service = Service {
                     site,
                     ..reading.read(node, errors)?
                 };
                 (
-                    translate::service(&name, &service),
                     json!(service),
                     service.constraints.clone(),
-                    Spec::Service(Box::new(service)),
+                    Workload::Service(Box::new(service)),
                 )
             }
             Kind::Job => {
@@ -327,19 +326,20 @@ impl<'a> Source<'a> {
                     ..reading.read(node, errors)?
                 };
                 (
-                    translate::job(&name, &job),
                     json!(job),
                     job.constraints.clone(),
-                    Spec::Job(Box::new(job)),
+                    Workload::Job(Box::new(job)),
                 )
             }
         };
-        let translated = translated.map_err(|problems| self.report(problems, errors));
+        spec.validate(&name)
+            .map_err(|problems| self.report(problems, errors))
+            .ok()?;
         let comparisons = constraints.iter().filter(|it| it.is_comparison());
         let comparisons = comparisons.map(Constraint::words).collect();
         Some(Rendered {
             spec,
-            translated: translated.ok()?,
+            name,
             comparisons,
             typed,
         })

@@ -18,9 +18,9 @@ fn outcome(text: &str, given: &[(&str, &str)]) -> (Vec<Value>, Vec<String>) {
     };
     let objects = read(documents, &mut variables, &source, &mut errors);
     let objects = objects.iter().map(|object| match &object.spec {
-        Spec::Service(service) => json!({ &object.name: service }),
-        Spec::Job(job) => json!({ &object.name: job }),
-        Spec::Lane(lane) => json!({ &object.name: lane }),
+        Workload::Service(service) => json!({ &object.name: service }),
+        Workload::Job(job) => json!({ &object.name: job }),
+        Workload::Lane(lane) => json!({ &object.name: lane }),
     });
     errors.sort();
     let errors = errors.iter().map(Diagnostic::to_string);

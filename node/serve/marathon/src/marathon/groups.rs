@@ -17,6 +17,7 @@ use shoal_marathon::{
     show_pods,
 };
 use shoal_master::View;
+use shoal_spec::store::marathon_update;
 
 use super::change::Change;
 use super::options::noting_unchanged;
@@ -192,10 +193,12 @@ fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<R
     let mut size = Size::default();
     for (number, one) in update.apps.iter().chain(&update.pods).enumerate() {
         let mut given = size::object(&format!("'{}'", one.id), one.given.as_bytes())?;
-        keep_extension(&mut given, services.service(&one.id).map(|row| &*row.spec));
-        let read = match number < update.apps.len() {
-            true => App::read(one.id.clone(), &given, &one.at),
-            false => App::read_pod(one.id.clone(), &given, &one.at),
+        let old = services.service(&one.id).map(|row| &*row.spec);
+        keep_extension(&mut given, old);
+        let read = match marathon_update(&one.id, old, &given) {
+            Some(merged) => merged,
+            None if number < update.apps.len() => App::read(one.id.clone(), &given, &one.at),
+            None => App::read_pod(one.id.clone(), &given, &one.at),
         };
         let read = match read {
             Ok(read) => read,

@@ -32,11 +32,7 @@ fn each_site_gets_its_own_variables() {
         ("shop-1", "/menu/shop-1", "EUR", 1),
         ("shop_9", "/menu/shop-9", "CHF", 3),
     ] {
-        let app = menu
-            .render(&menu.sites(), site)
-            .unwrap()
-            .translated
-            .definition;
+        let app = foreign(menu.render(&menu.sites(), site).unwrap());
         assert_eq!((&app["id"], &app["instances"]), (&json!(id), &json!(count)));
         assert_eq!(app["cmd"], format!("./menu {currency} ${{site.kept}}"));
         assert_eq!(app["env"], json!({ "SHOP": site, "RELEASE": "1.10" }));
@@ -74,11 +70,7 @@ fn a_variable_without_a_default_fails_only_the_sites_that_lack_it() {
     let text = "[job.report]\ncommand = 'a ${site.id}'\nschedule = '* * * * *'\n\
                 sites = { match = '*', variables.a.id = 1 }";
     let report = of_file(text).unwrap();
-    let job = report
-        .render(&report.sites(), "a")
-        .unwrap()
-        .translated
-        .definition;
+    let job = foreign(report.render(&report.sites(), "a").unwrap());
     assert_eq!(
         (&job["name"], &job["command"]),
         (&json!("report_a"), &json!("a 1"))
@@ -150,5 +142,13 @@ fn mistakes_are_reported_at_their_keys() {
     ] {
         let error = of_file(&format!("[service.a]\ncommand = 'a'\n{keys}")).unwrap_err();
         assert!(error.contains(expected), "{keys}: {error}");
+    }
+}
+
+fn foreign(Rendered { name, spec, .. }: Rendered) -> serde_json::Map<String, Value> {
+    match spec {
+        Workload::Service(service) => shoal_marathon::render(&name, &service),
+        Workload::Job(job) => shoal_chronos::render(&name, &job),
+        Workload::Lane(_) => unreachable!(),
     }
 }

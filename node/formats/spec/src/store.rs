@@ -1,0 +1,84 @@
+//! The form in which a native workload is written to the ledger.
+//!
+//! From format level 3 that is the workload itself. Below it, and for a service whose instances stay as they are, it is
+//! Marathon's or Chronos' JSON (`level2`).
+
+pub(crate) mod level2;
+mod merge;
+#[cfg(test)]
+mod tests;
+
+pub use merge::{chronos_update, marathon_update};
+use shoal_api::job::Trigger;
+use shoal_api::lane::LaneSpec;
+use shoal_api::{FormatLevel, Timestamp};
+use shoal_marathon::App;
+use shoal_workload::KeyError;
+use shoal_workload::compile::{self, CompiledJob};
+
+use crate::model::{Job, Lane, Service};
+
+/// The first level that stores workloads.
+const LEVEL: FormatLevel = FormatLevel(3);
+
+fn needs_level() -> Vec<KeyError> {
+    let message = "it uses keys, or a combination of keys, that need format level 3; upgrade all masters, then run \
+                   `shoal upgrade finalize`";
+    vec![KeyError {
+        path: Vec::new(),
+        message: message.to_owned(),
+    }]
+}
+
+/// A service as a ledger of this level stores it. If it replaces another, call [`crate::export::keep_equivalent`] next.
+///
+/// # Errors
+/// The keys that are invalid, or that the level is too low.
+pub fn service(name: &str, service: &Service, level: FormatLevel) -> Result<App, Vec<KeyError>> {
+    let (id, mut spec) = compile::service(name, service)?;
+    if level < LEVEL {
+        spec = level2::service(name, service).ok_or_else(needs_level)?;
+    }
+    Ok(App { id, spec })
+}
+
+/// A job as a ledger of this level stores it.
+///
+/// # Errors
+/// The keys that are invalid, or that the level is too low.
+pub fn job(
+    name: &str,
+    job: &Job,
+    level: FormatLevel,
+    now: Timestamp,
+) -> Result<shoal_chronos::Job, Vec<KeyError>> {
+    let CompiledJob {
+        name,
+        spec,
+        demands,
+    } = compile::job(name, job, now)?;
+    if level < LEVEL {
+        return level2::job(name.as_str(), job, now).ok_or_else(needs_level);
+    }
+    let next = match &spec.trigger {
+        Trigger::Schedule(schedule) => Some(schedule.first),
+        Trigger::Parents(_) => None,
+    };
+    Ok(shoal_chronos::Job {
+        name,
+        spec,
+        next,
+        past: Default::default(),
+        demands,
+    })
+}
+
+/// A lane as a ledger of this level stores it.
+///
+/// # Errors
+/// The keys that are invalid, or that the level is too low.
+pub fn lane(name: &str, lane: &Lane, level: FormatLevel) -> Result<LaneSpec, Vec<KeyError>> {
+    let spec = compile::lane(name, lane)?;
+    job(name, &lane.as_job(), level, compile::VALIDATED_AT)?;
+    Ok(spec)
+}

@@ -1,0 +1,119 @@
+//! Updates through Marathon's and Chronos' APIs, of a workload that their formats cannot express.
+//!
+//! The client has seen only a rendering. Its changes to that rendering are applied to the workload, so the other keys stay.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+use shoal_api::Timestamp;
+use shoal_api::job::JobSpec;
+use shoal_api::service::{ServiceId, ServiceSpec};
+use shoal_chronos::Dialect;
+use shoal_marathon::{App, Problem};
+use shoal_workload::KeyError;
+
+use super::{LEVEL, level2};
+use crate::export::{self, Exported};
+use crate::model::{Job, Service};
+
+/// Reads the app or pod `given`, which replaces `old`. `None` if Marathon's reader alone loses nothing of `old`.
+pub fn marathon_update(
+    id: &ServiceId,
+    old: Option<&ServiceSpec>,
+    given: &Map<String, Value>,
+) -> Option<Result<App, Problem>> {
+    let old = old.filter(|old| old.is_pod() == given.contains_key("containers"))?;
+    let workload = Service::stored(&old.definition)?;
+    if level2::service(id.as_str(), &workload).is_some() {
+        return None;
+    }
+    let (mut shown, known) = App::read_leniently(id, &shoal_marathon::stored(old));
+    let (mut sent, checked) = App::read_leniently(id, given);
+    if checked != known
+        && let Err(problem) = checked
+    {
+        return Some(Err(problem));
+    }
+    // A client that writes back what it read repeats the assigned ports and the defaults.
+    shown.ports.clone_from(&old.ports);
+    shoal_marathon::keep_equivalent(&shown, &mut sent);
+    shown.instances = sent.instances;
+    let app = merge(&workload, &export::service(&shown), &export::service(&sent))
+        .and_then(|new| super::service(id.as_str(), &new, LEVEL).map_err(|it| KeyError::join(&it)));
+    Some(app.map_err(Problem::Text).map(|mut app| {
+        export::keep_equivalent(id, old, &mut app.spec);
+        app.spec.instances = sent.instances;
+        app
+    }))
+}
+
+/// Gives `sent` the keys of `old` that Chronos' format cannot express.
+///
+/// # Errors
+/// The combined job is invalid.
+pub fn chronos_update(
+    old: &JobSpec,
+    sent: &mut shoal_chronos::Job,
+    now: Timestamp,
+) -> Result<(), String> {
+    let name = sent.name.as_str();
+    if Job::stored(&old.definition).is_none_or(|it| level2::job(name, &it, now).is_some()) {
+        return Ok(());
+    }
+    let workload = export::job(old).native;
+    let shown = shoal_chronos::read(&shoal_chronos::render(name, &workload), Dialect::Three, now)?;
+    let new = merge(
+        &workload,
+        &export::job(&shown.spec),
+        &export::job(&sent.spec),
+    )?;
+    let new = super::job(name, &new, LEVEL, now).map_err(|it| KeyError::join(&it))?;
+    sent.spec = JobSpec {
+        trigger: sent.spec.trigger.clone(),
+        ..new.spec
+    };
+    sent.demands = new.demands;
+    Ok(())
+}
+
+fn merge<T: Serialize + DeserializeOwned>(
+    workload: &T,
+    shown: &Exported<T>,
+    sent: &Exported<T>,
+) -> Result<T, String> {
+    if let Some(lost) = sent.warnings.iter().find(|it| !shown.warnings.contains(it)) {
+        return Err(format!(
+            "the definition uses keys that only `shoal apply` can set, and {lost}"
+        ));
+    }
+    let mut merged = json!(workload);
+    patch(&mut merged, &json!(shown.native), &json!(sent.native));
+    serde_json::from_value(merged).map_err(|error| error.to_string())
+}
+
+/// Applies the differences between `old` and `new` to `target`.
+fn patch(target: &mut Value, old: &Value, new: &Value) {
+    match (target, old, new) {
+        _ if old == new => {}
+        (Value::Object(target), Value::Object(before), Value::Object(after)) => {
+            for key in before
+                .keys()
+                .chain(after.keys().filter(|it| !before.contains_key(*it)))
+            {
+                patch(
+                    target.entry(key).or_insert(Value::Null),
+                    &old[key],
+                    &new[key],
+                );
+            }
+            target.retain(|_, value| !value.is_null());
+        }
+        // A string is short for the `name` of an image or a network.
+        (Value::Object(target), Value::String(_), Value::String(_))
+            if target.contains_key("name") =>
+        {
+            target.insert("name".to_owned(), new.clone());
+        }
+        (target, ..) => target.clone_from(new),
+    }
+}

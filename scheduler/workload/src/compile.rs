@@ -1,0 +1,39 @@
+//! Validates a workload, and derives what the schedulers need to place it and to build its tasks.
+//!
+//! Each function checks the keys that it reads, and continues after an error so that one pass reports all of them.
+
+mod checks;
+pub mod context;
+pub mod extension;
+mod job;
+mod key;
+mod lane;
+mod network;
+mod policy;
+mod service;
+mod task;
+#[cfg(test)]
+mod tests;
+mod volumes;
+
+pub use job::{CompiledJob, VALIDATED_AT, job};
+pub use key::KeyError;
+pub use lane::lane;
+pub use service::{service, together};
+pub use volumes::{components, mount_point};
+
+use crate::Workload;
+
+impl Workload {
+    /// Validates the workload under this name.
+    ///
+    /// # Errors
+    /// The keys that are invalid.
+    pub fn validate(&self, name: &str) -> Result<(), Vec<KeyError>> {
+        match self {
+            Workload::Service(own) => service(name, own).map(drop),
+            Workload::Job(own) => job(name, own, VALIDATED_AT).map(drop),
+            Workload::Lane(own) => lane(name, own).map(drop),
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! What workloads compile to, and how their errors read.
+
+use shoal_api::job::{JobSpec, Trigger};
+use shoal_api::service::Verdict;
+use shoal_api::{Command, ServiceSpec};
+
+use super::*;
+use crate::model::Service;
+
+fn of_service(text: &str) -> Result<ServiceSpec, Vec<KeyError>> {
+    service("web", &toml::from_str(text).unwrap()).map(|(_, spec)| spec)
+}
+
+fn of_job(text: &str) -> Result<JobSpec, Vec<KeyError>> {
+    job("backup", &toml::from_str(text).unwrap(), VALIDATED_AT).map(|it| it.spec)
+}
+
+fn words(words: &[&str]) -> Vec<std::sync::Arc<str>> {
+    words.iter().map(|word| (*word).into()).collect()
+}
+
+#[test]
+fn a_service_has_small_defaults_no_port_and_automatic_rollback() {
+    let spec = of_service("command = 'serve'").unwrap();
+    assert_eq!(spec.task.resources.scalar("cpus").as_f64(), 0.1);
+    assert_eq!((spec.instances, spec.ports.len()), (1, 0));
+    assert!(matches!(spec.trial.verdict, Verdict::Guarded { .. }));
+}
+
+#[test]
+fn the_port_variable_is_where_the_task_must_listen() {
+    let text = "image = 'a'\nnetwork = 'bridge'\nports = { my-ui = { container = 80 }, any = {} }";
+    let task = of_service(text).unwrap().task;
+    assert_eq!(task.environment, [("PORT_MY_UI".into(), "80".into())]);
+}
+
+#[test]
+fn a_sidecar_makes_a_pod_that_reserves_only_what_its_containers_ask_for() {
+    let text = "command = 'serve'\nvolumes = [{ path = 'logs' }]
+        sidecars.log = { command = ['tail'], memory = '32MiB', volumes = [{ path = 'logs' }] }";
+    let spec = of_service(text).unwrap();
+    assert_eq!(spec.task.resources.scalar("mem").as_f64(), 160.0);
+    let names = spec.containers().iter().map(|one| &*one.name);
+    assert_eq!(names.collect::<Vec<_>>(), ["main", "log"]);
+}
+
+#[test]
+fn a_list_command_of_a_job_has_no_shell() {
+    let command = |text| of_job(text).unwrap().task.command;
+    let (program, arguments) = ("sh".into(), words(&["sh", "-c", "echo $A", ""]));
+    let exec = command("command = ['sh', '-c', 'echo $A', '']");
+    assert_eq!(exec, Command::Exec { program, arguments });
+    let arguments = words(&["dump", "--all"]);
+    let in_image = command("image = 'a'\ncommand = ['dump']\nargs = ['--all']");
+    assert_eq!(in_image, Command::Image { arguments });
+}
+
+#[test]
+fn a_job_without_a_trigger_has_no_runs() {
+    let spec = of_job("command = 'a'").unwrap();
+    assert!(matches!(spec.trigger, Trigger::Schedule(own) if own.times == Some(0)));
+}
+
+#[test]
+fn errors_of_a_service_name_native_keys() {
+    for (text, expected) in [
+        ("cpus = 0", "`cpus`: must be at least 0.001"),
+        (
+            "limits.memory = '1MiB'",
+            "`limits.memory`: must not be less",
+        ),
+        ("health.http = '/'", "`health.port`: there is no port"),
+        ("ports.a.container = 80", "`ports.a.container`: needs `net"),
+        ("ports = { a.host = 1, b.host = 1 }", "`ports`: two ports"),
+        ("update.canaries = [0]", "`update.canaries`: must have"),
+        ("priority.level = 2000", "`priority.level`: must be between"),
+        (
+            "volumes = [{ path = '..', host = '/' }]",
+            "`volumes.0.path`",
+        ),
+        ("depends_on = ['a', 'B']", "`depends_on.1`: invalid name"),
+        ("sidecars.A_.command = 'a'", "`sidecars.A_`: invalid name"),
+        (
+            "sidecars.a = { command = 'a', env.'x=' = '' }",
+            "`sidecars.a.env.x=`",
+        ),
+        (
+            "volumes = [{ path = 'a', size = '1GB' }]\nupdate.surge = '1%'",
+            "`update.surge`",
+        ),
+    ] {
+        let errors = of_service(&format!("command = 'a'\n{text}")).unwrap_err();
+        assert!(errors[0].to_string().starts_with(expected), "{errors:?}");
+    }
+}
+
+#[test]
+fn errors_of_a_job_name_native_keys() {
+    for (text, expected) in [
+        ("schedule = '61 * * * *'", "`schedule`: invalid schedule"),
+        ("schedule = ''", "`schedule`: is empty"),
+        ("timezone = 'Berlin'", "`timezone`: unknown time zone"),
+        ("memory = 0", "`memory`: must be more than 0"),
+        ("constraints = ['unique hostname']", "`constraints.0`"),
+        ("delivery = 'local'\noverlap = 'allow'", "`delivery`"),
+    ] {
+        let errors = of_job(&format!("command = 'a'\n{text}")).unwrap_err();
+        assert!(errors[0].to_string().starts_with(expected), "{errors:?}");
+    }
+}
+
+#[test]
+fn values_without_a_unit_or_a_known_form_are_refused() {
+    for (text, expected) in [
+        ("memory = 64", "a size with a unit"),
+        ("kill_timeout = 30", "a duration with a unit"),
+        ("update.surge = 0.5", "a percentage"),
+        ("env.A = 1.10", "a string in quotes"),
+        ("constraints = ['rack = r1']", "FIELD == VALUE"),
+        (
+            "constraints = ['os =~ (']",
+            "not a valid regular expression",
+        ),
+        ("health.intervall = '1s'", "unknown field `intervall`"),
+    ] {
+        let error = toml::from_str::<Service>(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn an_error_about_a_site_names_its_key() {
+    let first = |errors: Vec<KeyError>| errors[0].to_string();
+    for (text, expected) in [
+        ("standby = 1", "`standby`: needs `site`"),
+        ("site = 'a b'", "`site`: invalid site name"),
+        (
+            "site = 'a'\ntakeover_after = '14s'",
+            "`takeover_after`: must be between 15s",
+        ),
+        (
+            "site = 'a'\nstandby = 1\ninstances = 'all'",
+            "`standby`: cannot be",
+        ),
+        (
+            "site = 'a'\nstandby = 1\nunreachable.replace = false",
+            "`standby`: cannot be",
+        ),
+        (
+            "site = 'a'\nstandby = 1\nvolumes = [{ path = 'a', size = '1MiB' }]",
+            "`standby`: cannot be",
+        ),
+        (
+            "site = 'a'\nrestart.offline = 'wait'",
+            "`site`: a site service always",
+        ),
+        (
+            "site = 'a'\nunreachable.replace_after = '5s'",
+            "`unreachable.replace_after`: must be at least 1m",
+        ),
+    ] {
+        let error = first(of_service(&format!("command = 'a'\n{text}")).unwrap_err());
+        assert!(error.starts_with(expected), "{error}");
+    }
+    for (text, expected) in [
+        ("", "`site`: a site job needs a `schedule`"),
+        (
+            "depends_on = ['b']",
+            "`site`: a site job needs a `schedule`",
+        ),
+        (
+            "schedule = '* * * * *'\noverlap = 'allow'",
+            "`site`: a site job has",
+        ),
+        (
+            "schedule = '* * * * *'\ndelivery = 'local'",
+            "`delivery`: cannot be",
+        ),
+    ] {
+        let error = first(of_job(&format!("command = 'a'\nsite = 'a'\n{text}")).unwrap_err());
+        assert!(error.starts_with(expected), "{error}");
+    }
+}

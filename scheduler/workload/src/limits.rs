@@ -1,0 +1,36 @@
+//! Limits on workloads. A definition that exceeds one is refused.
+
+use std::time::Duration;
+
+/// Instances of one service.
+pub const INSTANCES: u64 = 100_000;
+/// Ports of one service.
+pub const PORTS: usize = 100;
+/// Health checks of one service.
+pub const CHECKS: usize = 16;
+/// Containers of one pod.
+pub const CONTAINERS: usize = 64;
+/// Bytes of the environment variables and labels of all containers of a pod. Each container has a copy of the pod's.
+pub const VARIABLES_BYTES: usize = 4 * 1024 * 1024;
+/// Canary steps of one update.
+pub const STOPS: usize = 20;
+/// Bytes of the Prometheus expression of an autoscaled service.
+pub const QUERY_BYTES: usize = 4096;
+/// Persistent volumes of one service, and all volumes of one Marathon app.
+pub const VOLUMES: usize = 20;
+/// Size of one persistent volume, in MB.
+pub const SIZE: u64 = 1 << 40;
+/// Constraints on the disk of one persistent volume.
+pub const DISK_CONSTRAINTS: usize = 8;
+/// Volumes of any kind in one container.
+pub const MOUNTS: usize = 1_000;
+/// Bytes of a command, of one argument or of one environment variable, with the terminating NUL. Source: execve(2).
+pub const ARGUMENT_BYTES: usize = 131_072;
+/// Any duration in a workload: 100 years.
+pub const LONGEST_TIME: Duration = Duration::from_secs(3_155_760_000);
+/// Errors that are reported for one workload; the rest are omitted.
+pub const ERRORS: usize = 100;
+/// Slots of a lane on one agent. More are refused.
+pub const LANE_MAX_SLOTS: u32 = 1_024;
+/// The `timeout` of a lane. A longer one is refused.
+pub const LANE_MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);

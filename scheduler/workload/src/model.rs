@@ -1,0 +1,79 @@
+//! The types of the native format.
+//!
+//! The doc comments of the fields are written for users: they become the JSON Schema and the reference page. A key
+//! that is absent keeps its `Default` here, and [`crate::compile`] applies the documented default.
+
+use std::collections::BTreeMap;
+
+/// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.
+macro_rules! table {
+    ($(#[$meta:meta])* pub struct $name:ident { $($(#[$key_meta:meta])* pub $key:ident: $type:ty,)* }) => {
+        #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        $(#[$meta])*
+        #[serde(default, deny_unknown_fields, expecting = "a table")]
+        pub struct $name {
+            $($(#[$key_meta])* #[serde(skip_serializing_if = "crate::model::is_default")] pub $key: $type,)*
+        }
+    };
+}
+
+/// Declares a value that is one of a few words.
+macro_rules! words {
+    ($(#[$meta:meta])* pub enum $name:ident { $($variants:tt)* }) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum $name { $($variants)* }
+    };
+}
+
+mod check;
+mod constraint;
+mod effective;
+mod forms;
+mod job;
+mod network;
+mod policy;
+mod scalar;
+mod sites;
+mod task;
+mod workload;
+
+pub use check::{Check, Health, PortRef, Ready};
+pub use constraint::Constraint;
+pub use effective::NetworkMode;
+pub use forms::{OneOrMany, Short, Shorthand};
+pub use job::{
+    CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
+};
+pub use network::{HostPort, Network, Port, PortMapping, Protocol};
+pub use policy::{
+    Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, ServiceEvent,
+    Unreachable, Update,
+};
+pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
+pub use sites::Sites;
+pub use sites::is_site_name;
+pub use task::{
+    Command, DiskType, EnvValue, Fetch, Image, Ipc, Limits, Pull, Runtime, SecretRef, Template,
+    Volume,
+};
+pub use workload::{Container, Job, Lane, Service};
+
+table! {
+    /// A file of services and jobs.
+    pub struct Document {
+        /// The defaults of the variables that strings refer to as `${var.NAME}`. `--var` and `--var-file` override them.
+        pub variables: BTreeMap<String, serde_json::Value>,
+        /// The services, by name. `web` is the service `/web`, and `"shop/web"` is `/shop/web`.
+        pub service: BTreeMap<String, Service>,
+        /// The jobs, by name.
+        pub job: BTreeMap<String, Job>,
+        /// The lanes, by name.
+        pub lane: BTreeMap<String, Lane>,
+    }
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,241 @@
+//! The values of the keys that describe one task: its command, image, environment and files.
+
+use std::collections::BTreeMap;
+
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Error, MapAccess, SeqAccess};
+use serde::{Deserialize, Serialize};
+
+use super::constraint::Constraint;
+use super::forms::{Forms, OneOrMany, Shorthand, by_forms};
+use super::scalar::{Cpus, Limit, Mode, Size};
+
+/// A command line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum Command {
+    /// Runs in a shell.
+    Shell(String),
+    /// A program and its arguments.
+    Exec(Vec<String>),
+}
+
+impl Forms for Command {
+    const EXPECTED: &str =
+        "a command: a string for a shell, or a list of a program and its arguments";
+
+    fn text<E: Error>(text: &str) -> Result<Self, E> {
+        Ok(Command::Shell(text.to_owned()))
+    }
+
+    fn list<'de, A: SeqAccess<'de>>(list: A) -> Result<Self, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list)).map(Command::Exec)
+    }
+}
+
+by_forms!(Command, |_| {
+    "description": "A string, which runs in a shell, or a list of a program and its arguments.",
+    "anyOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }],
+});
+
+/// The value of an environment variable.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum EnvValue {
+    /// The value itself.
+    Text(String),
+    /// The secret that holds it.
+    Secret(SecretRef),
+}
+
+table! {
+    /// A value that is read from a secret when the task starts.
+    #[schemars(extend("required" = ["secret"]))]
+    pub struct SecretRef {
+        /// The name of the secret, such as `"shop/db"`.
+        pub secret: String,
+    }
+}
+
+impl Forms for EnvValue {
+    const EXPECTED: &str = r#"a string in quotes, or { secret = "NAME" }"#;
+
+    fn text<E: Error>(text: &str) -> Result<Self, E> {
+        Ok(EnvValue::Text(text.to_owned()))
+    }
+
+    // A decimal number is refused, because its spelling is lost: 1.10 would become 1.1.
+    fn integer<E: Error>(number: i128) -> Result<Self, E> {
+        Self::text(&number.to_string())
+    }
+
+    fn flag<E: Error>(flag: bool) -> Result<Self, E> {
+        Self::text(&flag.to_string())
+    }
+
+    fn table<'de, A: MapAccess<'de>>(table: A) -> Result<Self, A::Error> {
+        SecretRef::deserialize(MapAccessDeserializer::new(table)).map(EnvValue::Secret)
+    }
+}
+
+by_forms!(EnvValue, |generator| {
+    "description": "A string, or `{ secret = \"NAME\" }`.",
+    "anyOf": [{ "type": ["string", "integer", "boolean"] }, generator.subschema_for::<SecretRef>()],
+});
+
+table! {
+    /// A container image. A string is short for `{ name = "..." }`.
+    #[schemars(extend("required" = ["name"]))]
+    pub struct Image {
+        /// The image's reference, such as `"nginx:1.27"`.
+        pub name: String,
+        /// When the image is pulled. Default: `"missing"`.
+        pub pull: Option<Pull>,
+        /// Whose conventions apply to the container. Default: `"docker"`. A pod supports only `"mesos"`.
+        pub runtime: Option<Runtime>,
+        /// The secret that holds a Docker `config.json` with the registry's credentials.
+        pub auth_secret: Option<String>,
+        /// Whether a `command` that is a list also replaces the entrypoint. Default: false.
+        pub override_entrypoint: bool,
+        /// Whether the container is privileged. It needs a Docker daemon. Not for pods. Default: false.
+        pub privileged: bool,
+        /// Options of `docker run`, such as `{ cap-add = ["NET_ADMIN", "SYS_TIME"] }`. They need a Docker daemon.
+        pub docker_options: BTreeMap<String, OneOrMany<String>>,
+    }
+}
+
+impl Shorthand for Image {
+    fn expand(text: &str) -> Image {
+        Image {
+            name: text.to_owned(),
+            ..Image::default()
+        }
+    }
+
+    fn key(&self) -> &str {
+        &self.name
+    }
+}
+
+words! {
+    /// When an image is pulled.
+    pub enum Pull {
+        /// Only if the agent does not have it.
+        Missing,
+        /// Before every start.
+        Always,
+    }
+}
+
+words! {
+    /// Whose conventions apply to a container.
+    pub enum Runtime {
+        /// Those of Docker.
+        Docker,
+        /// Those of the Mesos containerizer.
+        Mesos,
+    }
+}
+
+table! {
+    /// A download. A string is short for `{ url = "..." }`.
+    #[schemars(extend("required" = ["url"]))]
+    pub struct Fetch {
+        /// The URL, or a path on the agent. End it with `#sha256=DIGEST` to verify the file.
+        pub url: String,
+        /// The file's path in the sandbox. Default: the last segment of the URL.
+        pub path: Option<String>,
+        /// Whether an archive is extracted. Default: true.
+        pub extract: Option<bool>,
+        /// Whether the file is made executable. An executable file is never extracted. Default: false.
+        pub executable: bool,
+        /// Whether the agent may cache the file. Default: false.
+        pub cache: bool,
+    }
+}
+
+impl Shorthand for Fetch {
+    fn expand(text: &str) -> Fetch {
+        Fetch {
+            url: text.to_owned(),
+            ..Fetch::default()
+        }
+    }
+
+    fn key(&self) -> &str {
+        &self.url
+    }
+}
+
+table! {
+    /// A mount. Set one of `size`, `host` and `secret`. With none of them it is a scratch directory, which the
+    /// containers of a pod can share.
+    #[schemars(extend("required" = ["path"]))]
+    pub struct Volume {
+        /// Where the task sees it. A relative path is in the sandbox.
+        pub path: String,
+        /// Makes a persistent volume of this size, which pins the instance to its agent. Not for jobs.
+        pub size: Option<Size>,
+        /// Mounts this path of the agent. A relative path is in the sandbox.
+        pub host: Option<String>,
+        /// Mounts this secret as a file.
+        pub secret: Option<String>,
+        /// Whether a `host` mount is read-only. Default: false.
+        pub read_only: bool,
+        /// Identifies a persistent or scratch volume. The containers of a pod share volumes of the same name.
+        /// Default: derived from `path`.
+        pub name: Option<String>,
+        /// The kind of disk for a persistent volume. Default: `"root"`, or `"mount"` with `disk_profile`.
+        pub disk_type: Option<DiskType>,
+        /// The profile that the disk must have.
+        pub disk_profile: Option<String>,
+        /// The largest `"mount"` disk to take.
+        pub max_size: Option<Size>,
+        /// Constraints on the disk's `path`, such as `["path =~ /mnt/ssd.*"]`.
+        pub disk_constraints: Vec<Constraint>,
+    }
+}
+
+words! {
+    /// A kind of disk.
+    pub enum DiskType {
+        /// The disk of the agent's work directory.
+        Root,
+        /// Another disk, which volumes share.
+        Path,
+        /// Another disk, which one volume takes whole.
+        Mount,
+    }
+}
+
+table! {
+    /// A file that is rendered for each task. Set `content` or `source`.
+    pub struct Template {
+        /// The text. It can contain `{{ port.NAME }}`, `{{ index }}`, `{{ env.NAME }}`, `{{ secret "NAME" }}` and `{{ kv "PATH" }}`.
+        pub content: Option<String>,
+        /// A file that holds the text, relative to the file that names it.
+        pub source: Option<String>,
+        /// The permissions of the rendered file. Default: `"0644"`. A file with a secret always has `"0400"`.
+        pub mode: Option<Mode>,
+    }
+}
+
+table! {
+    /// Upper bounds above the reserved resources.
+    pub struct Limits {
+        /// The most CPUs that the task may use, or `"unlimited"`.
+        pub cpus: Option<Limit<Cpus>>,
+        /// The most memory that the task may use, or `"unlimited"`. Default: `memory`.
+        pub memory: Option<Limit<Size>>,
+    }
+}
+
+words! {
+    /// An IPC namespace.
+    pub enum Ipc {
+        /// A namespace and a `/dev/shm` of its own.
+        Private,
+        /// Those of the agent. For a container in a pod, those of the pod.
+        Shared,
+    }
+}

@@ -1,0 +1,63 @@
+//! A workload as the `definition` of a service or a job in the ledger.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use shoal_api::extension::Extension;
+use shoal_builtin::extension::{WORKLOAD_PREFIX, of_definition};
+
+use crate::model::{Job, Lane, Service};
+
+/// Something to run. It is stored as JSON with the keys of the native format, so a later release can add keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Workload {
+    /// A service.
+    Service(Box<Service>),
+    /// A job.
+    Job(Box<Job>),
+    /// A lane.
+    Lane(Box<Lane>),
+}
+
+impl Workload {
+    /// Decodes a stored definition. `None` if it is in Marathon's or Chronos' format.
+    pub fn stored(definition: &[u8]) -> Option<Workload> {
+        let inner = definition.strip_prefix(WORKLOAD_PREFIX.as_bytes())?;
+        serde_json::from_slice(inner.strip_suffix(b"}")?).ok()
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let inner = serde_json::to_string(self).expect("a workload is plain data");
+        format!("{WORKLOAD_PREFIX}{inner}}}").into()
+    }
+}
+
+impl Service {
+    /// Decodes a stored definition, which omits the number of instances. `None` if it is in Marathon's format.
+    pub fn stored(definition: &[u8]) -> Option<Service> {
+        match Workload::stored(definition)? {
+            Workload::Service(service) => Some(*service),
+            Workload::Job(_) | Workload::Lane(_) => None,
+        }
+    }
+}
+
+impl Job {
+    /// Decodes a stored definition. `None` if it is in Chronos' format.
+    pub fn stored(definition: &[u8]) -> Option<Job> {
+        match Workload::stored(definition)? {
+            Workload::Job(job) => Some(*job),
+            Workload::Service(_) | Workload::Lane(_) => None,
+        }
+    }
+}
+
+/// The routing, hooks, parameters and site of a stored definition. `None` if Marathon's or Chronos' API created it.
+pub fn extension_of(definition: &[u8]) -> Option<Extension> {
+    match Workload::stored(definition) {
+        Some(Workload::Service(service)) => Some(service.extension()),
+        Some(Workload::Job(job)) => Some(job.extension()),
+        Some(Workload::Lane(_)) => None,
+        None => of_definition(definition),
+    }
+}
