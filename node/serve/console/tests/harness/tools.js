@@ -4,6 +4,6 @@ import { resolve } from "node:path";
 
 const target = resolve(import.meta.dirname, "../../../../..", process.env.CARGO_TARGET_DIR ?? "target");
 
-export const binary = resolve(process.env.SHOAL_BIN ?? `${target}/ci/shoal`);
+export const binary = resolve(process.env.SHOAL_BIN ?? `${target}/debug/shoal`);
 export const web = resolve(import.meta.dirname, "../../web");
 export const load = createRequire(`${target}/tools/console/package.json`);
