@@ -127,7 +127,10 @@ fn trial(terms: Terms, trial: u32) {
     Dice::new(u64::from(std::process::id() + trial)).shuffle(&mut machines);
     until_moment(begin + terms.strikes.0);
     // A run whose start is not reported before the cut starts again elsewhere, as `delivery = "once"` allows.
-    eventually(|| !drawn.lock().unwrap().iter().any(is_starting));
+    // Other tests delay that report. A run with named terms is alone, and keeps their timing.
+    if std::env::var_os("SHOAL_JEPSEN").is_none() {
+        eventually(|| !drawn.lock().unwrap().iter().any(is_starting));
+    }
     nodes.islands().cut(&machines[..2], &machines[2..]);
     until_moment(begin + terms.strikes.1);
     nodes.islands().heal();
