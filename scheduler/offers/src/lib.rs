@@ -21,6 +21,7 @@ mod inverse;
 mod kill;
 mod lending;
 mod level1;
+mod level2;
 pub mod limits;
 mod maintenance;
 mod merge;

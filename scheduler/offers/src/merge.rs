@@ -109,7 +109,7 @@ impl Offers {
         check_amounts(&borrowed)?;
         let total = match fit {
             Fit::Strict => operate::carried_over(configured, before, &lasting),
-            Fit::Shrink => shrink::fitted(configured, before, &lasting),
+            Fit::Shrink => shrink::fitted(configured, before, &lasting, context.header.level()),
         };
         let total = total.and_then(|total| {
             total.clone().subtract(&lasting)?;

@@ -1,9 +1,9 @@
 //! The reservations of an agent that returns with fewer resources.
 
 use shoal_api::resource::{Range, ResourceError};
-use shoal_api::{Resource, Resources, Value};
+use shoal_api::{FormatLevel, Resource, Resources, Value};
 
-use crate::operate;
+use crate::{level2, operate};
 
 /// The resources of an agent whose reservations may exceed its configuration.
 ///
@@ -17,11 +17,15 @@ pub(crate) fn fitted(
     configured: &Resources,
     before: &Resources,
     held: &Resources,
+    level: FormatLevel,
 ) -> Result<Resources, ResourceError> {
     configured.clone().subtract(&held.taken())?;
     let mut idle = operate::made_by_operations(before, held)?;
     let mut total = held.filter(operate::is_by_operations);
     idle.subtract(&total)?;
+    if !level2::prefers_idle_reservations(level) {
+        total = held.clone();
+    }
     let mut unreserved = configured.clone();
     unreserved.remove(&total.taken())?;
     let (whole, others): (Vec<_>, Vec<_>) = idle.iter().partition(|one| guards_data(one, before));
@@ -155,20 +159,36 @@ mod tests {
             plain("mem:64;ports:[20-29];slots:{c};tags:{y};ids:[5-6]"),
         ]);
         let held = reserved("cpus:1.5", None);
-        assert_eq!(fitted(&configured, &before, &held), Ok(expected));
+        assert_eq!(
+            fitted(&configured, &before, &held, FormatLevel::NEWEST),
+            Ok(expected)
+        );
     }
 
     #[test]
     fn volumes_and_their_reservations_stay_whole() {
         let home = sum(&[volume("disk:100", Some("a")), reserved("cpus:2", Some("a"))]);
         let before = sum(&[home.clone(), reserved("cpus:1;disk:10", None)]);
-        let total = fitted(&plain("cpus:1;disk:50;mem:8"), &before, &Resources::new());
+        let total = fitted(
+            &plain("cpus:1;disk:50;mem:8"),
+            &before,
+            &Resources::new(),
+            FormatLevel::NEWEST,
+        );
         assert_eq!(total, Ok(sum(&[home, plain("mem:8")])));
     }
 
     #[test]
     fn running_tasks_must_fit() {
         let before = reserved("cpus:3", None);
-        assert!(fitted(&plain("cpus:1"), &before, &reserved("cpus:2", None)).is_err());
+        assert!(
+            fitted(
+                &plain("cpus:1"),
+                &before,
+                &reserved("cpus:2", None),
+                FormatLevel::NEWEST
+            )
+            .is_err()
+        );
     }
 }

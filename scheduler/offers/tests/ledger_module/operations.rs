@@ -293,6 +293,30 @@ fn after_a_restore_a_task_keeps_what_it_holds() {
 }
 
 #[test]
+fn after_a_restore_a_running_task_outranks_an_idle_reservation() {
+    let mut stage = Stage::bare(None);
+    stage.world.level = 3;
+    let (offer, most) = (stage.offer(), reserved("cpus:3", "web"));
+    stage.operated(offer, vec![operation(None, Change::Reserve(most.clone()))]);
+    let saved = stage.world.offers.clone();
+    let offer = stage.offer();
+    let launch = Launch::Task {
+        agent: AgentName::Id(stage.agent()),
+        spec: world::spec("t", "cpus:2"),
+    };
+    let unreserve = operation(None, Change::Unreserve(most));
+    stage.operated(offer, vec![unreserve, Step::Launch(Box::new(launch))]);
+    let key = stage.world.agents["a"].tasks.keys().next().cloned();
+    stage.world.progress("a", &key.unwrap(), TaskState::Running);
+    stage.world.offers = saved;
+    stage.world.incarnation += 1;
+    stage.world.open("a", NodeId(1)).0.unwrap();
+    stage.world.offers.check().unwrap();
+    let total = "cpus:2; cpus(reservations: [(DYNAMIC,web)]):2; mem:1024";
+    assert_eq!(stage.total(), total);
+}
+
+#[test]
 fn what_makes_no_sense_changes_nothing_and_is_told() {
     let mut stage = Stage::bare(Some("me"));
     let plain = |text: &str| Resources::parse(text).unwrap();

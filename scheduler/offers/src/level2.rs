@@ -1,0 +1,8 @@
+//! Apply rules of format levels 1 and 2 that level 3 replaces. They must not change.
+
+use shoal_api::FormatLevel;
+
+/// Whether idle reservations take the unreserved resources of running tasks, so that their agent is refused.
+pub(crate) fn prefers_idle_reservations(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
