@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use shoal_api::service::{ServiceKind, Unreachable};
 use shoal_api::{InstanceId, Instant, ServiceSpec};
 
-use super::rolling::{Generation, Member, Progress, Replica, Rollout};
+use super::rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
 use super::row::{Due, Mark};
 use super::{
     Consequence, Context, Counter, Fate, Goal, InstanceRow, Moment, Placed, ServiceRow, Services,
@@ -81,24 +81,35 @@ impl Services {
         }
     }
 
-    /// Carries out one decision. Returns whether it dropped a pending instance.
-    fn roll(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) -> bool {
-        let Some(row) = self.numbered(service) else {
-            return false;
-        };
-        let members = self.members(row, now.time);
+    /// The instances that a rollout would start and stop now.
+    pub(super) fn next_actions(
+        &self,
+        row: &ServiceRow,
+        members: &[Member],
+        now: Context<'_>,
+    ) -> Actions {
         let rollout = Rollout {
             goal: &row.goal,
             range: self.range_of(row),
             fleet: now.fleet,
             total: members.len(),
         };
-        let mut actions = rollout.decide(Replica::all(self.index_rows(service), &members));
+        let mut actions = rollout.decide(Replica::all(self.index_rows(row.number), members));
         if now.plants.has(shoal_api::Plant::StopBeforeReplacement) {
             let migrating = members.iter().filter(|member| member.is_migrating);
             actions.stop.extend(migrating.map(|member| member.id));
         }
-        self.spare_site(row, &members, &mut actions);
+        self.spare_site(row, members, &mut actions);
+        actions
+    }
+
+    /// Carries out one decision. Returns whether it dropped a pending instance.
+    fn roll(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) -> bool {
+        let Some(row) = self.numbered(service) else {
+            return false;
+        };
+        let members = self.members(row, now.time);
+        let mut actions = self.next_actions(row, &members, now);
         let mut active = self.indexes_of(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}

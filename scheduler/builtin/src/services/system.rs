@@ -88,7 +88,12 @@ impl Services {
                 rows: self.index_rows(row.number).collect(),
                 instances: row.goal.instances,
             };
-            self.layout(row, now) != stored
+            // An update passes over a disconnected agent, which can return before its layout is stored.
+            let is_stalled = || {
+                let members = self.members(row, now.time);
+                !self.next_actions(row, &members, now).stop.is_empty()
+            };
+            self.layout(row, now) != stored || row.goal.former.is_some() && is_stalled()
         });
         outdated.map(|row| row.number).collect()
     }

@@ -198,3 +198,17 @@ fn an_agent_that_is_too_old_for_an_update_keeps_its_instance() {
         assert_eq!(world.by_agent(), [(0, 2), (1, 2)]);
     }
 }
+
+#[test]
+fn an_update_resumes_after_agents_were_briefly_unavailable() {
+    let mut world = World::new(3);
+    world.deploy(system(1));
+    world.set(&[("/web", system(2))]).unwrap();
+    let outdated = world.by_agent().into_iter().map(|(agent, _)| agent);
+    world.agents.cordoned.extend(outdated);
+    world.converge();
+    assert!(!world.is_deployed());
+    world.agents.cordoned.clear();
+    world.sync();
+    assert_eq!(world.by_agent(), [(0, 2), (1, 2), (2, 2)]);
+}
