@@ -422,7 +422,11 @@ pub(super) fn any<T: Copy, const N: usize>(dice: &mut Dice, of: [T; N]) -> T {
 }
 
 fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> JobSpec {
-    let parents = jobs.jobs().map(|(name, _)| name.clone());
+    // The ledger refuses a local job as a parent.
+    let parents = jobs
+        .jobs()
+        .filter(|(_, row)| row.spec.delivery != Delivery::Local || dice.chance(20));
+    let parents = parents.map(|(name, _)| name.clone());
     let parents: Vec<JobName> = parents.filter(|parent| parent != job).collect();
     let trigger = match !parents.is_empty() && dice.chance(300) {
         true => Trigger::Parents(parents),
