@@ -421,8 +421,8 @@ pub(super) fn any<T: Copy, const N: usize>(dice: &mut Dice, of: [T; N]) -> T {
     of[dice.below(N as u64) as usize]
 }
 
+/// A random job. Few have a local job as a parent, because the ledger refuses that.
 fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> JobSpec {
-    // The ledger refuses a local job as a parent.
     let parents = jobs
         .jobs()
         .filter(|(_, row)| row.spec.delivery != Delivery::Local || dice.chance(20));

@@ -81,6 +81,26 @@ impl Cluster {
         requests.into_iter().for_each(|it| self.ask_leader(it));
     }
 
+    /// Gives a service more memory than it uses, and waits until agents have measured that. The other tasks are
+    /// rarely large enough for oversubscription.
+    pub(super) fn oversubscribe(&mut self) {
+        let services = &self.newest.1.services;
+        let plain = services
+            .services()
+            .find(|(_, row)| !row.spec.is_pod() && !row.spec.is_resident());
+        let Some((id, row)) = plain.filter(|_| self.agents.iter().any(|it| it.lends.is_some()))
+        else {
+            return;
+        };
+        let mut spec = shoal_api::ServiceSpec::clone(&row.spec);
+        spec.task.resources = Resources::parse("cpus:0.01;mem:384").expect("it is well formed");
+        spec.config += 1;
+        let update = change(id, Some(row), Wanted::Spec(Box::new(spec)));
+        self.ask_leader(Request::ChangeServices(update));
+        self.run_until(self.queue.now() + 2 * shoal_agent::limits::LEND_WINDOW);
+        self.check_snapshot();
+    }
+
     fn ask_leader(&mut self, request: Request) {
         if let Some(leader) = self.leader() {
             self.last_ask += 1;

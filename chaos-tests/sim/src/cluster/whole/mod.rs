@@ -168,6 +168,7 @@ impl Cluster {
             self.tell(&Fact::Unsettled(what));
         }
         self.kv = None;
+        self.oversubscribe();
         self.begin_phase(Phase::Removing);
         self.expect_within(CALM, Cluster::unremoved_whole);
         self.retire_an_agent();
