@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// `POST` of a [`PlanRequest`] returns a [`Plan`] and changes nothing. A master of release 0.1.0 answers 404.
+/// `POST` of a [`PlanRequest`] returns a [`Plan`](crate::services::Plan) and changes nothing.
+/// A master of release 0.1.0 answers 404.
 pub const PLAN_PATH: &str = "/shoal/v1/plan";
 
 /// Where the next task of a service, a job or a run can start, and why it cannot start elsewhere.
