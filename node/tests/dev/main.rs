@@ -22,7 +22,7 @@ const SHOAL: &str = env!("CARGO_BIN_EXE_shoal");
 /// Far longer than anything takes, so that a slow machine is not a failure.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// All processes that have the cluster's folder in their command line or environment.
+/// All processes that have the cluster's directory in their command line or environment.
 fn processes(dev: &Cluster) -> Vec<Pid> {
     let (own, data) = ([std::process::id()], dev.data());
     let all = fs::read_dir("/proc").unwrap().filter_map(|entry| {
