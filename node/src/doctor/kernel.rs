@@ -39,12 +39,23 @@ pub fn look(findings: &mut Vec<Finding>) {
         "CONFIG_SECCOMP_FILTER",
     ));
     findings.push(landlock());
-    let systems = fs::read_to_string("/proc/filesystems").unwrap_or_default();
     findings.push(feature(
         "kernel overlayfs",
-        systems.split_whitespace().any(|word| word == "overlay"),
+        has_overlayfs(&release),
         "CONFIG_OVERLAY_FS",
     ));
+}
+
+/// The kernel loads the module at its first use. A container has no list of modules, but there root can try it.
+fn has_overlayfs(release: &str) -> bool {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    let modules = read(&format!("/lib/modules/{release}/modules.dep"));
+    lists_overlayfs(&read("/proc/filesystems"), &modules)
+        || fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC).is_ok()
+}
+
+fn lists_overlayfs(filesystems: &str, modules: &str) -> bool {
+    filesystems.split_whitespace().any(|word| word == "overlay") || modules.contains("/overlay.ko")
 }
 
 fn version(release: &str) -> Finding {
@@ -161,6 +172,13 @@ fn landlock() -> Finding {
 mod tests {
     use super::*;
     use crate::doctor::Status;
+
+    #[test]
+    fn overlayfs_is_available_if_it_is_loaded_or_installed() {
+        assert!(lists_overlayfs("\text4\nnodev\toverlay\n", ""));
+        assert!(lists_overlayfs("", "kernel/fs/overlayfs/overlay.ko.xz:\n"));
+        assert!(!lists_overlayfs("\text4\n", "kernel/touch-overlay.ko:\n"));
+    }
 
     #[test]
     fn a_kernel_before_5_4_gets_a_note() {
