@@ -1,6 +1,9 @@
 # shellcheck shell=sh
 # What the .deb and the .rpm do on installation and removal.
 
+# Exists while the package is removed, if the removal disabled the unit.
+was_enabled=/etc/shoal/.unit-was-enabled
+
 has_systemd() {
   [ -d /run/systemd/system ]
 }
@@ -12,6 +15,10 @@ control_node() {
   else
     systemctl "$1" shoal.service
   fi
+}
+
+enable_again() {
+  [ -e "$was_enabled" ] && rm "$was_enabled" && [ -e /etc/shoal/shoal.toml ] && systemctl --quiet enable shoal.service
 }
 
 after_install() {
@@ -29,7 +36,7 @@ after_install() {
   if has_systemd; then
     systemctl daemon-reload || true
     # The keeper and its tasks survive the restart.
-    if systemctl --quiet is-active shoal.service; then
+    if enable_again || systemctl --quiet is-active shoal.service; then
       control_node restart || echo "warning: the Shoal node did not restart; see \`journalctl -u shoal\`" >&2
       return 0
     fi
@@ -47,6 +54,9 @@ after_install() {
 before_removal() {
   if has_systemd; then
     control_node stop || true
+    if [ -d /etc/shoal ] && [ "$(systemctl is-enabled shoal.service)" = enabled ]; then
+      touch "$was_enabled" || true
+    fi
     systemctl --quiet disable shoal.service || true
   fi
 }
@@ -58,4 +68,9 @@ after_removal() {
   if [ -e /etc/shoal ] || [ -e /var/lib/shoal ]; then
     echo "Shoal's keys and data remain in /etc/shoal and /var/lib/shoal. Running tasks were not stopped."
   fi
+}
+
+after_purge() {
+  rm -f "$was_enabled"
+  after_removal
 }
