@@ -66,7 +66,7 @@ fn save(folder: &Path, capable: Option<&str>) {
 }
 
 /// Has an agent find that image.
-fn provide(home: &mut Home) {
+pub fn provide(home: &mut Home) {
     save(home.dir.path(), None);
     let sources = Sources {
         places: vec![Place::Folder(home.dir.path().to_owned())],

@@ -7,6 +7,7 @@ mod images;
 mod isolation;
 mod mounts;
 mod networks;
+mod power_cut;
 mod rights;
 mod secrets;
 mod storage;
@@ -366,6 +367,15 @@ fn assignment(key: &TaskKey, command: Command) -> Assignment {
 
 fn shell(line: &str) -> Command {
     Command::Shell(Arc::from(line))
+}
+
+/// Runs a script that prepares the host of a test.
+fn host_script(script: &str) {
+    let output = std::process::Command::new("sh")
+        .args(["-ec", script])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{script}: {output:?}");
 }
 
 /// States and messages, the parts that a framework sees.

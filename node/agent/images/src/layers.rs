@@ -190,11 +190,12 @@ impl Layers {
 
     /// Puts a layer in its place, unless somebody else has.
     fn put(&self, new: &Path, place: &Path) -> io::Result<()> {
-        let _alone = self.state();
-        match place.is_dir() {
-            true => Ok(()),
-            false => fs::rename(new, place),
+        let alone = self.state();
+        if !place.is_dir() {
+            fs::rename(new, place)?;
         }
+        drop(alone);
+        shoal_disk::sync_folder(&self.folder)
     }
 
     /// Waits until nobody else has this layer of this place in hand.
@@ -254,6 +255,10 @@ impl Layers {
         }
         // From here on nobody finds them.
         drop(state);
+        if !gone.is_empty() {
+            // A partly deleted layer must not return after a power cut.
+            shoal_disk::sync_folder(&self.folder)?;
+        }
         gone.iter().try_for_each(|place| remove_tree(place))?;
         Ok(gone.len())
     }

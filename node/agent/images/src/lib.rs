@@ -209,13 +209,18 @@ impl Images {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Writes down what is known of an image, as a whole or not at all.
+    /// Stores the record of an image atomically and durably. A pull that finds nothing new writes nothing.
     fn keep(&self, name: &ImageName, record: &Record) -> io::Result<()> {
-        let path = self.record_path(name);
-        fs::create_dir_all(self.home.join("known"))?;
-        let new = self.layers.new_path();
-        fs::write(&new, serde_json::to_vec(record)?)?;
-        fs::rename(new, path)
+        let (path, text) = (self.record_path(name), serde_json::to_vec(record)?);
+        if fs::read(&path).is_ok_and(|stored| stored == text) {
+            return Ok(());
+        }
+        let (directory, new) = (self.home.join("known"), self.layers.new_path());
+        shoal_disk::create_private_directory(&directory)?;
+        fs::write(&new, text)?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(new, path)?;
+        shoal_disk::sync_folder(&directory)
     }
 
     /// Takes note that a task wants it.

@@ -363,7 +363,9 @@ impl Claim {
         let replaced = replaced.transpose()?;
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o755);
-        builder.create(volume.parent().unwrap_or(volume))?;
+        let parent = volume.parent().unwrap_or(volume);
+        builder.create(parent)?;
+        shoal_disk::sync_path(parent)?;
         let data = Some(self.data()).filter(|data| data.is_dir());
         // A rename replaces an empty directory, and no other.
         rename(&data.unwrap_or_else(|| self.scratch()), volume)?;

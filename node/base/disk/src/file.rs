@@ -75,12 +75,17 @@ pub fn create_private(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Creates a directory that only its owner can enter, unless it exists.
-pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
+/// Durably creates a directory that only its owner can enter, unless it exists.
+///
+/// # Errors
+/// The disk's.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let mut builder = std::fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(path)?;
+    crate::sync_path(path)
 }
 
 /// Replaces a file whole: a reader, and a crash, find the old content or the new.
@@ -147,6 +152,6 @@ pub fn is_full(error: &io::Error) -> bool {
 ///
 /// # Errors
 /// As of `fsync`.
-pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
+pub fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }

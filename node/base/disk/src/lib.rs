@@ -21,12 +21,17 @@ mod record;
 mod recovery;
 pub mod segment;
 mod snapshot;
+mod tree;
 mod writer;
 
 pub use append::append;
 pub use backup::{Backup, BackupBytes, BackupError, BackupHeader};
 pub use directory::{DataDirectory, DirectoryError, Identity, Minted};
-pub use file::{Io, System, atomic_write, atomic_write_private, create_private, is_full};
+pub use file::{
+    Io, System, atomic_write, atomic_write_private, create_private, create_private_directory,
+    is_full, sync_folder,
+};
 pub use recovery::{DamageError, recover};
 pub use snapshot::SnapshotFile;
+pub use tree::{sync_path, sync_tree};
 pub use writer::{Event, LogWriter};

@@ -100,6 +100,7 @@ pub fn create_directory(path: &Path, mode: u32) -> Result<(), Failure> {
         Err(_) if path.is_dir() => Ok(()),
         created => created
             .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)))
+            .and_then(|()| shoal_disk::sync_path(path))
             .map_err(cannot("create", path)),
     }
 }
@@ -119,7 +120,8 @@ pub(crate) fn hand_over(data: &Path) -> io::Result<()> {
     }
     paths.retain(|path| path.exists());
     let give = |path| lchown(path, Some(owner.uid()), Some(owner.gid()));
-    paths.iter().try_for_each(give)
+    paths.iter().try_for_each(give)?;
+    Ok(rustix::fs::syncfs(File::open(data)?)?)
 }
 
 /// Wraps the error of an operation on a path.

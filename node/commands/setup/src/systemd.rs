@@ -31,6 +31,11 @@ pub fn start(node: &NodeConfig, trust: &TrustStore) -> Result<(), Failure> {
         systemctl(&["daemon-reload"])?;
     }
     systemctl(&["enable", "--now", UNIT])?;
+    // systemd does not sync the link that starts the unit at boot.
+    let wants = Path::new("/etc/systemd/system/multi-user.target.wants");
+    if wants.is_dir() {
+        shoal_disk::sync_path(wants).map_err(files::cannot("sync", wants))?;
+    }
     let start = Instant::now();
     loop {
         let Err(why) = check_health(node, trust) else {

@@ -189,7 +189,8 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
         .write_all(text.as_bytes())
         .and_then(|()| file.set_permissions(Permissions::from_mode(mode)))
         .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&temporary, path));
+        .and_then(|()| fs::rename(&temporary, path))
+        .and_then(|()| fs::File::open(path.with_file_name("."))?.sync_all());
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 

@@ -160,6 +160,7 @@ impl TrustStore {
         if !directory.is_dir() {
             created.map_err(io_error(&directory))?;
         }
+        shoal_disk::sync_path(&directory).map_err(io_error(&directory))?;
         let key = NodeKey::generate()?;
         write(&directory.join(NODE_KEY), key.pem().as_bytes())?;
         Ok(key)

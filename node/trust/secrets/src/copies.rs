@@ -1,9 +1,8 @@
 //! An agent's encrypted copies of the secrets of its live tasks: one file per task.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -68,8 +67,7 @@ impl Copies {
             return;
         }
         let sealed = self.key.seal(&task.to_string(), &values.encode_to_vec());
-        let mut builder = DirBuilder::new();
-        let created = builder.recursive(true).mode(0o700).create(&self.directory);
+        let created = shoal_disk::create_private_directory(&self.directory);
         let write = |()| shoal_disk::atomic_write_private(&self.path(task), &sealed);
         if let Err(error) = created.and_then(write) {
             tracing::warn!(%task, %error, "cannot store the task's secrets for an offline restart");

@@ -13,6 +13,7 @@ mod command;
 pub mod controllers;
 mod docker;
 mod drive;
+mod durability;
 mod entry;
 mod executor_pids;
 #[cfg(test)]
@@ -317,6 +318,7 @@ fn folder(path: &Path, error: io::Error) -> ExecutorError {
 /// The agent's own folder.
 fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
     let home = make_folder(path, 0o755)?;
+    shoal_disk::sync_path(&home)?;
     match home.to_str() {
         Some(_) => Ok(home),
         None => Err(io::Error::other(

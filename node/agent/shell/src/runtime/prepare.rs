@@ -36,8 +36,8 @@ use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{
-    ExecutorConfig, ExecutorError, command, controllers, entry, folder, image, init, name_files,
-    weigh,
+    ExecutorConfig, ExecutorError, command, controllers, durability, entry, folder, image, init,
+    name_files, weigh,
 };
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -218,6 +218,7 @@ impl Preparer {
             !spec.uris().is_empty()
                 || spawn.assignment.needs_network_namespace()
                 || spec.image().is_some()
+                || (spawn.start == Start::First && durability::restarts_at_boot(spec))
                 || (has_cluster_secrets && spec.secrets().next().is_some())
         };
         let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
@@ -453,8 +454,12 @@ impl Workshop {
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
         // Also a first start may have been prepared before, for a keeper that never heard of it.
         sandbox::take_back(&sandbox).map_err(failed)?;
-        let request = self.furnish(spawn, identity.clone(), with)?;
+        let is_first = durability::recover(spawn, &sandbox).map_err(failed)? == Start::First;
+        let request = self.furnish(spawn, is_first, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
+        if is_first && durability::restarts_at_boot(&assignment.spec) {
+            durability::sync(&sandbox)?;
+        }
         self.around.log_handles.open(spawn.container, &sandbox);
         if let Some(owner) = &identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
@@ -468,10 +473,11 @@ impl Workshop {
     fn furnish(
         &self,
         spawn: &Spawn,
+        is_first: bool,
         identity: Option<Identity>,
         (means, root, cancel): (&Means, Option<&Root>, &Cancel),
     ) -> Result<Request, String> {
-        let (assignment, is_first) = (&spawn.assignment, spawn.start == Start::First);
+        let assignment = &spawn.assignment;
         let make = || {
             let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container);
             made.map_err(|error| format!("cannot create the sandbox: {error}"))

@@ -3,7 +3,6 @@
 //! What lasts is the sandbox with its fetched files, the image and the agent's copy of the secrets. Networks, devices
 //! and the root file system are set up by the takeover, like those of any restarted task.
 
-use std::fs::File;
 use std::io;
 
 use shoal_agent::Spawn;
@@ -12,7 +11,7 @@ use shoal_host::cancel::Cancel;
 use shoal_images::fetch;
 
 use super::prepare::Workshop;
-use super::{image, sandbox};
+use super::{durability, image, sandbox};
 
 impl Workshop {
     /// Does for a standby everything that needs another machine. It blocks.
@@ -48,13 +47,10 @@ impl Workshop {
             return Err(why);
         }
         sandbox::make_output(&path);
-        let protected = self.sandboxes.protect(spawn, owner.as_ref(), &path);
-        protected.map_err(|error| format!("cannot set the permissions of {error}"))?;
-        // Nothing is fetched again after a power cut.
         if fetches {
-            let directory = File::open(&path).map_err(failed)?;
-            rustix::fs::syncfs(directory).map_err(|error| failed(error.into()))?;
+            durability::sync(&path)?;
         }
-        Ok(())
+        let protected = self.sandboxes.protect(spawn, owner.as_ref(), &path);
+        protected.map_err(|error| format!("cannot set the permissions of {error}"))
     }
 }

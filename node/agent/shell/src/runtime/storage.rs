@@ -27,7 +27,7 @@ use super::prepare::Workshop;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::trash::VolumeTrash;
-use super::weigh;
+use super::{durability, weigh};
 use crate::limits;
 use crate::settings::isolation::Isolator;
 use crate::settings::storage::MachineLog;
@@ -110,6 +110,8 @@ pub struct Caretaker {
     examines: Arc<Mutex<Instant>>,
     /// When old sandboxes were removed last, and from which age on.
     swept: Arc<Mutex<Option<(Instant, Duration)>>>,
+    /// Whether the sandboxes of the tasks that ran when the agent started were synced.
+    adopted: Arc<AtomicBool>,
     looking: Arc<Semaphore>,
     sweeping: Arc<Semaphore>,
 }
@@ -138,6 +140,7 @@ impl Caretaker {
             ports: watches.then(|| Arc::new(Mutex::new(Watch::of(info)))),
             examines: Arc::new(Mutex::new(Instant::now())),
             swept: Arc::default(),
+            adopted: Arc::default(),
             looking: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
         }
@@ -170,6 +173,19 @@ impl Caretaker {
 
     fn ended(&self) -> MutexGuard<'_, Vec<(Running, Handles)>> {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn adopt(&self, running: &[Running]) {
+        if running.iter().all(|one| one.pid.is_none()) || self.adopted.swap(true, Ordering::Relaxed)
+        {
+            return;
+        }
+        for one in running {
+            let task = &one.task;
+            if one.pid.is_some() && durability::restarts_at_boot(&task.spec) {
+                durability::adopt(&self.sandboxes.path(task.agent, &task.key, one.container));
+            }
+        }
     }
 
     fn listen(&self, running: &[Running]) {
@@ -216,6 +232,7 @@ impl Caretaker {
             logs.cut(&own.sandboxes, clock::calendar(), &ended);
             logs.look(&own.sandboxes, clock::calendar(), &running);
             drop(logs);
+            own.adopt(&running);
             own.listen(&running);
             own.forward(&running, &ended);
             if own.rules.enforces_quota || own.ports.is_some() {

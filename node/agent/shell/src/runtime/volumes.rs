@@ -193,16 +193,21 @@ impl Sandboxes {
     }
 
     pub(super) fn make_volume(&self, folder: &Path, owner: Option<&Identity>) -> io::Result<()> {
-        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
         if folder.is_dir() {
             return Ok(());
         }
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o755);
         builder.create(folder)?;
-        match owner {
-            Some(owner) => chown(folder, Some(owner.uid), Some(owner.gid)),
-            None => Ok(()),
+        if let Some(owner) = owner {
+            chown(folder, Some(owner.uid), Some(owner.gid))?;
+        }
+        drop(held);
+        // A task syncs its files, but not the directories above them. The scratch directory of a pod is not persistent.
+        match folder.starts_with(self.root.join("slaves")) {
+            true => Ok(()),
+            false => shoal_disk::sync_path(folder),
         }
     }
 

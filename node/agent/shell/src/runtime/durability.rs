@@ -1,0 +1,83 @@
+//! Syncs the sandboxes that a start after a power cut relies on.
+//!
+//! Only standbys and tasks with `restart.offline = "restart"` reuse a sandbox after a reboot, so no other task waits for
+//! the disk. Every start rebuilds the root file system, the templates and the secret files.
+//!
+//! The link `CONTAINER.synced` beside a sandbox records the sync. Releases before 0.3 synced only standbys.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use shoal_agent::{Spawn, Start};
+use shoal_api::TaskSpec;
+use shoal_api::standing::Offline;
+use shoal_api::task::Uri;
+
+/// Whether a task that is not a standby restarts in the same sandbox after a reboot.
+pub fn restarts_at_boot(spec: &TaskSpec) -> bool {
+    let policy = spec.restart_policy();
+    !spec.is_standby() && policy.is_some_and(|policy| policy.restarts.offline == Offline::Restart)
+}
+
+/// Syncs a sandbox that still belongs to the agent.
+///
+/// # Errors
+/// The disk's, as the reason why the task cannot start.
+pub fn sync(sandbox: &Path) -> Result<(), String> {
+    let synced = shoal_disk::sync_tree(sandbox).and_then(|()| mark(sandbox));
+    synced.map_err(|error| format!("cannot sync the sandbox to disk: {error}"))
+}
+
+/// Syncs the files and the image of a running task, if an older release has started it.
+pub fn adopt(sandbox: &Path) {
+    if marker(sandbox).is_symlink() {
+        return;
+    }
+    // The task can change its sandbox, so the agent does not walk it.
+    let synced = File::open(sandbox).and_then(|directory| Ok(rustix::fs::syncfs(directory)?));
+    if let Err(error) = synced.and_then(|()| mark(sandbox)) {
+        tracing::warn!(sandbox = %sandbox.display(), %error, "cannot sync a sandbox; check the disk");
+    }
+}
+
+/// How to prepare a start. A restart counts as a first start if a power cut has damaged an unsynced sandbox, which is
+/// then renamed to `CONTAINER.damaged`.
+///
+/// # Errors
+/// The disk's.
+pub fn recover(spawn: &Spawn, sandbox: &Path) -> io::Result<Start> {
+    let spec = &spawn.assignment.spec;
+    let relies = spawn.start == Start::Again && restarts_at_boot(spec) && !spec.uris().is_empty();
+    if !relies || marker(sandbox).exists() || !is_damaged(sandbox, spec.uris()) {
+        return Ok(spawn.start);
+    }
+    tracing::warn!(task = %spawn.task, "the fetched files of a task were lost in a power cut; fetching them again");
+    let renamed = fs::rename(sandbox, sandbox.with_extension("damaged"));
+    match renamed.as_ref().map_err(io::Error::kind) {
+        // The sandbox was lost entirely, or an earlier attempt has renamed it.
+        Err(ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists) => {}
+        Ok(()) | Err(_) => renamed?,
+    }
+    Ok(Start::First)
+}
+
+/// A missing file proves nothing, because the task may have deleted it. `stdout` is created after the last download.
+fn is_damaged(sandbox: &Path, uris: &[Uri]) -> bool {
+    let find = |name: &str| fs::symlink_metadata(sandbox.join(name));
+    let is_empty = |uri: &Uri| find(&uri.file).is_ok_and(|file| file.is_file() && file.len() == 0);
+    find("stdout").is_err() || uris.iter().any(is_empty)
+}
+
+fn marker(sandbox: &Path) -> PathBuf {
+    sandbox.with_extension("synced")
+}
+
+/// The sweep of sandboxes removes the link once it dangles.
+fn mark(sandbox: &Path) -> io::Result<()> {
+    match symlink(sandbox.file_name().unwrap_or_default(), marker(sandbox)) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        Ok(()) | Err(_) => shoal_disk::sync_path(sandbox.parent().unwrap_or(sandbox)),
+    }
+}
