@@ -613,8 +613,11 @@ impl Driver {
     fn sweep(&self) {
         let known: BTreeSet<ContainerId> = self.agent.tasks().map(|(_, _, c)| c).collect();
         let (view, tasks) = (self.agent.site(), self.agent.running_tasks());
-        let standbys = (tasks.map(|(task, ..)| &**task)).filter(|task| task.spec.is_standby());
-        let kept = site::kept_images(view.as_deref(), standbys);
+        // These may have to start without a registry, and have no root file system between two processes.
+        let tasks = tasks.map(|(task, ..)| &**task);
+        let local =
+            tasks.filter(|task| task.spec.is_standby() || task.spec.restart_policy().is_some());
+        let kept = site::kept_images(view.as_deref(), local);
         self.caretaker.sweep(known, kept);
         self.sweep_networks();
     }

@@ -80,13 +80,13 @@ impl SiteChannels {
     }
 }
 
-/// The full names of the images that are never collected: those of the site's plan, and those of `standbys`.
+/// The full names of the images that are never collected: those of the site's plan, and those of `tasks`.
 pub fn kept_images<'a>(
     view: Option<&'a View>,
-    standbys: impl IntoIterator<Item = &'a Assignment>,
+    tasks: impl IntoIterator<Item = &'a Assignment>,
 ) -> BTreeSet<String> {
     let planned = view.into_iter().flat_map(|view| &view.plan.images);
-    let waiting = standbys.into_iter().filter_map(|task| task.spec.image());
+    let waiting = tasks.into_iter().filter_map(|task| task.spec.image());
     let names = (planned.map(String::as_str)).chain(waiting.map(|image| &*image.name));
     let names = names.filter_map(|name| ImageName::parse(name).ok());
     names.map(|name| name.to_string()).collect()
