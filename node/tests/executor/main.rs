@@ -6,6 +6,7 @@ mod hostile;
 mod images;
 mod isolation;
 mod mounts;
+mod name_servers;
 mod networks;
 mod power_cut;
 mod rights;

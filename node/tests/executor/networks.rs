@@ -33,8 +33,13 @@ fn connected(told: impl FnOnce(&Path) -> Networking) -> Option<Home> {
 }
 
 /// Does something in the network of a process.
-fn within<T: Send + 'static>(pid: u32, work: impl FnOnce() -> T + Send + 'static) -> T {
-    let space = File::open(format!("/proc/{pid}/ns/net")).unwrap();
+pub fn within<T: Send + 'static>(pid: u32, work: impl FnOnce() -> T + Send + 'static) -> T {
+    in_namespace(&format!("/proc/{pid}/ns/net"), work)
+}
+
+/// Does something in the network namespace at this path.
+pub fn in_namespace<T: Send + 'static>(path: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+    let space = File::open(path).unwrap();
     let thread = std::thread::spawn(move || {
         let kind = Some(LinkNameSpaceType::Network);
         rustix::thread::move_into_link_name_space(space.as_fd(), kind).unwrap();

@@ -17,6 +17,7 @@ use shoal_api::network::{PortMapping, Transport};
 
 use super::forwarder::Forwarder;
 use super::iptables;
+use super::resolver::ResolvConf;
 use super::tools::run;
 use crate::limits;
 use crate::settings::Subnet;
@@ -137,6 +138,22 @@ impl Bridge {
             changed = true;
         }
         Ok(changed)
+    }
+
+    /// Sets `forwards_dns` if the host's name servers need it, and has `note` record that. Returns whether it changed.
+    ///
+    /// # Errors
+    /// `note` failed.
+    pub fn enable_forwarder(
+        &mut self,
+        note: impl Fn(&Bridge) -> Result<(), String>,
+    ) -> Result<bool, String> {
+        let starts = !self.forwards_dns && ResolvConf::of_host().needs_forwarder();
+        if starts {
+            self.forwards_dns = true;
+            note(self).inspect_err(|_| self.forwards_dns = false)?;
+        }
+        Ok(starts)
     }
 
     /// Inserts the iptables rules that the bridge lacks, after `note` has recorded that they must be removed with it.

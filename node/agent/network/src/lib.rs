@@ -45,6 +45,7 @@ use resolver::ResolvConf;
 use settings::Networking;
 
 pub use names::NameFile;
+pub use resolver::{HOST_FILE as RESOLV_CONF, UPSTREAM_FILE};
 pub use tools::{finish_within, missing, path as search_path};
 
 /// All that an agent made.
@@ -221,11 +222,7 @@ impl Networks {
                     Bridge::make(self.told.subnet, &self.hardware, note)?
                 }
             });
-            let starts_dns = !bridge.forwards_dns && ResolvConf::of_host().needs_forwarder();
-            if starts_dns {
-                bridge.forwards_dns = true;
-                note(bridge).inspect_err(|_| bridge.forwards_dns = false)?;
-            }
+            let starts_dns = bridge.enable_forwarder(note)?;
             if is_new || starts_dns {
                 bridge.open(note)?;
             }
@@ -278,6 +275,23 @@ impl Networks {
             *result = made;
         }
         self.leases.keep(lease)
+    }
+
+    /// What a running task with a network of its own would be started with now. Starts the bridge's DNS forwarder if
+    /// the host's current name servers need it.
+    ///
+    /// # Errors
+    /// The forwarder cannot start.
+    pub fn refresh(&self, task: &TaskKey) -> Result<Option<Place>, String> {
+        let note = |bridge: &Bridge| self.leases.note(bridge);
+        if let Some(bridge) = lock(&self.leases.bridge).as_mut()
+            && bridge.enable_forwarder(note)?
+        {
+            bridge.open(note)?;
+            self.leases.reconcile(bridge)?;
+        }
+        let lease = self.leases.of_task(task).filter(|lease| lease.is_whole);
+        Ok(lease.map(|lease| lease.place(self.leases.forwarder())))
     }
 
     /// Where a task is found; nothing if it is in the network of its machine.
@@ -649,7 +663,7 @@ impl Lease {
         let forwarder = forwarder.filter(|_| joined.iter().any(|network| network.is_local));
         let mut resolver = resolver.or_else(|| {
             let gateway = forwarder?;
-            let fallback = ResolvConf::read(resolver::UPSTREAM_FILE);
+            let fallback = ResolvConf::read(UPSTREAM_FILE);
             Some(ResolvConf::of_host().for_bridge(gateway, &fallback))
         });
         if joined.is_empty() {

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The port of every server in a `resolv.conf`.
 pub const DNS_PORT: u16 = 53;
+/// Where libc looks for name servers.
+pub const HOST_FILE: &str = "/etc/resolv.conf";
 /// Where systemd-resolved lists its upstream servers.
 pub const UPSTREAM_FILE: &str = "/run/systemd/resolve/resolv.conf";
 
@@ -15,7 +17,7 @@ pub struct ResolvConf(String);
 impl ResolvConf {
     /// The host's current configuration.
     pub fn of_host() -> ResolvConf {
-        ResolvConf::read("/etc/resolv.conf")
+        ResolvConf::read(HOST_FILE)
     }
 
     /// Reads a file. A missing file is empty, as it is for libc.

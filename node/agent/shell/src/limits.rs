@@ -100,6 +100,8 @@ pub const SANDBOX_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const DISK_WATCH: Duration = Duration::from_secs(60);
 /// The shortest time between two sweeps of the disk, however short `trash_retention` is.
 pub const DISK_WATCH_LEAST: Duration = Duration::from_secs(5);
+/// Bytes of a task's `resolv.conf` that the agent reads. A longer file counts as edited by the task. Ours.
+pub const RESOLV_CONF_BYTES: u64 = 64 * 1024;
 /// How often the agent checks task logs. A log can exceed its size limit by what the task writes in this time. Ours.
 pub const LOG_LOOK: Duration = Duration::from_secs(1);
 /// Tasks whose memory pressure is monitored. More: it is not reported for them. Ours: each costs three descriptors.

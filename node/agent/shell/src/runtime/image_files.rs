@@ -8,7 +8,7 @@ use std::path::Path;
 use shoal_agent::image::Process;
 use shoal_keeper::protocol::Part;
 
-use super::private;
+use super::{private, resolv_conf};
 
 /// The name of this host, which a task without a network of its own has too.
 pub fn host_name() -> String {
@@ -53,7 +53,7 @@ fn of_host(name: &str) -> Vec<u8> {
     match name {
         "hostname" => format!("{}\n", host_name()).into_bytes(),
         "hosts" => text.unwrap_or_else(|_| b"127.0.0.1 localhost\n::1 localhost\n".to_vec()),
-        _ => text.unwrap_or_default(),
+        _ => resolv_conf::stamped(&String::from_utf8_lossy(&text.unwrap_or_default())).into_bytes(),
     }
 }
 

@@ -36,6 +36,7 @@ mod log_handles;
 mod logs;
 mod mounts;
 mod name_files;
+mod name_watch;
 pub mod nested;
 mod oversubscription;
 mod pins;
@@ -49,6 +50,7 @@ mod probe;
 mod pull;
 mod reach;
 mod reserve;
+mod resolv_conf;
 mod run_as;
 #[doc(hidden)]
 pub mod sample;

@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use shoal_keeper::protocol::Fixture;
-use shoal_network::NameFile;
+use shoal_network::{NameFile, RESOLV_CONF};
 
-use super::private;
+use super::{private, resolv_conf};
 
 /// Puts the files into a sandbox, and says how the task sees them where the machine has its own.
 ///
@@ -28,7 +28,8 @@ pub fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> 
         // What was fetched may have put a link there.
         let mut new = OpenOptions::new();
         let mut file = new.write(true).create_new(true).open(&source)?;
-        file.write_all(text.as_bytes())?;
+        let stamped = (*path == RESOLV_CONF).then(|| resolv_conf::stamped(text));
+        file.write_all(stamped.as_ref().unwrap_or(text).as_bytes())?;
         // Whatever the agent's files are like, a task reads these.
         file.set_permissions(Permissions::from_mode(0o644))?;
         // Nothing can be seen where the machine has nothing; an image has places of its own.

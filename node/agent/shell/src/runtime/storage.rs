@@ -22,6 +22,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::forward::Forwarder;
 use super::log_handles::{Handles, LogHandles};
 use super::logs::Logs;
+use super::name_watch::NameWatch;
 use super::ports::{self, Watch};
 use super::prepare::Workshop;
 use super::pressure::Pressures;
@@ -96,6 +97,7 @@ pub struct Caretaker {
     events: mpsc::Sender<Input>,
     logs: Arc<Mutex<Logs>>,
     log_handles: Arc<LogHandles>,
+    names: Arc<tokio::sync::Mutex<NameWatch>>,
     /// Sends on what tasks write, if it is to.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
     /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
@@ -132,6 +134,7 @@ impl Caretaker {
             events: workshop.events.clone(),
             logs: Arc::new(Mutex::new(logs)),
             log_handles,
+            names: Arc::new(NameWatch::new(workshop).into()),
             rules,
             forwarder: forwarder.map(|forwarder| Arc::new(Mutex::new(forwarder))),
             ended: Arc::default(),
@@ -214,8 +217,21 @@ impl Caretaker {
         }
     }
 
+    /// Updates the name resolution files of tasks, unless the last update is still in progress.
+    fn follow_names(&self, running: &[Running]) {
+        let Ok(mut names) = Arc::clone(&self.names).try_lock_owned() else {
+            return;
+        };
+        let concerned = running.iter().filter(|one| names.concerns(&one.task));
+        let concerned: Vec<Running> = concerned.cloned().collect();
+        if !concerned.is_empty() {
+            tokio::task::spawn_blocking(move || names.check(&concerned));
+        }
+    }
+
     /// Looks at what the tasks that run have written, unless it still does.
     pub fn look(&self, running: Vec<Running>) {
+        self.follow_names(&running);
         let Ok(turn) = Arc::clone(&self.looking).try_acquire_owned() else {
             return;
         };
