@@ -1,6 +1,6 @@
 //! `shoal cluster join`: exchanges a join token for a certificate, and makes this machine a node of the cluster.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -83,7 +83,12 @@ pub(crate) fn provision(
 ) -> Result<(Plan, TrustStore), Failure> {
     let defaults = Defaults {
         roles: token.roles,
-        address: token.masters.iter().find_map(source_address),
+        address: token
+            .masters
+            .iter()
+            .flat_map(resolve)
+            .flatten()
+            .find_map(shoal_client::source_address),
     };
     let mut plan = Plan::new(flags, defaults)?;
     if let Stage::Enrolled(trust) = plan.stage.clone() {
@@ -106,19 +111,6 @@ pub(crate) fn provision(
     }
     let trust = install(&mut plan, granted?)?;
     Ok((plan, trust))
-}
-
-/// This machine's address on the route to a master. Connecting a UDP socket sends nothing.
-fn source_address(master: &HostPort) -> Option<IpAddr> {
-    resolve(master).ok()?.into_iter().find_map(|master| {
-        let any: IpAddr = match master {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(master).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
 }
 
 /// Checks that an enrolled node is a member of the token's cluster.

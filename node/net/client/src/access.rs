@@ -4,7 +4,7 @@
 //! that fails one attempt is dialled again under the next, which carries no secret of the context.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use shoal_host::failure::Failure;
 use shoal_http::client::Response;
 
 use crate::context::{self, Context};
-use crate::contexts::Located;
+use crate::contexts::{GET_CONTEXT, Located};
 use crate::discovery::{self, Discovery};
 use crate::transport::{Endpoint, Request, Scheme, Unanswered};
 use crate::verifier::{Accepted, Anchors, Verdict, Verifier};
@@ -123,7 +123,11 @@ impl Access {
         patience: Duration,
     ) -> Result<(Response, Option<String>), Unanswered> {
         let resolved = endpoint.resolve()?;
-        let is_local = |it: &SocketAddr| it.ip().is_loopback() || Some(*it) == self.local_node;
+        let is_local = |it: &SocketAddr| {
+            it.ip().is_loopback()
+                || Some(*it) == self.local_node
+                || (endpoint.scheme == Scheme::Https && source_address(*it) == Some(it.ip()))
+        };
         let attempts = self.attempts(endpoint, resolved.iter().all(is_local))?;
         let listed = self.listing(endpoint);
         let mut failure = None;
@@ -238,20 +242,29 @@ impl Access {
                 "replace the token from {source}: an admin creates one with `shoal token create`, and root on a \
                  master with `shoal cluster admin-token`"
             )),
-            (403, Some(Some(source)), _) => Some(format!(
-                "the token is from {source}"
-            )),
+            (403, Some(Some(source)), _) => Some(format!("the token is from {source}")),
             (401, None, Some(context)) => Some(format!(
                 "the token of context {} is sent only over TLS to the masters of its cluster; for {endpoint}, pass \
                  --token-file or set SHOAL_TOKEN",
                 context.label()
             )),
-            (401, None, None) if endpoint.scheme == Scheme::Https => Some(
-                "no token was sent; pass --context, --token-file or --credential, or set SHOAL_TOKEN".to_owned(),
-            ),
+            (401, None, None) if endpoint.scheme == Scheme::Https => Some(format!(
+                "no token was sent; pass --context, --token-file or --credential, or set SHOAL_TOKEN; {GET_CONTEXT}"
+            )),
             _ => None,
         }
     }
+}
+
+/// This machine's address on the route to another. Connecting a UDP socket sends nothing.
+pub fn source_address(to: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = match to {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(to).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 /// Explains a rejected certificate.
@@ -261,7 +274,7 @@ fn untrusted(failed: Unanswered, verdict: Option<Verdict>, listed: Option<&Activ
     let (why, hint) = match (verdict, listed) {
         (Some(Verdict::NotMaster), _) => (
             "its certificate does not have the master role".to_owned(),
-            "use the address of a master, or run the command on that node",
+            "use the address of a master, or run the command on that node; if an agent has moved since it last reached a master, use its node name as the host",
         ),
         (Some(Verdict::Invalid(why)), _) => (why, "check the address and this machine's clock"),
         (Some(Verdict::UnknownCa), Some(context)) => (

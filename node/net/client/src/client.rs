@@ -423,8 +423,8 @@ impl Client {
         let known = silent.iter().find_map(|(_, failed)| failed.hint.clone());
         let context = self.access.context.as_ref();
         let hint = known.unwrap_or_else(|| match context.filter(|it| it.endpoints == self.addresses) {
-            Some(context) => format!("these addresses are from context {}; --addr or --context selects another cluster", context.label()),
-            None => "set --addr HOST:PORT or SHOAL_ADDR to a running master; `shoal dev` starts a cluster".to_owned(),
+            Some(context) => format!("these addresses are from context {}; --addr or --context selects another cluster; if the masters have moved, correct `addresses` in that context", context.label()),
+            None => crate::contexts::no_master_hint(),
         });
         Failure::new(Exit::NoMaster, format!("{UNREACHABLE} ({causes})"), hint)
     }

@@ -19,6 +19,36 @@ pub const NODE_FILE: &str = "context.toml";
 /// The file that holds the name or the path of the default context.
 const DEFAULT_FILE: &str = "default-context";
 
+/// How a user obtains a context with a token.
+pub(crate) const GET_CONTEXT: &str = "to get a context, copy admin.toml from the first master and run \
+    `shoal context add NAME FILE` and `shoal context use NAME`, or run `shoal cluster admin-token` as root on a master";
+
+/// The hint for a command that reaches no master at addresses that are not from a context.
+pub(crate) fn no_master_hint() -> String {
+    let usual = "set --addr HOST:PORT or SHOAL_ADDR to a running master, or pass --context";
+    let admin = Path::new(NODE_DIRECTORY).join(ADMIN_FILE);
+    if admin.exists() {
+        format!("{usual}; without either, root uses {}", admin.display())
+    } else if has_node() {
+        format!("{usual}; {GET_CONTEXT}")
+    } else {
+        format!("{usual}; if you have no cluster yet, `shoal dev` starts one")
+    }
+}
+
+/// Whether this machine has a node's configuration, or runs a node that was set up in another directory.
+fn has_node() -> bool {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut commands = processes.flat_map(|it| fs::read_to_string(it.path().join("cmdline")));
+    // An error means that the directory exists, and that this user may not search it.
+    Path::new(NODE_DIRECTORY)
+        .join("shoal.toml")
+        .try_exists()
+        .unwrap_or(true)
+        || std::env::var_os("SHOAL_CONFIG").is_some_and(|it| !it.is_empty())
+        || commands.any(|it| it.contains("\0node\0--config\0"))
+}
+
 /// A context's file, and how the user refers to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Located {

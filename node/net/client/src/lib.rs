@@ -20,3 +20,5 @@ pub mod target;
 mod transport;
 pub mod trash;
 mod verifier;
+
+pub use access::source_address;
