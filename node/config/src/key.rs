@@ -217,7 +217,7 @@ texts! {
         socket_address;
     IpAddr: Text, "IP", "an IPv4 or IPv6 address",
         |text| text.parse().map_err(|_| format!("{text:?} is not an IP address"));
-    Bind: Text, "ADDRESS|INTERFACE", "an IPv4 or IPv6 address, or an interface such as `eth0`; `0.0.0.0` and `::` listen on every address and advertise the detected one",
+    Bind: Text, "ADDRESS|INTERFACE", "an IPv4 or IPv6 address, or an interface to follow, such as `eth0` or `eth0 in 10.0.0.0/24`; `0.0.0.0` and `::` listen on every address and advertise the detected one",
         Bind::parse;
     HostPort: Text, "HOST:PORT", "HOST:PORT, a name or an address",
         parse_host_port;

@@ -40,6 +40,7 @@ pub mod storage;
 pub mod warnings;
 pub mod zone;
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use shoal_gossip_shell::keyring;
@@ -58,6 +59,24 @@ pub struct Loaded {
     pub settings: Settings,
     /// Who said so.
     pub layers: Layers,
+    /// The address that `bind` stands for, if a listener uses or advertises it.
+    pub address: Option<IpAddr>,
+}
+
+impl Loaded {
+    /// Why the node must wait for its address, if it must.
+    pub fn absent_address(&self) -> Option<Problem> {
+        let (bind, address) = self.settings.bind.as_ref().zip(self.address)?;
+        let is_absent = address == bind::PLACEHOLDER
+            || bind.matches().is_ok_and(|it| !it.all.contains(&address));
+        is_absent.then(|| bind::problem(&self.layers, bind.absence()))
+    }
+
+    /// Replaces the placeholder of an absent address in a message with the value of `bind`.
+    fn name_address(&self, message: &str) -> String {
+        let bind = self.settings.bind.as_ref().map(ToString::to_string);
+        message.replace(&bind::PLACEHOLDER.to_string(), &bind.unwrap_or_default())
+    }
 }
 
 /// What holds for a node that is started with these flags in the environment of this process.
@@ -102,13 +121,39 @@ pub fn files(loaded: &Loaded) -> Vec<Problem> {
     read.into_iter().filter_map(problem).collect()
 }
 
-pub fn checked(mut layers: Layers) -> Result<Loaded, Problems> {
+/// Validates the layers, and resolves `bind`.
+///
+/// # Errors
+/// Everything that is wrong, including an interface without an address.
+pub fn checked(layers: Layers) -> Result<Loaded, Problems> {
+    let loaded = provisional(layers)?;
+    if loaded.address == Some(bind::PLACEHOLDER) {
+        return Err(Problems(Vec::from_iter(loaded.absent_address())));
+    }
+    Ok(loaded)
+}
+
+/// Like [`checked`], but accepts an interface without an address. The listeners are not usable if
+/// [`Loaded::absent_address`] reports a problem.
+///
+/// # Errors
+/// Everything that waiting cannot fix.
+pub fn provisional(mut layers: Layers) -> Result<Loaded, Problems> {
     let given = Settings::of(&layers).map_err(Problems)?;
-    bind::apply(&given, &mut layers).map_err(|problem| Problems(vec![problem]))?;
+    let address = bind::apply(&given, &mut layers);
+    let address = address.map_err(|failure| Problems(vec![bind::problem(&layers, failure)]))?;
     let settings = Settings::of(&layers).map_err(Problems)?;
-    let found = check::contradictions(&settings, &layers);
+    let mut found = check::contradictions(&settings, &layers);
+    let loaded = Loaded {
+        settings,
+        layers,
+        address,
+    };
+    for problem in &mut found {
+        problem.error = loaded.name_address(&problem.error);
+    }
     match found.is_empty() {
-        true => Ok(Loaded { settings, layers }),
+        true => Ok(loaded),
         false => Err(Problems(found)),
     }
 }

@@ -17,6 +17,7 @@ pub fn advertised_loopback(loaded: &Loaded) -> Vec<Problem> {
     let Some(evidence) = other_machines(settings) else {
         return Vec::new();
     };
+    let evidence = loaded.name_address(&evidence);
     let roles = NodeRoles::of(&settings.roles);
     let gossip = settings.advertise_gossip.unwrap_or(settings.gossip);
     let gossip = listen(gossip, None);

@@ -106,6 +106,11 @@ impl ConfigFile {
         Ok(shoal_config::checked(self.layers())?)
     }
 
+    /// Whether it sets a listener with an address, and not as `:PORT`.
+    pub fn has_host(&self, key: &str) -> bool {
+        self.has(key) && !self.layers().omits_host(key)
+    }
+
     fn layers(&self) -> Layers {
         Layers::of_entries(&self.path, file::parse(&self.path, &self.text))
     }

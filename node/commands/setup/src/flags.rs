@@ -11,7 +11,7 @@ use shoal_host::roles::NodeRole;
 /// The flags that `init` and `join` share.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SetupFlags {
-    /// The IP address or the interface to listen on [default: detected]
+    /// The IP address or the interface to listen on [default: the detected interface]
     #[arg(long, value_name = "ADDRESS", value_parser = Bind::parse)]
     pub bind: Option<Bind>,
     /// The node's name [default: the host name]

@@ -252,15 +252,27 @@ fn complete(
     };
     file.add("roles", shoal_v1::join_tokens::role_names(roles), "");
     file.add("data", &*data.to_string_lossy(), "");
-    let address = file.has("gossip").then(|| given.gossip.ip());
-    let address = address.or(defaults.address).map(Bind::Address);
-    let bind = given.bind.or(flags.bind.clone()).or(address);
-    let listen = bind::resolve(bind.as_ref())?.listen;
-    let bind = bind.unwrap_or(Bind::Address(listen)).to_string();
-    file.add("bind", bind, "The address or the interface of all ports.");
+    let address = file
+        .has_host("gossip")
+        .then(|| Bind::Address(given.gossip.ip()));
+    let bind = match (
+        given.bind.or(flags.bind.clone()).or(address),
+        defaults.address,
+    ) {
+        (Some(bind), _) => bind,
+        (None, Some(address)) => bind::following(address)?,
+        (None, None) => bind::following(bind::resolve(None)?.listen)?,
+    };
+    bind::resolve(Some(&bind))?;
+    let comment = "The address of all ports, or the interface whose address they follow.";
+    file.add("bind", bind.to_string(), comment);
     for (key, port) in flags.ports() {
-        if let Some(port) = port {
-            file.add(key, SocketAddr::new(listen, port).to_string(), "");
+        let listener = port.map(|port| match bind {
+            Bind::Address(address) => SocketAddr::new(address, port).to_string(),
+            Bind::Interface(..) => format!(":{port}"),
+        });
+        if let Some(listener) = listener {
+            file.add(key, listener, "");
         }
     }
     if roles.master {

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use ipnet::IpNet;
+
 use super::{Interfaces, Setting as _};
 
 /// An address or an interface to listen on.
@@ -10,16 +12,27 @@ use super::{Interfaces, Setting as _};
 pub enum Bind {
     /// This address. `0.0.0.0` and `::` listen on every address and advertise the detected one.
     Address(IpAddr),
-    /// The first IPv4 address of this interface, or else its only IPv6 address.
-    Interface(String),
+    /// The first IPv4 address of this interface, or else its lowest stable IPv6 address. With a network, only the
+    /// addresses in that network count.
+    Interface(String, Option<IpNet>),
 }
 
 impl Bind {
-    /// Parses an IPv4 address, an IPv6 address with or without brackets, or the name of an interface.
+    /// Parses an IPv4 address, an IPv6 address with or without brackets, `INTERFACE` or `INTERFACE in NETWORK`.
     ///
     /// # Errors
     /// The text is none of these, or other nodes cannot connect to the address.
     pub fn parse(text: &str) -> Result<Bind, String> {
+        if let Some((name, network)) = text.split_once(" in ") {
+            return match (Bind::parse(name), network.parse::<IpNet>()) {
+                (Ok(Bind::Interface(name, _)), Ok(network)) => {
+                    Ok(Bind::Interface(name, Some(network.trunc())))
+                }
+                (_, _) => Err(
+                    "write an interface and a network, such as `eth0 in 10.0.0.0/24`".to_owned(),
+                ),
+            };
+        }
         let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
         let (bare, _zone) = text.split_once('%').unwrap_or((bare.unwrap_or(text), ""));
         if let Ok(address) = bare.parse::<IpAddr>() {
@@ -43,7 +56,7 @@ impl Bind {
         }
         let is_numeric = text.chars().all(|c| c.is_ascii_digit() || c == '.');
         match Interfaces::read(&[text.to_owned()]) {
-            Ok(_) if !is_numeric => Ok(Bind::Interface(text.to_owned())),
+            Ok(_) if !is_numeric => Ok(Bind::Interface(text.to_owned(), None)),
             Ok(_) | Err(_) => Err("it is neither an IP address nor an interface name".to_owned()),
         }
     }
@@ -53,7 +66,8 @@ impl fmt::Display for Bind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Bind::Address(address) => address.fmt(f),
-            Bind::Interface(name) => f.write_str(name),
+            Bind::Interface(name, None) => f.write_str(name),
+            Bind::Interface(name, Some(network)) => write!(f, "{name} in {network}"),
         }
     }
 }

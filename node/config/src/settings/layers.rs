@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::file::{self, split};
@@ -14,6 +15,17 @@ use crate::settings::KEYS;
 pub const DEFAULT_FILE: &str = "/etc/shoal/shoal.toml";
 /// The variable that names the file.
 pub const FILE_VARIABLE: &str = "SHOAL_CONFIG";
+/// The keys in which `:PORT` stands for that port on the address of `bind`.
+pub(crate) const LISTENERS: [&str; 7] = [
+    "gossip",
+    "peer",
+    "http",
+    "agent_http",
+    "plain_http",
+    "dns",
+    "zookeeper",
+];
+
 /// Variables of the same prefix that are not keys of a node.
 const OTHER_VARIABLES: &[&str] = &[
     FILE_VARIABLE,
@@ -29,6 +41,8 @@ const OTHER_VARIABLES: &[&str] = &[
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     said: BTreeMap<&'static str, Said>,
+    /// The address of `bind`, once it is resolved.
+    pub(crate) host: Option<IpAddr>,
     /// The file that was read.
     pub file: Option<PathBuf>,
     /// What was said and cannot be understood.
@@ -105,6 +119,7 @@ impl Layers {
         });
         Layers {
             said: said.collect(),
+            host: None,
             file: Some(file.to_owned()),
             problems,
         }
@@ -118,6 +133,12 @@ impl Layers {
     pub(crate) fn imply(&mut self, key: &'static str, text: String, origin: Origin) {
         let texts = vec![text];
         self.said.insert(key, Said { texts, origin });
+    }
+
+    /// Whether a listener is written as `:PORT`.
+    pub fn omits_host(&self, key: &str) -> bool {
+        let mut texts = self.said.get(key).into_iter().flat_map(|said| &said.texts);
+        texts.any(|text| bare_port(key, text).is_some())
     }
 
     /// Where a key's value comes from.
@@ -136,7 +157,12 @@ impl Layers {
             Standard::Unset(_) => Vec::new(),
         };
         let texts = said.map_or(&standard, |said| &said.texts);
-        match T::read(texts) {
+        let host = self.host.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let complete = |text: &String| match bare_port(name, text) {
+            Some(port) => SocketAddr::new(host, port).to_string(),
+            None => text.clone(),
+        };
+        match T::read(&texts.iter().map(complete).collect::<Vec<_>>()) {
             Ok(value) => Some(value),
             Err(why) => {
                 problems.push(Problem {
@@ -152,6 +178,11 @@ impl Layers {
             }
         }
     }
+}
+
+fn bare_port(key: &str, text: &str) -> Option<u16> {
+    let port = text.strip_prefix(':').filter(|_| LISTENERS.contains(&key));
+    port?.parse().ok()
 }
 
 fn text_of(key: &Key, text: &str) -> Vec<String> {
@@ -225,6 +256,7 @@ mod tests {
         ("join", "a:1,b:2"),
         ("join_file", "/s"),
         ("mdns", "eth0,lo"),
+        ("site_discovery", "false"),
         ("site", "shop-1"),
         ("masters", "a:1,b:2"),
         ("bind", "fd00::1"),
