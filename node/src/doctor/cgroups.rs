@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use shoal_agent_shell::runtime::scope::Scope;
 use shoal_host::cgroups::{DISKS, Sharing, controllers, hierarchies};
 
 use super::data::Running;
@@ -65,6 +66,22 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
             ),
         ),
     });
+}
+
+/// Checks that an agent under systemd has the scope for its tasks.
+pub fn scope(agent: Running) -> Option<Finding> {
+    let scope = Scope::of(agent.pid)?;
+    Some(match scope.is_populated() {
+        true => ok("cgroups", format!("tasks start in {}", scope.name)),
+        false => note(
+            "cgroups",
+            format!(
+                "{} is not running, so tasks are outside a delegated cgroup",
+                scope.name
+            ),
+            "look for `scope` in the node's log, fix the cause, and restart the node",
+        ),
+    })
 }
 
 fn list(words: &[String]) -> String {

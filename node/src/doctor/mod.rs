@@ -102,6 +102,7 @@ pub fn examine(flags: &NodeFlags, target: &Target) -> Result<Vec<Finding>, Failu
     if let Some((listeners, config, file)) = &node {
         if config.roles.agent {
             findings.extend(data::sandbox_access(&config.data));
+            findings.extend(running.and_then(cgroups::scope));
         }
         disk::look(&config.data, &mut findings);
         ports::look(config, listeners, running, &mut findings);

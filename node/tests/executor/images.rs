@@ -199,3 +199,40 @@ fn file_capabilities_take_effect_unless_no_new_privs_is_requested() {
         assert_eq!(last.state, TaskState::Finished, "{last:?}");
     }
 }
+
+#[test]
+fn a_container_and_its_commands_read_their_own_limit() {
+    let isolators = [
+        Isolator::Images,
+        Isolator::Memory,
+        Isolator::Cpu,
+        Isolator::Pids(40),
+    ];
+    let Some(mut home) = isolated(&isolators) else {
+        return;
+    };
+    provide(&mut home);
+    let mut life = Life::start(&home, 1);
+    let mut session = life.session();
+    // The path in /proc/self/cgroup must lead to the root of the read-only mount.
+    let look = "set -e; cd /sys/fs/cgroup; line=^0::; file=memory.max\n\
+                if test -d memory; then cd memory; line=:memory:; file=memory.limit_in_bytes; fi\n\
+                own=$(grep $line /proc/self/cgroup); own=${own##*:}\n\
+                grep -Eq \" $own([.][.])? $PWD ro,\" /proc/self/mountinfo; cat $file";
+    let task = key("t", 1);
+    start(
+        &life,
+        &mut session,
+        &task,
+        "shop:1",
+        &format!("({look}) 2>&1; echo done; exec sleep 1000"),
+    );
+    life.updates(&mut session, 2);
+    let output = || fs::read_to_string(home.runs("t").join("latest/stdout")).unwrap();
+    until("it has looked", || output().ends_with("done\n"));
+    assert_eq!(output(), "33554432\ndone\n");
+    let entered = life
+        .runtime
+        .block_on(run_in(&life.executor.window, &task, look));
+    assert_eq!(entered, ("33554432\n".to_owned(), Outcome::Code(0)));
+}

@@ -92,6 +92,54 @@ fn a_task_that_uses_too_much_memory_fails_and_says_so() {
 }
 
 #[test]
+fn a_command_that_runs_out_of_memory_spares_its_task() {
+    let Some(home) = isolated(&[Isolator::Memory, Isolator::Pids(40)]) else {
+        return;
+    };
+    let mut life = Life::start(&home, 1);
+    let mut session = life.session();
+    // `dd` holds most of the 32 MB, so by size it would be the kernel's victim.
+    let line = "dd if=/dev/zero bs=20M count=1 | { head -c 1 > full; \
+                until test -e stop; do sleep 0.05; done; test $(wc -c) -gt 20000000; } && exit 3";
+    let check = Check {
+        probe: Probe::Command {
+            command: shell("until test -e go; do sleep 0.05; done; rm go; exec tail /dev/zero"),
+            environment: Vec::new(),
+        },
+        pace: Pace {
+            delay: Duration::ZERO,
+            interval: PATIENCE,
+            timeout: PATIENCE,
+        },
+    };
+    let task = key("t", 1);
+    launch(
+        &life,
+        &mut session,
+        &task,
+        shell(line),
+        &[Demand::Check(check)],
+    );
+    life.updates(&mut session, 2);
+    let file = |name: &str| home.runs("t").join("latest").join(name);
+    until("the task has its memory", || {
+        fs::read(file("full")).is_ok_and(|bytes| !bytes.is_empty())
+    });
+    fs::write(file("go"), "").unwrap();
+    // The result of the check.
+    assert_eq!(life.updates(&mut session, 1)[0].state, TaskState::Running);
+    let hog = run_in(&life.executor.window, &task, "exec tail /dev/zero");
+    assert_eq!(life.runtime.block_on(hog).1, Outcome::Signal(9));
+    fs::write(file("stop"), "").unwrap();
+    let last = life.updates(&mut session, 1).remove(0);
+    assert_eq!(last.exit, Some(Exit::Code(3)), "{}", last.message);
+    assert_ne!(
+        last.reason.map(Reason::as_str),
+        Some("REASON_CONTAINER_LIMITATION_MEMORY")
+    );
+}
+
+#[test]
 fn a_task_stays_on_as_many_processors_as_it_has() {
     let Some(home) = isolated(&[Isolator::Processors]) else {
         return;

@@ -11,7 +11,7 @@ use std::fs::{self, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::around::{Around, PROCESSES};
 use crate::limits;
+use crate::oom;
 use crate::process;
 use crate::protection::{Protection, protect_children};
 use crate::protocol::{End, Exit, Group};
@@ -151,7 +152,7 @@ impl Groups {
         let mut tries = 0;
         loop {
             let made = self.prepare(around, values).and_then(|door| {
-                fs::create_dir(folder)
+                create_readable(folder)
                     .map(|()| door)
                     .or_else(|error| match error.kind() {
                         ErrorKind::AlreadyExists => Ok(door),
@@ -164,7 +165,7 @@ impl Groups {
                     if error.kind() == ErrorKind::NotFound && tries < limits::GROUP_TRIES =>
                 {
                     tries += 1;
-                    match fs::create_dir(around) {
+                    match create_readable(around) {
                         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                             return Err((around.to_owned(), error));
                         }
@@ -225,7 +226,7 @@ impl Groups {
             End::OutOfMemory { .. } | End::OutOfProcesses { .. } => end,
             End::Code(code) => cause(&own.folders, Exit::Code(code)).unwrap_or(end),
             End::Signal(signal) => cause(&own.folders, Exit::Signal(signal)).unwrap_or(end),
-            End::Unknown => shortage(&own.folders).unwrap_or(end),
+            End::Unknown => shortage(&own.folders, None).unwrap_or(end),
         };
         self.dissolve(key);
         end
@@ -376,6 +377,12 @@ pub fn try_out(group: &Group) -> Result<(), String> {
     made
 }
 
+/// Creates a cgroup in which any user of a task can read its limits, despite the keeper's umask.
+fn create_readable(cgroup: &Path) -> io::Result<()> {
+    fs::create_dir(cgroup)?;
+    fs::set_permissions(cgroup, fs::Permissions::from_mode(0o755))
+}
+
 fn write_all(folder: &Path, values: &[(String, String)]) -> Result<(), Fault> {
     for (file, value) in values {
         let file = folder.join(file);
@@ -470,24 +477,17 @@ fn cause(folders: &[PathBuf], exit: Exit) -> Option<End> {
         let limit = read("pids.max")?.trim().parse().ok()?;
         refused.then_some(End::OutOfProcesses { limit, exit })
     };
-    shortage(folders).or_else(|| folders.iter().find_map(crowded))
+    shortage(folders, Some(exit)).or_else(|| folders.iter().find_map(crowded))
 }
 
 /// That a task had no memory left below its limit, if the kernel killed processes of it for that.
-fn shortage(folders: &[PathBuf]) -> Option<End> {
+fn shortage(folders: &[PathBuf], exit: Option<Exit>) -> Option<End> {
     let of = |folder: &PathBuf| {
         let read = |name: &str| fs::read_to_string(folder.join(name)).ok();
         let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
-        let (events, limit, most) = match read("memory.events") {
-            Some(events) => (events, number("memory.max")?, number("memory.peak")),
-            None => (
-                read("memory.oom_control")?,
-                number("memory.limit_in_bytes")?,
-                number("memory.max_usage_in_bytes"),
-            ),
-        };
-        let count = |line: &str| line.strip_prefix("oom_kill ")?.parse::<u64>().ok();
-        let killed = events.lines().filter_map(count).any(|killed| killed > 0);
+        let limit = number("memory.max").or_else(|| number("memory.limit_in_bytes"))?;
+        let most = number("memory.peak").or_else(|| number("memory.max_usage_in_bytes"));
+        let killed = oom::has_hit_task(folder, exit);
         let used = most.unwrap_or(limit);
         // A machine that has none left kills, too, and then the task was not at its limit.
         (killed && used >= limit - limit / 16).then_some(End::OutOfMemory { limit, used })
@@ -535,8 +535,9 @@ mod tests {
             ("memory.peak", "4096\n"),
         ]);
         let unlimited = folder(&[("memory.events", "oom_kill 1\n"), ("memory.max", "max\n")]);
-        let told =
-            |folder: &tempfile::TempDir| shortage(&["/nowhere".into(), folder.path().to_owned()]);
+        let told = |folder: &tempfile::TempDir| {
+            shortage(&["/nowhere".into(), folder.path().to_owned()], None)
+        };
         let end = |used| {
             let limit = 33_554_432;
             Some(End::OutOfMemory { limit, used })

@@ -24,6 +24,7 @@ mod leftovers;
 pub mod limits;
 mod log_file;
 mod network;
+mod oom;
 mod open_files;
 mod process;
 mod program;
@@ -55,12 +56,13 @@ use server::Server;
 pub use blocking::Blocking;
 pub use census::terminate_behind_init;
 pub use groups::try_out;
+pub use oom::{OomShield, prefer_as_oom_victim};
 pub use process::BootId;
 pub use program::read_only;
 pub use protection::protect_children;
 pub use resolve::openat2;
 pub use rights::{give_up, landlock};
-pub use spawn::defer_term;
+pub use spawn::{defer_term, unshare_cgroups};
 
 /// How a keeper is started.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -56,6 +56,13 @@ pub const RELAYS_AT_ONCE: usize = 16;
 /// bound for a process that has escaped and keeps writing.
 pub const RELAY_LAST_BATCHES: usize = 256;
 
+/// Attempts to lock a task's memory cgroup for a command. More: the command runs without the lock. Ours.
+pub const OOM_LOCK_TRIES: u32 = 100;
+/// The pause between those attempts. Ours.
+pub const OOM_LOCK_PAUSE: Duration = Duration::from_millis(1);
+/// A task that dies of KILL this soon after the OOM kill of a command in it has run out of memory too. Ours.
+pub const OOM_AFTER_COMMAND: Duration = Duration::from_secs(2);
+
 /// Cgroup files that are read when a task ends. More: the request is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;
 /// Processes of one cgroup that are signalled in one batch. Ours: each costs a descriptor.

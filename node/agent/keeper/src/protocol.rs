@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::limits;
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 8;
+pub const VERSION: u32 = 9;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -30,6 +30,10 @@ pub const STACKS: u32 = 7;
 pub const TERMINATES: u32 = 8;
 /// Since this version there is [`Request::Launch`].
 pub const LAUNCHES: u32 = 8;
+/// Since this version there is [`Part::Cgroup`].
+pub const CGROUP_NAMESPACES: u32 = 9;
+/// Where cgroups are mounted, on the host and in a container.
+pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 
@@ -155,6 +159,17 @@ impl Request {
             Request::Stack { .. } => STACKS,
             Request::Terminate { .. } => TERMINATES,
             Request::Launch { .. } => LAUNCHES,
+        }
+    }
+
+    /// Replaces [`Part::Cgroup`] with the host's cgroups, for a keeper below [`CGROUP_NAMESPACES`].
+    pub fn share_host_cgroups(&mut self) {
+        if let Request::Seclude { seclusion, .. } | Request::Launch { seclusion, .. } = self {
+            for part in seclusion.root.iter_mut().flat_map(|root| &mut root.parts) {
+                if matches!(part, Part::Cgroup { .. }) {
+                    *part = Part::host_cgroups();
+                }
+            }
         }
     }
 
@@ -361,6 +376,23 @@ pub enum Part {
         /// Where.
         path: String,
     },
+    /// The process' own v2 cgroup, read-only at [`CGROUP_MOUNT`], as the root of a new cgroup namespace.
+    Cgroup {
+        /// Its directory on the host.
+        source: String,
+    },
+}
+
+impl Part {
+    /// All cgroups of the host, read-only.
+    pub fn host_cgroups() -> Part {
+        Part::Bind {
+            source: CGROUP_MOUNT.to_owned(),
+            target: CGROUP_MOUNT.to_owned(),
+            is_folder: true,
+            read_only: true,
+        }
+    }
 }
 
 /// Something that a process finds at a path where others do not. Paths are absolute and without links.

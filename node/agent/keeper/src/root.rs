@@ -22,7 +22,7 @@ use crate::protocol::{self, Confinement, Part};
 use crate::remount::{attach, attach_restricted};
 use crate::resolve::openat2;
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
-use crate::stack;
+use crate::{spawn, stack};
 
 /// The folder of a root in which its files are.
 const FILES: &CStr = c"root";
@@ -70,6 +70,7 @@ enum What {
     Folder(Mode),
     Fixed,
     Hidden,
+    Cgroup(CString),
 }
 
 /// A path in a root, with all that is on the way to it: each path from the root, and its last name.
@@ -289,6 +290,10 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
         Part::Folder { path, mode } => (path, What::Folder(Mode::from_raw_mode(*mode))),
         Part::Fixed { path } => (path, What::Fixed),
         Part::Hidden { path } => (path, What::Hidden),
+        Part::Cgroup { source } => (
+            &protocol::CGROUP_MOUNT.to_owned(),
+            What::Cgroup(text(source)?),
+        ),
     };
     let target = Target::new(target)?;
     Ok(Ready { target, what })
@@ -330,6 +335,12 @@ impl Ready {
             } => {
                 let mount = system(kind, options, *flags)?;
                 attach(&mount, &self.target.make(root, true, owner)?)
+            }
+            What::Cgroup(source) => {
+                spawn::unshare_cgroups()?;
+                self.cover(root, |_| {
+                    rustix::mount::open_tree(find(source)?, c"", CLONE)
+                })
             }
             What::Link(to) => {
                 let (folder, name) = self.target.parent(root)?;

@@ -449,6 +449,15 @@ fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
     (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
 }
 
+/// Moves the calling thread to a new cgroup namespace, whose root is its current cgroup.
+///
+/// # Errors
+/// It lacks the capability `SYS_ADMIN`.
+pub fn unshare_cgroups() -> Result<(), Errno> {
+    // SAFETY: only unsharing the descriptor table is unsafe.
+    unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWCGROUP) }
+}
+
 /// Mounts one of them. The user of a task owns its sandbox by now, and may have put links into it.
 fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) -> Result<(), Errno> {
     let (source, target) = (source.as_c_str(), target.as_c_str());

@@ -196,6 +196,14 @@ pub const EXEC_LOOK: Duration = Duration::from_millis(2);
 /// Chunks of output that are sent after a command has exited. Ours: more than its pipes or its terminal buffer.
 pub const EXEC_LAST: usize = 64;
 
+/// How long the agent waits for systemd to create or change the scope of its tasks. Ours: a third of a unit's default
+/// start timeout.
+pub const SCOPE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between checks during that wait. Ours.
+pub const SCOPE_POLL: Duration = Duration::from_millis(10);
+/// The interval at which the scope's `MemoryLow` follows the tasks. Ours: each update runs `systemctl`.
+pub const SCOPE_UPDATE: Duration = Duration::from_secs(5);
+
 /// Bytes of all rendered templates of one task.
 pub const RENDERED_BYTES: usize = 1024 * 1024;
 

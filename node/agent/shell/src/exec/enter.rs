@@ -23,11 +23,14 @@ use rustix::process::{Pid, PidfdFlags, Resource, Rlimit, Signal};
 use rustix::thread::LinkNameSpaceType;
 use serde::{Deserialize, Serialize};
 use shoal_client::exec::Outcome;
+use shoal_host::cgroups;
 use shoal_host::process_stat::Stat;
+use shoal_keeper::OomShield;
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
 use super::rest::{self, OwnGroup};
 use crate::limits;
+use crate::runtime::controllers::PARENT;
 
 /// What is to run, and where. From the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,6 +67,19 @@ pub struct Entry {
     pub leaves: Option<PathBuf>,
 }
 
+impl Entry {
+    /// Whether it is an `exec` command, a check or a hook. A detached nested container is part of the workload.
+    fn is_auxiliary(&self) -> bool {
+        self.leaves.is_none()
+    }
+
+    fn shield(&self) -> Option<OomShield> {
+        // The Docker daemon manages the cgroups of its containers.
+        let is_ours = self.groups.iter().all(|one| cgroups::is_in(PARENT, one));
+        (is_ours && self.is_auxiliary()).then(|| OomShield::raise(&self.groups))?
+    }
+}
+
 /// In the place of a signal: it is to go on without the agent.
 pub(crate) const LET_GO: u8 = 0;
 
@@ -90,6 +106,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let (text, given) =
         receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
     let entry: Entry = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+    let shield = entry.shield();
     for group in &entry.groups {
         rest::join(group).map_err(|_| ENDED.to_owned())?;
     }
@@ -130,6 +147,9 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         .stderr(Stdio::from(stderr))
         .spawn()
         .map_err(|error| format!("cannot start a process in the task: {error}"))?;
+    if shield.is_some() {
+        rest::avoid_oom_kill(&entry.groups);
+    }
     if entry.is_announced {
         let [a, b, c, d] = child.id().to_be_bytes();
         // An agent that is gone takes the command along, as is noticed next.
@@ -335,8 +355,13 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
         let terminal = rustix::process::ioctl_tiocsctty(rustix::stdio::stdin());
         terminal.map_err(failed("cannot set the controlling terminal"))?;
     }
+    if space_of(entry.task, "cgroup").is_some() {
+        // Runtimes look for their limits at the path in /proc/self/cgroup. In the task's namespace that would be the
+        // command's own cgroup, which has none. In a new namespace it is `/`, where the task's cgroup is mounted.
+        shoal_keeper::unshare_cgroups().map_err(failed("cannot create a cgroup namespace"))?;
+    }
     // They are found by a `/proc` that is gone once the last one is entered.
-    let kinds = ["cgroup", "ipc", "uts", "net", "mnt"];
+    let kinds = ["ipc", "uts", "net", "mnt"];
     let spaces: Vec<_> = kinds
         .iter()
         .filter_map(|kind| space_of(entry.task, kind))
@@ -364,7 +389,10 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     }
     rustix::process::chdir(&entry.folder).map_err(failed("cannot enter the sandbox"))?;
     rustix::process::umask(Mode::from_raw_mode(0o022));
-    do_not_spare();
+    match entry.is_auxiliary() {
+        true => shoal_keeper::prefer_as_oom_victim("self"),
+        false => do_not_spare(),
+    }
     for limit in &entry.limits {
         set_limit(limit).map_err(failed("cannot set a resource limit of the task"))?;
     }

@@ -30,6 +30,18 @@ pub fn join(group: &Path) -> io::Result<()> {
     }
 }
 
+/// Keeps the OOM killer from choosing this process over its command. The kernel ranks by resident size, which includes
+/// the mapped `shoal` binary although the task is not charged for it.
+pub fn avoid_oom_kill(groups: &[PathBuf]) {
+    // This needs the capability SYS_RESOURCE. Without it, v1 allows leaving only the memory cgroup.
+    if fs::write("/proc/self/oom_score_adj", "-1000").is_err() && groups.len() > 1 {
+        let memory = groups
+            .iter()
+            .find(|group| group.join("memory.oom_control").exists());
+        let _stays = memory.and_then(|task| task.parent()?.parent()).map(join);
+    }
+}
+
 /// A control group for one command and its parent, which is this process. It goes when this is dropped; one that
 /// somebody is still in goes with the task's.
 #[derive(Debug)]
@@ -40,7 +52,8 @@ impl OwnGroup {
     pub fn below(groups: &[PathBuf]) -> Option<OwnGroup> {
         let around = groups
             .iter()
-            .find(|group| counts_below(group) && !keeps_to_processors(group))?;
+            .filter(|group| counts_below(group) && !keeps_to_processors(group))
+            .min_by_key(|group| has_v1_limits(group))?;
         let own = around.join(format!("exec-{}", std::process::id()));
         match fs::create_dir(&own) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return None,
@@ -63,6 +76,13 @@ impl Drop for OwnGroup {
         let _left = self.0.parent().map(join);
         let _removed = fs::remove_dir(&self.0);
     }
+}
+
+/// Whether a runtime such as the JVM sizes itself by this v1 cgroup. It would find no limit in a child.
+fn has_v1_limits(group: &Path) -> bool {
+    ["cpu.shares", "memory.limit_in_bytes"]
+        .iter()
+        .any(|file| group.join(file).exists())
 }
 
 /// Whether what is used in a group below this one counts for this one, too: older kernels may leave memory out.

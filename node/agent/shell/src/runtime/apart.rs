@@ -1,5 +1,5 @@
 //! A control group of its own for the keeper, beside that of the systemd unit which runs the agent: systemd may end all
-//! that is in a unit's group with the unit.
+//! that is in a unit's group with the unit. It is used only if the agent has no [scope](super::scope).
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -41,7 +41,8 @@ fn place(mount: &Hierarchy, groups: &str) -> Option<PathBuf> {
     is_unit.then(|| unit.with_extension("keeper"))
 }
 
-fn enter(group: &Path, process: u32) -> io::Result<()> {
+/// Moves a process to a cgroup, and creates the cgroup if necessary.
+pub(super) fn enter(group: &Path, process: u32) -> io::Result<()> {
     match fs::create_dir(group) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         Ok(()) | Err(_) => {}

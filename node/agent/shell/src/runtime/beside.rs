@@ -108,6 +108,7 @@ impl Hold {
     /// The task is gone, perhaps.
     pub async fn begin(&self, child: &mut Child) -> io::Result<()> {
         if let Some(id) = child.id() {
+            shoal_keeper::prefer_as_oom_victim(&id.to_string());
             for group in &self.groups {
                 fs::write(group.join("cgroup.procs"), id.to_string())?;
             }

@@ -10,6 +10,7 @@ use shoal_api::{Amount, LaunchIndex, NodeId, Resources};
 use shoal_host::cgroups::{self, Hierarchy, Sharing};
 use shoal_keeper::protocol::Group;
 
+use super::scope::{self, Scope};
 use crate::limits;
 
 /// The folder in which the groups of all tasks of a machine stand, so that together they weigh as much as
@@ -73,8 +74,11 @@ pub fn adjust(groups: &[Group]) {
     // A limit with swap may not be below the one without, so that one of both has to wait for the other.
     for _ in 0..2 {
         for group in groups {
-            for (file, value) in group.values.iter().chain(&group.later) {
-                let path = Path::new(&group.folder).join(file);
+            let folder = scope::locate(Path::new(&group.folder));
+            let values = group.values.iter().chain(&group.later);
+            // A running command may have switched the group kill off.
+            for (file, value) in values.filter(|(file, _)| file != "memory.oom.group") {
+                let path = folder.join(file);
                 let number = |text: &str| match text.trim() {
                     "-1" | "max" => Some(u64::MAX),
                     text => text.parse().ok(),
@@ -91,10 +95,11 @@ pub fn adjust(groups: &[Group]) {
             }
         }
     }
-    let parents = groups
-        .iter()
-        .filter_map(|group| Path::new(&group.folder).parent());
-    parents.for_each(shoal_keeper::protect_children);
+    for group in groups {
+        if let Some(parent) = scope::locate(Path::new(&group.folder)).parent() {
+            shoal_keeper::protect_children(parent);
+        }
+    }
 }
 
 /// By which groups tasks can be held so; none if nothing has to be done for it.
@@ -129,10 +134,11 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
         ));
     };
     // Not below the agent's own: a group with processes has none with limits below it.
-    let enable = mount.place.join("cgroup.subtree_control");
+    let top = Scope::own().map_or_else(|| mount.place.clone(), Scope::cgroup);
+    let enable = top.join("cgroup.subtree_control");
     fs::write(&enable, format!("+{name}"))
         .map_err(|error| format!("cannot write {}: {error}", enable.display()))?;
-    Ok((mount.place.join(PARENT), true))
+    Ok((top.join(PARENT), true))
 }
 
 /// What the groups of a task of a node are called.
@@ -201,10 +207,7 @@ impl Held {
         }
         if self.by == By::Shares {
             values.push(match self.unified {
-                true => (
-                    "cpu.weight",
-                    (100 * self.processors).min(10_000).to_string(),
-                ),
+                true => ("cpu.weight", total_cpu_weight(self.processors).to_string()),
                 false => ("cpu.shares", (1024 * self.processors).to_string()),
             });
         }
@@ -236,6 +239,11 @@ impl Held {
         };
         owned(values)
     }
+}
+
+/// The v2 weight of all tasks together: that of one busy process per CPU.
+pub(super) fn total_cpu_weight(cpus: usize) -> usize {
+    (100 * cpus).min(10_000)
 }
 
 pub(super) fn thousandths(amount: Amount) -> u64 {

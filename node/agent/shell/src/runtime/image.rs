@@ -176,6 +176,7 @@ pub fn enter(
     confinement.private = Some(Vec::new());
     seclusion.writes = None;
     let mut parts = system(first);
+    parts.extend(super::cgroup_mounts::parts(&confinement.groups));
     let names = image_files::name_files(view.sandbox, seclusion.network.is_some(), first);
     let names = names.map_err(|error| format!("cannot create the task's /etc/hosts: {error}"))?;
     parts.extend(names.iter().map(|(target, source)| Part::Bind {
@@ -325,7 +326,6 @@ fn system(first: u32) -> Vec<Part> {
     parts.extend(HIDDEN.map(|path| Part::Hidden {
         path: path.to_owned(),
     }));
-    parts.extend(groups());
     parts.push(mount("tmpfs", "dev", &mode("755"), no_owners | no_programs));
     let there = |name: &&str| Path::new("/dev").join(name).exists();
     let devices = DEVICES.into_iter().filter(there);
@@ -356,17 +356,6 @@ fn system(first: u32) -> Vec<Part> {
         mode: 0o1777,
     });
     parts
-}
-
-/// The machine's control groups, by which programs find out how much they may use: Java sizes its heap so.
-fn groups() -> Option<Part> {
-    const FOLDER: &str = "/sys/fs/cgroup";
-    Path::new(FOLDER).is_dir().then(|| Part::Bind {
-        source: FOLDER.to_owned(),
-        target: FOLDER.to_owned(),
-        is_folder: true,
-        read_only: true,
-    })
 }
 
 /// What is mounted outside of the sandbox, as a part of the image's files; gives back what is within.

@@ -65,6 +65,8 @@ impl Isolation {
     /// # Errors
     /// The machine does not allow what it was told.
     pub fn of(told: Option<&[Isolator]>) -> Result<Isolation, String> {
+        // The keeper needs the scope even if no isolator does, and creating it blocks.
+        super::scope::Scope::own();
         Isolation::with(told, &cgroups::mounted())
     }
 

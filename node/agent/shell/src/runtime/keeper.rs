@@ -30,7 +30,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use super::{apart, gauge};
+use super::{apart, gauge, scope};
 use crate::limits;
 
 /// How a keeper is started.
@@ -126,7 +126,11 @@ pub async fn run(
         };
         life = Life(life.0 + 1);
         let mut link = Link::new(connected, life, &news);
-        match link.serve(ends, &mut orders).await {
+        let over = tokio::select! {
+            over = link.serve(ends, &mut orders) => over,
+            never = scope::maintain() => match never {},
+        };
+        match over {
             Ok(Over::Orders) => return,
             Ok(Over::Keeper) => {
                 starter.replaced = true;
@@ -192,7 +196,7 @@ impl Starter {
 
     async fn try_connect(&mut self) -> io::Result<Connected> {
         let mut connected = self.greet().await?;
-        if self.program.lifeline.is_none() {
+        if !scope::admit(connected.pid).await? && self.program.lifeline.is_none() {
             // What is to end with this process may end with its unit, too.
             apart::set_apart(connected.pid);
         }
@@ -436,6 +440,9 @@ impl<'a> Link<'a> {
     async fn order(&mut self, mut order: Order, out: &mut Vec<u8>) -> io::Result<()> {
         if order.life != self.life {
             return Ok(());
+        }
+        if self.version < protocol::CGROUP_NAMESPACES {
+            order.request.share_host_cgroups();
         }
         if self.is_too_old_for(&order) {
             order.request = order.request.downgraded();

@@ -175,7 +175,7 @@ impl Pins {
             if pinned.contains_key(launch) {
                 continue;
             }
-            let file = self.folder(node, *launch).join("cpuset.cpus");
+            let file = super::scope::locate(&self.folder(node, *launch)).join("cpuset.cpus");
             if let Ok(text) = fs::read_to_string(file) {
                 let processors = list(text.trim());
                 let load = WHOLE;

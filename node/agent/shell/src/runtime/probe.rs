@@ -376,6 +376,9 @@ async fn run(
     let (program, arguments) = command::words(what);
     let directory = subject.sandbox.display().to_string();
     let hold = Hold::of(subject.pid);
+    let cgroups = hold.groups.clone();
+    let _shield =
+        tokio::task::spawn_blocking(move || shoal_keeper::OomShield::raise(&cgroups)).await;
     let mut process = hold.command(&program, &arguments, subject.sandbox, subject.identity);
     process
         .env_clear()
