@@ -1,12 +1,13 @@
 //! Where the other masters are: the gossip's word first, then the ledger's, and links to them.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use metrics::Counter;
-use shoal_api::RaftId;
 use shoal_api::agent::HostPort;
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
+use shoal_api::{Name, RaftId};
 use shoal_auth::purpose::Purpose;
 use shoal_gossip_shell::tags;
 use shoal_host::telemetry::metrics::{catalogue, counter};
@@ -22,11 +23,19 @@ pub struct Addresses {
     me: Identity,
     runtime: Handle,
     events: mpsc::Sender<LinkEvent>,
-    gossip: BTreeMap<RaftId, HostPort>,
+    gossip: BTreeMap<RaftId, Seen>,
     ledger: BTreeMap<RaftId, HostPort>,
     links: BTreeMap<(RaftId, Purpose), Link>,
     guests: BTreeMap<RaftId, mpsc::Sender<Bytes>>,
     unknown: Counter,
+}
+
+/// A master as gossip last reported it alive.
+#[derive(Debug)]
+struct Seen {
+    name: Option<Name>,
+    peer: HostPort,
+    gossip: SocketAddr,
 }
 
 impl std::fmt::Debug for Addresses {
@@ -72,10 +81,15 @@ impl Addresses {
         };
         match member.status {
             MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving => {
-                // A wiped master comes back to the same address as another.
+                // A wiped master returns with a new id. Masters that swap addresses briefly seem to share one.
+                let (name, gossip) = (member.name.clone(), member.gossip);
                 self.gossip
-                    .retain(|other, at| *other == raft || *at != peer);
-                self.gossip.insert(raft, peer);
+                    .retain(|other, seen| *other == raft || seen.peer != peer || seen.name != name);
+                let before = self.gossip.insert(raft, Seen { name, peer, gossip });
+                // The peer address may be a DNS name, which only a new connection resolves.
+                if before.is_some_and(|before| before.gossip != gossip) {
+                    self.links.retain(|(to, _), _| *to != raft);
+                }
                 for purpose in Purpose::ALL {
                     if let Some(link) = self.links.get(&(raft, purpose)) {
                         link.hurry();
@@ -139,7 +153,8 @@ impl Addresses {
     }
 
     fn at(&self, raft: RaftId) -> Option<&HostPort> {
-        self.gossip.get(&raft).or_else(|| self.ledger.get(&raft))
+        let seen = self.gossip.get(&raft).map(|seen| &seen.peer);
+        seen.or_else(|| self.ledger.get(&raft))
     }
 
     fn start(&mut self, to: RaftId, at: HostPort, purpose: Purpose) -> &Link {
@@ -155,7 +170,8 @@ impl Addresses {
     fn drop_moved(&mut self) {
         let (gossip, ledger) = (&self.gossip, &self.ledger);
         self.links.retain(|(raft, _), link| {
-            gossip.get(raft).or_else(|| ledger.get(raft)) == Some(link.to())
+            let seen = gossip.get(raft).map(|seen| &seen.peer);
+            seen.or_else(|| ledger.get(raft)) == Some(link.to())
         });
     }
 }
@@ -232,6 +248,20 @@ mod tests {
         );
         addresses.event(&seen(3, 10));
         assert_eq!(addresses.at(RaftId(2)), None, "a wiped master has a new id");
+    }
+
+    #[tokio::test]
+    async fn a_late_report_does_not_hide_a_master_that_swapped_addresses() {
+        let mut addresses = addresses();
+        for (raft, port) in [(2, 9), (3, 10), (2, 10), (3, 10), (3, 9)] {
+            let MemberEvent::Joined(mut member) = seen(raft, port) else {
+                unreachable!()
+            };
+            member.name = Name::new(&format!("m{raft}")).ok();
+            addresses.member(&member);
+        }
+        let ports = [2, 3].map(|raft| addresses.at(RaftId(raft)).map(|at| at.port));
+        assert_eq!(ports, [Some(10), Some(9)]);
     }
 
     #[tokio::test]
