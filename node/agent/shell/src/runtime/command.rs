@@ -108,7 +108,18 @@ pub fn environment(
     add("MESOS_SLAVE_PID", format!("slave(1)@{agent}"));
     add("MESOS_SUBSCRIPTION_BACKOFF_MAX", "2secs".to_owned());
     add("PATH", PATH.to_owned());
-    for (name, value) in assignment.spec.environment.iter() {
+    // The agent's address may have changed since the task was placed. The built-in schedulers put their `HOST` directly
+    // after `MESOS_TASK_ID`, which distinguishes it from one that the workload sets.
+    let is_built_in = matches!(
+        key.framework.as_str(),
+        "shoal-services" | "shoal-jobs" | "shoal-pins"
+    );
+    let mut previous = "";
+    for (name, mut value) in assignment.spec.environment.iter() {
+        if is_built_in && (previous, name) == ("MESOS_TASK_ID", "HOST") {
+            value = &agent.host;
+        }
+        previous = name;
         all.retain(|(other, _)| other != name);
         all.push((name.to_string(), value.to_string()));
     }
@@ -145,6 +156,21 @@ mod tests {
         assert_eq!(get("MESOS_EXECUTOR_ID"), Some("t1"));
         assert_eq!(get("LIBPROCESS_IP"), Some("127.0.0.2"));
         assert_eq!(spec.arguments, ["sh", "-c", "true"]);
+    }
+
+    #[test]
+    fn host_is_the_current_address_unless_the_workload_sets_it() {
+        let variables = [("MESOS_TASK_ID", "t"), ("HOST", "old"), ("HOST", "own")];
+        for (framework, count, expected) in [
+            ("shoal-services", 2, "new"),
+            ("shoal-services", 3, "own"),
+            ("external", 2, "old"),
+        ] {
+            let mut task = sample::assignment(None, &variables[..count]);
+            task.key.framework = shoal_api::FrameworkId::new(framework).unwrap();
+            let all = environment(&task, "/s", &HostPort::new("new", 1));
+            assert_eq!(all.last(), Some(&("HOST".into(), expected.into())));
+        }
     }
 
     #[test]
