@@ -20,6 +20,8 @@ pub const DIRECT: usize = 512;
 pub const REPLIES: usize = 1_024;
 /// Member addresses saved on disk for rejoining after a restart. Ours: half the limit on seeds.
 pub const REMEMBERED: usize = shoal_membership::limits::SEEDS / 2;
+/// DNS names of masters that are saved with them. Ours.
+pub const REMEMBERED_NAMES: usize = 16;
 /// How long changes are batched before the gossip state is saved to disk.
 pub const REMEMBER: Duration = Duration::from_millis(500);
 /// How often the saved gossip state is checked for changes while no event arrives.
@@ -31,11 +33,13 @@ pub const BATCH: usize = 64;
 /// Bytes in each of the socket's send and receive buffers. Full: datagrams are lost. Ours: a simultaneous sync of a
 /// hundred nodes fits.
 pub const SOCKET_BYTES: usize = 2 * 1024 * 1024;
-/// The pause before a failed DNS lookup of a seed is retried.
+/// The pause before the name of a seed is resolved again, if it leads to no live member.
 pub const RESOLVE_AGAIN: Duration = Duration::from_secs(3);
+/// Consecutive lookups with that pause. More: [`RESOLVE_ANEW`] applies. Ours: five minutes, a common time to live.
+pub const RESOLVE_QUICKLY: u32 = 100;
 /// How long one DNS lookup may take.
 pub const RESOLVE: Duration = Duration::from_secs(10);
-/// The age at which a node without peers resolves the names of its seeds again.
+/// The pause before any other name of a seed is resolved again.
 pub const RESOLVE_ANEW: Duration = Duration::from_secs(30);
 /// How often a seed file is checked for changes.
 pub const JOIN_FILE_LOOK: Duration = Duration::from_secs(2);
@@ -52,6 +56,12 @@ pub const MDNS_ASK: Duration = Duration::from_millis(500);
 pub const MDNS_ASK_SELDOM: Duration = Duration::from_secs(60);
 /// The shortest interval between two mDNS responses. Source: RFC 6762, section 6.
 pub const MDNS_TELL: Duration = Duration::from_secs(1);
+/// Announced addresses that are challenged at a time. More: ignored until they are announced again. Ours.
+pub const MDNS_CHALLENGES: usize = 16;
+/// How long a challenge occupies its slot, even if it ends earlier. Ours: at most the interval between responses.
+pub const MDNS_CHALLENGE: Duration = Duration::from_millis(900);
+/// How long a neighbour in a site is missing before mDNS searches for it. Ours: known addresses answer sooner.
+pub const MDNS_MISSING: Duration = Duration::from_secs(2);
 /// The pause before mDNS retries an unusable interface.
 pub const MDNS_OPEN_AGAIN: Duration = Duration::from_secs(10);
 /// How long a join event waits for the member's name and tags. Longer: it is reported without them. Ours: they are

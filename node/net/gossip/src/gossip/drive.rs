@@ -342,9 +342,7 @@ impl Drive {
             self.step(Input::Calendar(shoal_host::clock::calendar()));
             self.counts.machine(&self.machine);
             self.complain();
-            if !self.machine.is_joined() {
-                self.resolving.renew();
-            }
+            self.resolving.renew(&self.shown.members.borrow());
         }
     }
 

@@ -34,6 +34,9 @@ pub struct Memory {
     /// Gossip addresses of members that lived, masters first; at most [`limits::REMEMBERED`].
     #[serde(default)]
     members: Vec<String>,
+    /// The DNS names that masters advertise, with their gossip ports; at most [`limits::REMEMBERED_NAMES`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    names: Vec<(String, u16)>,
     /// The tags that an operator gave.
     #[serde(default)]
     pub tags: Given,
@@ -70,6 +73,14 @@ impl Memory {
         let all = self.members.iter().take(limits::REMEMBERED);
         all.filter_map(|text| text.parse::<std::net::SocketAddr>().ok())
             .map(|address| HostPort::new(&address.ip().to_string(), address.port()))
+            .chain(self.named_seeds())
+            .collect()
+    }
+
+    fn named_seeds(&self) -> Vec<HostPort> {
+        let names = self.names.iter().take(limits::REMEMBERED_NAMES);
+        names
+            .map(|(host, port)| HostPort::new(host, *port))
             .collect()
     }
 
@@ -84,7 +95,15 @@ impl Memory {
             .filter(|member| !are_strangers(own, tags::cluster(member)))
             .collect();
         alive.sort_by_key(|member| !tags::roles(member).master);
+        let ours = members
+            .iter()
+            .filter(|it| it.id != picture.me.id && !are_strangers(own, tags::cluster(it)));
+        let names = ours.filter_map(|member| {
+            let peer = tags::peer(member).filter(|peer| peer.ip().is_none())?;
+            Some((peer.host.to_string(), member.gossip.port()))
+        });
         Some(Memory {
+            names: names.take(limits::REMEMBERED_NAMES).collect(),
             left: false,
             event_time: picture.clocks.event.0,
             query_time: picture.clocks.query.0,
@@ -121,6 +140,11 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
             memory.members = stored.members.clone();
             // Who left comes back by joining somebody, not by being started.
             memory.left = stored.left;
+        }
+        if memory.names.is_empty() {
+            memory.names.clone_from(&stored.names);
+        } else if memory.names != stored.names {
+            let _ended = gossip.join(memory.named_seeds()).await;
         }
         if memory != stored {
             write(memory.clone(), folder.clone()).await;
@@ -184,13 +208,14 @@ mod tests {
                 "[::1]:5".to_owned(),
                 "x".to_owned(),
             ],
+            names: vec![("m1.example".to_owned(), 7946)],
             tags: Given::default(),
         };
         memory.store(folder.path()).expect("it is stored");
         let loaded = Memory::load(folder.path());
         assert_eq!(loaded, memory);
         assert_eq!(loaded.clocks().event, LamportTime(7));
-        assert_eq!(loaded.addresses().len(), 2);
+        assert_eq!(loaded.addresses().len(), 3);
         std::fs::write(folder.path().join(FILE), "{\"left\": tr").expect("it is written");
         assert_eq!(Memory::load(folder.path()), Memory::default());
     }
