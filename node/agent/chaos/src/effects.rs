@@ -37,7 +37,7 @@ impl Plan {
                 tasks.try_for_each(|task| check_space(task, total))
             }
             Effect::Drop(network, percent) => firewall::check(self, network.direction, *percent),
-            Effect::Delay(..) => delay::check(&self.links),
+            Effect::Delay(_, latency) => delay::check(self, *latency),
         }
     }
 
