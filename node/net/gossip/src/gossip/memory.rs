@@ -31,12 +31,10 @@ pub struct Memory {
     event_time: u64,
     #[serde(default)]
     query_time: u64,
-    /// Gossip addresses of members that lived, masters first; at most [`limits::REMEMBERED`].
+    /// Gossip addresses of members that lived, masters first; at most [`limits::REMEMBERED`]. After them come at most
+    /// [`limits::REMEMBERED_NAMES`] DNS names of masters, as `NAME:PORT`, which 0.2.0 skips.
     #[serde(default)]
     members: Vec<String>,
-    /// The DNS names that masters advertise, with their gossip ports; at most [`limits::REMEMBERED_NAMES`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    names: Vec<(String, u16)>,
     /// The tags that an operator gave.
     #[serde(default)]
     pub tags: Given,
@@ -78,10 +76,15 @@ impl Memory {
     }
 
     fn named_seeds(&self) -> Vec<HostPort> {
-        let names = self.names.iter().take(limits::REMEMBERED_NAMES);
-        names
-            .map(|(host, port)| HostPort::new(host, *port))
-            .collect()
+        let named = self
+            .members
+            .iter()
+            .filter(|text| text.parse::<std::net::SocketAddr>().is_err());
+        let seeds = named.filter_map(|text| {
+            let (host, port) = text.split_once(':')?;
+            Some(HostPort::new(host, port.parse().ok()?))
+        });
+        seeds.take(limits::REMEMBERED_NAMES).collect()
     }
 
     /// What a running gossip knows.
@@ -100,15 +103,19 @@ impl Memory {
             .filter(|it| it.id != picture.me.id && !are_strangers(own, tags::cluster(it)));
         let names = ours.filter_map(|member| {
             let peer = tags::peer(member).filter(|peer| peer.ip().is_none())?;
-            Some((peer.host.to_string(), member.gossip.port()))
+            Some(format!("{}:{}", peer.host, member.gossip.port()))
         });
         Some(Memory {
-            names: names.take(limits::REMEMBERED_NAMES).collect(),
             left: false,
             event_time: picture.clocks.event.0,
             query_time: picture.clocks.query.0,
             members: (alive.iter().take(limits::REMEMBERED))
                 .map(|member| member.gossip.to_string())
+                .chain(
+                    names
+                        .filter(|_| !alive.is_empty())
+                        .take(limits::REMEMBERED_NAMES),
+                )
                 .collect(),
             tags: picture.given,
         })
@@ -141,10 +148,11 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
             // Who left comes back by joining somebody, not by being started.
             memory.left = stored.left;
         }
-        if memory.names.is_empty() {
-            memory.names.clone_from(&stored.names);
-        } else if memory.names != stored.names {
-            let _ended = gossip.join(memory.named_seeds()).await;
+        let (names, known) = (memory.named_seeds(), stored.named_seeds());
+        if names.is_empty() {
+            memory.members.extend(known.iter().map(HostPort::to_string));
+        } else if names != known {
+            let _ended = gossip.join(names).await;
         }
         if memory != stored {
             write(memory.clone(), folder.clone()).await;
@@ -207,8 +215,8 @@ mod tests {
                 "10.0.0.1:7946".to_owned(),
                 "[::1]:5".to_owned(),
                 "x".to_owned(),
+                "m1.example:7946".to_owned(),
             ],
-            names: vec![("m1.example".to_owned(), 7946)],
             tags: Given::default(),
         };
         memory.store(folder.path()).expect("it is stored");
