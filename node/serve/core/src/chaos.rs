@@ -115,7 +115,7 @@ async fn running(
     let found = tokio::task::spawn_blocking(move || {
         let tasks = wanted.into_iter().filter_map(|(name, pid, sandbox)| {
             let mut groups =
-                cgroups::groups_in(shoal_agent_shell::runtime::controllers::PARENT, pid);
+                cgroups::groups_in(shoal_agent_shell::settings::isolation::CGROUP_PARENT, pid);
             groups.extend(cgroups::groups_of_container(pid));
             let task = Task::new(&name.task, pid, groups, sandbox)?;
             Some((name, task))

@@ -30,7 +30,7 @@ use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
 use super::rest::{self, OwnGroup};
 use crate::limits;
-use crate::runtime::controllers::PARENT;
+use crate::settings::isolation::CGROUP_PARENT;
 
 /// What is to run, and where. From the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -75,7 +75,10 @@ impl Entry {
 
     fn shield(&self) -> Option<OomShield> {
         // The Docker daemon manages the cgroups of its containers.
-        let is_ours = self.groups.iter().all(|one| cgroups::is_in(PARENT, one));
+        let is_ours = self
+            .groups
+            .iter()
+            .all(|one| cgroups::is_in(CGROUP_PARENT, one));
         (is_ours && self.is_auxiliary()).then(|| OomShield::raise(&self.groups))?
     }
 }

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 
-use super::controllers::PARENT;
+use crate::settings::isolation::CGROUP_PARENT;
 
 /// Becomes another program as soon as it is told to.
 const WAITING: &str = "read -r word && exec \"$0\" \"$@\" < /dev/null";
@@ -38,7 +38,7 @@ impl Hold {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         Hold {
             task: pid,
-            groups: cgroups::groups_in(PARENT, pid),
+            groups: cgroups::groups_in(CGROUP_PARENT, pid),
             no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
         }
     }

@@ -12,10 +12,7 @@ use shoal_keeper::protocol::Group;
 
 use super::scope::{self, Scope};
 use crate::limits;
-
-/// The folder in which the groups of all tasks of a machine stand, so that together they weigh as much as
-/// one group of the machine's.
-pub const PARENT: &str = "shoal";
+use crate::settings::isolation::CGROUP_PARENT;
 /// Bytes in the unit of the resource `mem`.
 pub(super) const MEBIBYTE: u64 = 1024 * 1024;
 /// The time in which a quota is counted, in microseconds. Source: Mesos.
@@ -121,7 +118,7 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
     if let Some(mount) = mounted.iter().find(|mount| mount.has(controller)) {
         // Below the agent's own group: whatever holds the agent holds its tasks.
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        return Ok((mount.folder_of(&groups).join(PARENT), false));
+        return Ok((mount.folder_of(&groups).join(CGROUP_PARENT), false));
     }
     let name = cgroups::unified_name(controller);
     let has = |mount: &&Hierarchy| {
@@ -138,7 +135,7 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
     let enable = top.join("cgroup.subtree_control");
     fs::write(&enable, format!("+{name}"))
         .map_err(|error| format!("cannot write {}: {error}", enable.display()))?;
-    Ok((top.join(PARENT), true))
+    Ok((top.join(CGROUP_PARENT), true))
 }
 
 /// What the groups of a task of a node are called.

@@ -10,7 +10,7 @@ use shoal_host::cgroups::{self, Hierarchy};
 use shoal_keeper::protocol::Account;
 use shoal_mesos::agent::{Grouped, Transfers};
 
-use super::controllers::PARENT;
+use crate::settings::isolation::CGROUP_PARENT;
 
 /// The files that [`used`] reads, of both versions.
 pub const ACCOUNTED: [&str; 15] = [
@@ -94,7 +94,8 @@ impl Gauge {
         let old = self.mounted.iter().find(|mount| mount.has(controller));
         let mount = old.or_else(|| self.mounted.iter().find(|mount| mount.unified))?;
         let folder = mount.folder_of(groups);
-        let is_own = cgroups::is_in(PARENT, &folder) || cgroups::is_of_container(mount, &folder);
+        let is_own =
+            cgroups::is_in(CGROUP_PARENT, &folder) || cgroups::is_of_container(mount, &folder);
         is_own.then_some(folder)
     }
 }

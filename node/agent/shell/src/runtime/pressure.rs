@@ -12,9 +12,9 @@ use shoal_api::TaskKey;
 use shoal_host::cgroups::{self, Hierarchy};
 use shoal_host::descriptors;
 
-use super::controllers::PARENT;
 use super::storage::Running;
 use crate::limits;
+use crate::settings::isolation::CGROUP_PARENT;
 
 /// From where it takes some work to where tasks are about to be ended. Source: the kernel's `memory.pressure_level`.
 const LEVELS: [&str; 3] = ["low", "medium", "critical"];
@@ -69,7 +69,7 @@ impl Pressures {
             if !self.tasks.contains_key(&task.key) {
                 let groups = fs::read_to_string(format!("/proc/{pid}/cgroup"));
                 let folder = memory.folder_of(&groups.unwrap_or_default());
-                let levels = match cgroups::is_in(PARENT, &folder) {
+                let levels = match cgroups::is_in(CGROUP_PARENT, &folder) {
                     true => listen(&folder).unwrap_or_default(),
                     false => Vec::new(),
                 };

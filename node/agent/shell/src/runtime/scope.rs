@@ -19,8 +19,9 @@ use shoal_keeper::protocol::CGROUP_MOUNT;
 use tokio::task::spawn_blocking;
 
 use super::apart;
-use super::controllers::{self, PARENT};
+use super::controllers;
 use crate::limits;
+use crate::settings::isolation::CGROUP_PARENT;
 
 /// The keeper's cgroup in the scope. A cgroup with limits below it can have no processes.
 const KEEPER: &str = "keeper";
@@ -170,7 +171,7 @@ impl Scope {
 
     /// Sets `MemoryLow` to the sum over the tasks. systemd would reset a value that is written to the cgroup directly.
     async fn protect_memory(&self) -> io::Result<()> {
-        let wanted = self.read(&format!("{PARENT}/memory.low"));
+        let wanted = self.read(&format!("{CGROUP_PARENT}/memory.low"));
         if wanted.is_empty() || wanted == self.read("memory.low") {
             return Ok(());
         }
@@ -229,7 +230,7 @@ pub(super) fn locate(cgroup: &Path) -> PathBuf {
 }
 
 fn unscoped_parent() -> PathBuf {
-    Path::new(CGROUP_MOUNT).join(PARENT)
+    Path::new(CGROUP_MOUNT).join(CGROUP_PARENT)
 }
 
 #[cfg(test)]

@@ -12,6 +12,9 @@ use super::gpus::Gpu;
 use super::network::Networking;
 use crate::limits;
 
+/// The parent of the cgroups of all tasks. It gives them one weight against the rest of the machine.
+pub const CGROUP_PARENT: &str = "shoal";
+
 /// How the tasks of an agent are held.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
