@@ -35,8 +35,15 @@ fn serve(address: &'static str) {
     });
 }
 
+/// A file of `/etc`, as a process sees it.
+fn etc_path(pid: u32, name: &str) -> PathBuf {
+    Path::new(&format!("/proc/{pid}/root"))
+        .join("etc")
+        .join(name)
+}
+
 fn etc(pid: u32, name: &str) -> String {
-    fs::read_to_string(format!("/proc/{pid}/root/etc/{name}")).unwrap_or_default()
+    fs::read_to_string(etc_path(pid, name)).unwrap_or_default()
 }
 
 /// The server that answers a query of this process.
@@ -162,5 +169,5 @@ fn tasks_follow_a_new_lease() {
     switch("/etc/resolv.conf", "127.0.0.53", &pids);
     assert_eq!(etc(pids[0], "hosts"), hosts);
     assert_ne!(fs::read_to_string("/etc/hosts").unwrap(), hosts);
-    assert!(fs::write(format!("/proc/{}/root/etc/hosts", pids[0]), "").is_err());
+    assert!(fs::write(etc_path(pids[0], "hosts"), "").is_err());
 }
