@@ -7,7 +7,7 @@ use std::time::Instant;
 use rustix::event::{Timespec, poll};
 use shoal_agent_shell::exec::attend;
 use shoal_agent_shell::runtime;
-use shoal_agent_shell::runtime::controllers::PARENT;
+use shoal_agent_shell::settings::isolation::CGROUP_PARENT;
 use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Amount;
 use shoal_api::check::{Check, Pace, Probe};
@@ -416,7 +416,7 @@ fn what_looks_at_a_task_is_held_with_it() {
     let seen = home.runs("t").join("latest/seen");
     until("it was looked at", || seen.exists());
     let seen = fs::read_to_string(&seen).unwrap();
-    let own = format!("/{PARENT}/{}.1", home.node);
+    let own = format!("/{CGROUP_PARENT}/{}.1", home.node);
     assert!(seen.contains(&own), "{seen}");
     assert!(seen.contains("NoNewPrivs:\t1"), "{seen}");
     let ours = fs::read_link("/proc/self/ns/pid").unwrap();
