@@ -34,6 +34,8 @@ pub struct Local {
     pub processes: Vec<Process>,
     /// The newest time that it took of each site job.
     pub marks: Vec<Mark>,
+    /// The address of its tasks and of its HTTP port.
+    pub host: String,
 }
 
 /// An event for a [`Site`].
@@ -178,7 +180,7 @@ impl Site {
             self.decide(&plan, since);
             self.announce(&plan);
         }
-        let view = self.describe(plan);
+        let view = self.describe(self.with_current_hosts(plan));
         if self.view.as_deref() != Some(&view) {
             self.view = Some(Arc::new(view));
         }
@@ -378,6 +380,7 @@ impl Site {
         let Local {
             mut processes,
             marks,
+            host,
         } = self.local.clone().unwrap_or_default();
         for process in &mut processes {
             let takeover = self.takeovers.get(&process.service);
@@ -390,6 +393,7 @@ impl Site {
             services: wanted_by(plan),
             processes,
             marks,
+            host,
         };
         if note != self.outbox.note {
             (self.outbox.note, self.outbox.revision) = (note, self.outbox.counter + 1);
@@ -426,6 +430,22 @@ impl Site {
                 self.outputs.push_back(Output::Note { to, bytes });
             }
         }
+    }
+
+    /// The plan with the address that each member reports itself. In a site without work, the last notes are stale.
+    fn with_current_hosts(&self, mut plan: Arc<Plan>) -> Arc<Plan> {
+        for at in 0..plan.members.len() {
+            let reported = match self.neighbours.get(&plan.members[at].node.into()) {
+                Some(neighbour) => self.active_since.map(|_| &neighbour.note.host),
+                None => self.local.as_ref().map(|local| &local.host),
+            };
+            if let Some(host) =
+                reported.filter(|it| !it.is_empty() && **it != plan.members[at].host)
+            {
+                Arc::make_mut(&mut plan).members[at].host.clone_from(host);
+            }
+        }
+        plan
     }
 
     fn describe(&self, plan: Arc<Plan>) -> View {

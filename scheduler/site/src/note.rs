@@ -23,6 +23,9 @@ pub struct Note {
     /// The newest time that the sender took of each job.
     #[prost(message, repeated, tag = "5")]
     pub marks: Vec<Mark>,
+    /// The sender's address, which a plan lacks if it changed while the site was dark. Empty in release 0.2.0.
+    #[prost(string, tag = "6")]
+    pub host: String,
 }
 
 /// What a plan says about a service, as far as takeovers depend on it.

@@ -52,7 +52,7 @@ impl Net {
         };
         let locals = tasks.iter().map(|own| Local {
             processes: own.iter().map(initial).collect(),
-            marks: Vec::new(),
+            ..Local::default()
         });
         let mut net = Net {
             now: Instant::ZERO,
@@ -440,4 +440,22 @@ fn a_vacancy_that_a_silent_member_hides_waits_for_its_own_delay() {
     net.expect(AFTER - 5, &[]);
     net.set(1, process("two", State::Restarting));
     net.expect_after(AFTER - limits::SILENCE.as_secs(), &["start standby-a"]);
+}
+
+#[test]
+fn every_member_routes_to_the_address_that_a_member_reports() {
+    let mut net = Net::new(&[&["till"], &["standby"]]);
+    let mut plan = Plan::clone(&net.plan(2, 1));
+    plan.members[0].host = "planned".to_owned();
+    (0..2).for_each(|at| net.step(at, Input::Plan(Arc::new(plan.clone()))));
+    for (reported, expected) in [("moved", "moved"), ("", "planned")] {
+        net.locals[0].host = reported.to_owned();
+        net.reboot(0);
+        net.expect(5, &[]);
+        for view in net.sites.iter().map(|site| site.view().unwrap()) {
+            let routed = view.services[0].processes.iter().find(|one| one.is_routed);
+            assert_eq!(routed.unwrap().host, expected);
+            assert_eq!(view.plan.members[0].host, expected);
+        }
+    }
 }

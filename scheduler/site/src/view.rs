@@ -12,7 +12,7 @@ use crate::plan::Plan;
 /// A site as one member sees it. It contains no running time, so it changes only when the site does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// The member's own plan.
+    /// The member's own plan, with the current `host` of each member.
     pub plan: Arc<Plan>,
     /// The member.
     pub node: NodeId,

@@ -67,7 +67,7 @@ fn exercise(plan: Plan, datagrams: Vec<Bytes>) {
     };
     let local = Local {
         processes: vec![process(STANDBY, State::Idle)],
-        marks: Vec::new(),
+        ..Local::default()
     };
     let from = NEIGHBOUR;
     let notes = datagrams.into_iter();
@@ -122,6 +122,7 @@ fn sample_note() -> Note {
     Note {
         incarnation: 1,
         index: 8,
+        host: "10.0.0.9".to_owned(),
         services: vec![Wanted {
             id: "/till".to_owned(),
             instances: 1,

@@ -163,6 +163,7 @@ impl Agent {
         let local = Local {
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
             marks: keys.filter_map(|key| self.mark(key)).collect(),
+            host: self.config.info.http.host.to_string(),
         };
         if self.site_tasks.reported.as_ref() != Some(&local) {
             self.site_tasks.reported = Some(local.clone());
