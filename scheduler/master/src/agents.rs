@@ -143,7 +143,7 @@ impl Master {
             let why = "remote sites need format level 2; run `shoal upgrade finalize` first";
             Some(SessionRefusal::Invalid(why.into()))
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
-            && self.state.offers.must_wait(&hello)
+            && self.state.offers.must_wait(&hello, self.state.level())
         {
             // It has nothing to end, so a replica that lags does no harm, and the log is spared.
             Some(SessionRefusal::MachineDown)

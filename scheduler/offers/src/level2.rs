@@ -6,3 +6,8 @@ use shoal_api::FormatLevel;
 pub(crate) fn prefers_idle_reservations(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether maintenance applies to an address, whichever agent has it.
+pub(crate) fn ties_maintenance_to_addresses(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -26,6 +26,7 @@ pub mod limits;
 mod maintenance;
 mod merge;
 mod module;
+mod moved;
 mod notices;
 mod offering;
 mod operate;

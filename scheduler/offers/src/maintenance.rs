@@ -13,11 +13,13 @@ use serde::{Deserialize, Serialize};
 use shoal_api::call::{Filters, InverseAnswer};
 use shoal_api::session::Hello;
 use shoal_api::{
-    AgentId, Epoch, FrameworkId, Machine, OfferId, Origin, StreamId, Unavailability, Window,
+    AgentId, Epoch, FormatLevel, FrameworkId, Machine, OfferId, Origin, StreamId, Unavailability,
+    Window,
 };
 
 use crate::apply::Context;
 use crate::effect::Effect;
+use crate::level2;
 use crate::limits;
 use crate::outcome::{Outcome, Refusal};
 use crate::row::{DownAgent, MachineRow};
@@ -316,10 +318,13 @@ impl Offers {
 
     /// Whether an agent gets no session yet: its machine is down, or was, and the agent still runs
     /// something that is lost for everybody else.
-    pub fn must_wait(&self, hello: &Hello) -> bool {
-        let machine = hello.info.machine().folded();
-        let row = self.machines.get(&machine);
-        if row.is_some_and(|row| row.mode == MachineMode::Down) {
+    pub fn must_wait(&self, hello: &Hello, level: FormatLevel) -> bool {
+        let keys = match level2::ties_maintenance_to_addresses(level) {
+            true => vec![hello.info.machine().folded()],
+            false => self.schedule_keys(hello),
+        };
+        let mut rows = keys.iter().filter_map(|key| self.machines.get(key));
+        if rows.any(|row| row.mode == MachineMode::Down) {
             return true;
         }
         let down = hello.agent.and_then(|id| self.down.get(&id));

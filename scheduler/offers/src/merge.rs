@@ -15,6 +15,7 @@ use shoal_ledger::Sealed;
 
 use crate::apply::Context;
 use crate::effect::Effect;
+use crate::level2;
 use crate::limits;
 use crate::notices::{self, Word};
 use crate::operate;
@@ -75,7 +76,7 @@ impl Offers {
             return Err(SessionRefusal::Gone(id));
         }
         check_amounts(&hello.info.resources)?;
-        if self.must_wait(hello) {
+        if self.must_wait(hello, context.header.level()) {
             return Err(SessionRefusal::MachineDown);
         }
         let (agent, row) = self.find_agent(context, hello)?;
@@ -142,10 +143,11 @@ impl Offers {
         let obeyed = same_life.then_some(hello.fence.epoch);
         // Who lost its disk while its machine was down brings neither id nor fence along.
         let machine = hello.info.machine().folded();
-        let same_place = self
-            .down
-            .iter()
-            .filter(|(_, row)| row.machine == machine && row.incarnation == context.incarnation);
+        let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
+        let same_place = self.down.iter().filter(|(_, row)| {
+            (row.machine == machine || (by_node && row.node == hello.info.node))
+                && row.incarnation == context.incarnation
+        });
         let left = same_place.map(|(_, row)| row.epoch).max();
         let known = row.map(|row| row.epoch);
         [obeyed, left, known]

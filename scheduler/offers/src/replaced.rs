@@ -10,6 +10,7 @@ use shoal_api::{AgentId, Origin, Reason, Source, TaskKey, TaskState};
 
 use crate::apply::Context;
 use crate::effect::Effect;
+use crate::level2;
 use crate::report as reports;
 use crate::row::{AgentRow, Report};
 use crate::state::Offers;
@@ -48,8 +49,11 @@ impl Offers {
         let (name, http) = (&row.info.name, &row.info.http);
         // Who lost its disk while its machine was down is another one, and what waited for it waits in vain.
         let machine = row.info.machine().folded();
-        let down = self.down.iter().filter(|(_, own)| own.machine == machine);
-        let down = down.filter(|(_, own)| own.name == *name && own.http == *http);
+        let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
+        let down = self.down.iter().filter(|(_, own)| {
+            (own.machine == machine && own.name == *name && own.http == *http)
+                || (by_node && own.node == row.info.node)
+        });
         let down: Vec<AgentId> = down.map(|(id, _)| *id).collect();
         for other in down {
             self.down.remove(&other);

@@ -12,6 +12,7 @@ use shoal_ledger::Sealed;
 
 use crate::apply::Context;
 use crate::effect::Effect;
+use crate::level2;
 use crate::limits;
 use crate::merge::word;
 use crate::notices;
@@ -42,6 +43,9 @@ impl Offers {
             if self.agents.get(&agent).is_some_and(moved) {
                 self.forget_answers_on(agent);
             }
+        }
+        if !level2::ties_maintenance_to_addresses(context.header.level()) {
+            self.move_maintenance(&hello, effects);
         }
         self.keep_lending(agent, &hello, &merge, effects);
         effects.push(Effect::SessionChanged { agent });

@@ -292,6 +292,59 @@ fn a_machine_that_is_down_has_no_agent_until_it_is_up_again() {
     stage.world.offers.check().unwrap();
 }
 
+impl Stage {
+    /// An agent says hello from another address.
+    fn open_at(&mut self, name: &str, ip: &str) -> Result<Outcome, Refusal> {
+        self.world.agents.get_mut(name).unwrap().host = ip.to_owned();
+        let (result, _) = self.world.open(name, NodeId(1));
+        self.world.offers.check().unwrap();
+        result
+    }
+}
+
+#[test]
+fn from_level_3_planned_maintenance_follows_agents_that_swap_addresses() {
+    let (a, b) = (("a", "10.0.0.2"), ("b", "10.0.0.1"));
+    for (level, order) in [(2, [a, b]), (3, [a, b]), (3, [b, a])] {
+        for of_b in [None, Some(2)] {
+            let mut stage = Stage::new();
+            stage.world.level = level;
+            stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+            if let Some(start) = of_b {
+                stage.order(MaintenanceOrder::Plan(window(start, &["10.0.0.2"])));
+            }
+            for (name, ip) in order {
+                stage.open_at(name, ip).unwrap();
+            }
+            let starts = ["a", "b"].map(|name| stage.offer(name).1.map(|it| it.start.as_nanos()));
+            let expected = if level == 2 {
+                [of_b, Some(1)]
+            } else {
+                [Some(1), of_b]
+            };
+            assert_eq!(starts, expected, "level {level}, {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_machine_stays_down_at_another_address_and_spares_the_agent_that_takes_its_own() {
+    let mut stage = Stage::new();
+    stage.world.level = 3;
+    stage.run("b", "t");
+    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
+    assert_eq!(stage.open_at("a", "10.0.0.3"), refused);
+    stage.open_at("b", "10.0.0.1").unwrap();
+    assert!(stage.world.offers.tasks().next().unwrap().row.holds());
+    assert_eq!(stage.open_at("a", "10.0.0.2"), refused);
+    let (agent, down) = stage.world.offers.down_agents().next().unwrap();
+    stage.order(MaintenanceOrder::Up(vec![down.machine.clone()]));
+    stage.open_at("a", "10.0.0.2").unwrap();
+    assert_eq!(stage.agent("a"), agent);
+}
+
 #[test]
 fn an_agent_may_be_gone_while_its_machine_is_down() {
     let mut stage = Stage::new();
