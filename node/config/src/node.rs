@@ -63,6 +63,8 @@ pub struct NodeConfig {
     pub join_file: Option<PathBuf>,
     /// Interfaces on which others are found by multicast DNS.
     pub mdns: Vec<String>,
+    /// Whether an agent searches the LAN for missing members of its site.
+    pub site_discovery: bool,
     /// Its remote site.
     pub site: Option<SiteName>,
     /// Peer addresses of masters, in a remote site.
@@ -273,6 +275,7 @@ impl NodeConfig {
             join: settings.join,
             join_file: settings.join_file.map(|file| file.0),
             mdns: settings.mdns.0,
+            site_discovery: settings.site_discovery,
             site: settings.site,
             masters: settings.masters,
             dev_cut_file: settings.dev_cut_file,

@@ -101,12 +101,14 @@ settings! {
         "a file with gossip addresses to join through, read again whenever it changes";
     mdns: Interfaces, Unset("none"), Restart,
         "interfaces on which to discover members of the same cluster, and announce this node, by multicast DNS";
+    site_discovery: bool, Value("true"), Restart,
+        "whether an agent searches for missing members of its site by multicast DNS, on the interface of its gossip address; needs encrypted gossip";
     site: Option<SiteName>, Unset("the site in the node's certificate, if any"), Restart,
         "the remote site of this node, which then gossips only within that site, dials masters by address, and runs only work that names the site";
     masters: Vec<HostPort>, Unset("those in the trust bundle, with `tls`"), Restart,
         "the peer addresses of masters, for a node in a remote site; one is enough, and the node learns the others";
     bind: Option<Bind>, Unset("loopback"), Restart,
-        "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set";
+        "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set, and for each listener written as `:PORT`";
     gossip: SocketAddr, Value("127.0.0.1:7946"), Restart,
         "the listen address for gossip, UDP and TCP";
     peer: SocketAddr, Value("127.0.0.1:7947"), Restart,

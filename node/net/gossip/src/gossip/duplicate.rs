@@ -193,6 +193,16 @@ async fn resolve(member: HostPort, deadline: Instant) -> Step {
     Step::Resolved(found.take(SEEDS).collect())
 }
 
+/// Whether the node that the locators seek answers at an address.
+pub(super) async fn runs_at(
+    address: SocketAddr,
+    [udp, tcp]: [Locator; 2],
+    deadline: Instant,
+) -> bool {
+    let asked = ask(address, udp, tcp, deadline).await;
+    matches!(asked, Step::Asked(_, Response::Answer(Location::Here)))
+}
+
 /// Asks over UDP and TCP at once, because gossip works where either is filtered.
 async fn ask(address: SocketAddr, udp: Locator, tcp: Locator, deadline: Instant) -> Step {
     let mut silence = Response::Unreachable;

@@ -11,7 +11,7 @@ use super::*;
 
 const PATIENCE: Duration = Duration::from_secs(15);
 
-fn start_node(number: u8, generation: u64) -> (Running, HostPort) {
+pub(super) fn start_node(number: u8, generation: u64) -> (Running, HostPort) {
     start_named(number, generation, &format!("node-{number}"))
 }
 

@@ -1,0 +1,61 @@
+//! How a node finds other members: seeds, a seed file and multicast DNS.
+
+use shoal_agent_shell::runtime::Window;
+use shoal_api::{Dice, HostPort};
+use shoal_config::node::NodeConfig;
+use shoal_gossip_shell::gossip::memory::Memory;
+use shoal_gossip_shell::gossip::{self, Gossip, mdns};
+use tokio::sync::watch;
+
+/// The addresses that the operator gave, and those of members known before, unless this node left
+/// them for good.
+pub fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
+    let mut addresses = config.join.clone();
+    if memory.left && !config.rejoin_after_leave {
+        tracing::info!(
+            "this node left the cluster permanently; not rejoining previously known members"
+        );
+        return addresses;
+    }
+    addresses.extend(memory.addresses());
+    addresses
+}
+
+/// Looks for members where they may turn up later.
+pub fn discover(config: &NodeConfig, gossip: &Gossip, dice: &Dice) {
+    if let Some(file) = &config.join_file {
+        tokio::spawn(gossip::join_file::watch(gossip.clone(), file.clone()));
+    }
+    for interface in &config.mdns {
+        let (scope, dice) = (
+            mdns::Scope::Cluster(interface.clone()),
+            dice.child(interface),
+        );
+        tokio::spawn(mdns::serve(
+            gossip.clone(),
+            scope,
+            config.gossip_label(),
+            dice,
+        ));
+    }
+}
+
+/// Searches the LAN for missing members of the agent's site. Agents that merely share a `site` attribute do not.
+pub fn discover_neighbours(config: &NodeConfig, window: &Window, gossip: &Gossip, dice: &Dice) {
+    if !config.site_discovery || !config.mdns.is_empty() || window.info.site().is_none() {
+        return;
+    }
+    let (sender, neighbours) = watch::channel(Vec::new());
+    let (label, dice) = (config.gossip_label(), dice.child("mdns"));
+    tokio::spawn(mdns::serve_site(gossip.clone(), neighbours, label, dice));
+    let (mut views, is_remote) = (window.site.clone(), window.info.is_confined());
+    views.mark_changed();
+    tokio::spawn(async move {
+        while views.changed().await.is_ok() {
+            let view = views.borrow_and_update().clone();
+            let view =
+                view.filter(|it| is_remote || !it.services.is_empty() || !it.jobs.is_empty());
+            sender.send_replace(view.iter().flat_map(|it| it.plan.nodes()).collect());
+        }
+    });
+}
