@@ -6,9 +6,11 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod address;
 mod chaos;
 pub mod commands;
 pub mod dev;
+mod discovery;
 pub mod dispatch;
 pub mod doctor;
 mod duplicate;
@@ -21,5 +23,7 @@ mod openapi;
 mod publish;
 pub mod reload;
 mod security;
+mod shutdown;
 mod standing;
+mod systemd;
 mod uplink;

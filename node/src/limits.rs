@@ -40,7 +40,20 @@ pub const NAME_PATIENCE: Duration = Duration::from_secs(30);
 /// How often a node that keeps running despite a name conflict logs it again.
 pub const NAME_REMINDER: Duration = Duration::from_secs(600);
 
+/// How often a node without its address looks for one, and how long it lets a change of addresses settle. Ours.
+pub const ADDRESS_POLL: Duration = Duration::from_millis(250);
+/// How long a node waits for a lost address while its interface has another one. Longer: it takes the other one. Ours:
+/// a DHCP client retransmits three times in that period (RFC 2131, section 4.1).
+pub const ADDRESS_GRACE: Duration = Duration::from_secs(30);
+/// How often a node without its address logs that again.
+pub const ADDRESS_REMINDER: Duration = Duration::from_secs(60);
+
 /// How long a node with existing cluster data looks for members of that cluster. Longer: it starts without them.
 pub const STRANGERS: Duration = Duration::from_secs(1);
 /// How long shell completion waits for the names of services and jobs. Longer: it offers none. Ours.
 pub const NAME_COMPLETION: Duration = Duration::from_secs(1);
+
+/// How long systemd may take to report whether the machine shuts down. Longer: tasks keep running. Ours.
+pub const SYSTEM_STATE: Duration = Duration::from_secs(30);
+/// How far a stopping node moves systemd's stop timeout at a time.
+pub const STOP_EXTENSION: Duration = Duration::from_secs(30);

@@ -7,7 +7,6 @@ use shoal_agent_shell::metrics::agent::show_agent;
 use shoal_agent_shell::runtime::{
     Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram,
 };
-use shoal_api::agent::HostPort;
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
 use shoal_api::{AgentInfo, ClusterId, Dice, Timestamp};
@@ -44,6 +43,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use crate::discovery::{discover, discover_neighbours, whom_to_join};
 use crate::listeners::{Listeners, bind, cannot_listen};
 use crate::standing::gossip_over;
 use crate::{duplicate, facts, limits, publish, security, uplink};
@@ -297,7 +297,9 @@ impl Node {
         let is_needed = self.config.roles.master || self.config.roles.agent;
         let was_member = !self.memory.addresses().is_empty();
         let over = gossip_over(self.gossip.watch_standing(), is_needed, was_member);
+        tokio::spawn(crate::systemd::supervise(Arc::clone(&self.api)));
         let mut agent = self.agent.take();
+        let stop_tasks = agent.as_ref().map(|(own, _)| own.prepare_power_off());
         let changes = self.changes.take().expect("a node lives once");
         let (master_stopper, master_stop) = stop::pair();
         let peer = self.peer.take();
@@ -324,7 +326,7 @@ impl Node {
                 master_ended = true;
                 result
             }
-            () = stop.wanted() => Ok(()),
+            () = crate::shutdown::wait(&mut stop, stop_tasks) => Ok(()),
             () = leaving.wanted() => Ok(()),
             () = security::evicted(local.as_ref()) => Ok(()),
         };
@@ -544,6 +546,7 @@ impl Node {
         let agent = Executor::start(config, self.masters.addresses.clone(), stopped);
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
+        discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);
         shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {
@@ -645,33 +648,6 @@ fn introduce(
         uplink: uplink::open(config, identity.node),
         address: Some(config.gossip.ip()),
     })
-}
-
-/// The addresses that the operator gave, and those of members known before, unless this node left
-/// them for good.
-fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
-    let mut addresses = config.join.clone();
-    if memory.left && !config.rejoin_after_leave {
-        tracing::info!(
-            "this node left the cluster permanently; not rejoining previously known members"
-        );
-        return addresses;
-    }
-    addresses.extend(memory.addresses());
-    addresses
-}
-
-/// Looks for members where they may turn up later.
-fn discover(config: &NodeConfig, gossip: &Gossip, dice: &Dice) {
-    if let Some(file) = &config.join_file {
-        tokio::spawn(gossip::join_file::watch(gossip.clone(), file.clone()));
-    }
-    for interface in &config.mdns {
-        let cluster = config.gossip_label().as_str().to_owned();
-        let dice = dice.child(interface);
-        let serving = gossip::mdns::serve(gossip.clone(), interface.clone(), cluster, dice);
-        tokio::spawn(serving);
-    }
 }
 
 fn gossip_config(

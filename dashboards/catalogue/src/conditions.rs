@@ -60,7 +60,7 @@ conditions! {
     AGENT_DISK_FULL = "agent_disk_full", "agents", Some("ShoalAgentDiskFull"),
         "An agent accepts no tasks because its disk is full or read-only.";
     AGENT_CORDONED = "agent_cordoned", "agents", None,
-        "An agent is cordoned, draining or drained.";
+        "An agent is cordoned, draining, drained or shutting down.";
     SITE_DARK = "site_dark", "site", Some("ShoalSiteDark"),
         "Fewer than half of a site's agents are connected.";
     STANDBYS_MISSING = "standbys_missing", "site", Some("ShoalSiteStandbysMissing"),

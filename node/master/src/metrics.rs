@@ -182,7 +182,10 @@ impl Cluster {
         let mut holdings = Holdings::default();
         for (_, row) in offers.agents() {
             let at = match row.presence {
-                Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => 0,
+                Presence::Connected { .. }
+                | Presence::Full { .. }
+                | Presence::ReadOnly { .. }
+                | Presence::ShuttingDown { .. } => 0,
                 Presence::Disconnected { .. } => 1,
                 Presence::Unreachable { .. } => 2,
             };

@@ -43,7 +43,7 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Whether an agent can write to its disk, without which it can start nothing.
+/// Whether an agent can start tasks, or why not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Room {
     /// It can.
@@ -53,6 +53,8 @@ pub enum Room {
     Full,
     /// It may not: the disk is mounted so, or its folders are somebody else's.
     ReadOnly,
+    /// Its machine is shutting down. Since level 3.
+    ShuttingDown,
 }
 
 /// Where something stands, for whoever spreads work so that no single fault ends all of it.

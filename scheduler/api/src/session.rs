@@ -93,6 +93,7 @@ impl AgentMessage {
     pub fn protocol(&self) -> Protocol {
         match self {
             AgentMessage::Update(update) if update.source.pid().is_some() => Protocol(2),
+            AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
             AgentMessage::Hello(_)
             | AgentMessage::Update(_)
             | AgentMessage::Pong

@@ -115,6 +115,7 @@ impl Master {
             Some(Presence::Connected { .. }) => room == Room::Free,
             Some(Presence::Full { .. }) => room == Room::Full,
             Some(Presence::ReadOnly { .. }) => room == Room::ReadOnly,
+            Some(Presence::ShuttingDown { .. }) => room == Room::ShuttingDown,
             Some(Presence::Disconnected { .. } | Presence::Unreachable { .. }) | None => false,
         }
     }

@@ -61,6 +61,7 @@ impl Leases {
             Presence::Connected { .. }
             | Presence::Full { .. }
             | Presence::ReadOnly { .. }
+            | Presence::ShuttingDown { .. }
             | Presence::Unreachable { .. } => {
                 self.watches.remove(&agent);
             }

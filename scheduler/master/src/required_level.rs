@@ -85,6 +85,10 @@ fn of_offers(command: &OffersCommand) -> FormatLevel {
         {
             FormatLevel(2)
         }
+        OffersCommand::Room {
+            room: shoal_api::Room::ShuttingDown,
+            ..
+        } => FormatLevel(3),
         OffersCommand::SessionOpened { .. }
         | OffersCommand::SessionClosed { .. }
         | OffersCommand::LeaseEnded { .. }

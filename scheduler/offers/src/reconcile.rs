@@ -73,6 +73,7 @@ impl Offers {
             crate::row::Presence::Connected { .. }
             | crate::row::Presence::Full { .. }
             | crate::row::Presence::ReadOnly { .. }
+            | crate::row::Presence::ShuttingDown { .. }
             | crate::row::Presence::Disconnected { .. } => None,
         });
         Word {

@@ -80,6 +80,13 @@ pub enum Presence {
         /// Since when the session is open.
         since: Timestamp,
     },
+    /// It has one, and is stopping its tasks because its machine shuts down. Since level 3.
+    ShuttingDown {
+        /// The master that may command it.
+        master: NodeId,
+        /// When the session opened.
+        since: Timestamp,
+    },
 }
 
 impl Presence {
@@ -88,7 +95,8 @@ impl Presence {
         match self {
             Presence::Connected { master, .. }
             | Presence::Full { master, .. }
-            | Presence::ReadOnly { master, .. } => Some(*master),
+            | Presence::ReadOnly { master, .. }
+            | Presence::ShuttingDown { master, .. } => Some(*master),
             Presence::Disconnected { .. } | Presence::Unreachable { .. } => None,
         }
     }

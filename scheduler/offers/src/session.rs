@@ -154,7 +154,8 @@ impl Offers {
             _ if row.epoch != epoch => None,
             Presence::Connected { master, since }
             | Presence::Full { master, since }
-            | Presence::ReadOnly { master, since } => Some((master, since)),
+            | Presence::ReadOnly { master, since }
+            | Presence::ShuttingDown { master, since } => Some((master, since)),
             Presence::Disconnected { .. } | Presence::Unreachable { .. } => None,
         };
         let Some((master, since)) = session else {
@@ -166,6 +167,7 @@ impl Offers {
         let presence = match room {
             Room::Free => Presence::Connected { master, since },
             Room::Full => Presence::Full { master, since },
+            Room::ShuttingDown => Presence::ShuttingDown { master, since },
             Room::ReadOnly => Presence::ReadOnly { master, since },
         };
         if presence == row.presence {

@@ -247,10 +247,11 @@ impl Server {
                 break;
             }
         }
-        self.reap();
+        // An init system signals the keeper and its tasks together, so these children may have been interrupted.
         if end {
             self.end(limits::SHUTDOWN_GRACE);
         }
+        self.reap();
     }
 
     fn reap(&mut self) {

@@ -72,6 +72,8 @@ pub(crate) struct Table {
     /// Running tasks that were asked to terminate.
     terminations: BTreeMap<String, Termination>,
     leftovers: Leftovers,
+    /// Whether the keeper stops all tasks. Exit code 0 then does not mean that a task has completed.
+    is_ending: bool,
     /// Control groups that may be there, also of tasks that are forgotten.
     pub groups: Groups,
     /// Copies the output of tasks that do not write to files.
@@ -131,6 +133,7 @@ impl Table {
             children,
             terminations,
             leftovers: Leftovers::default(),
+            is_ending: false,
             groups: Groups::default(),
             relays,
             spare: Spare::default(),
@@ -520,6 +523,7 @@ impl Table {
 
     /// Begins the graceful termination of all running tasks.
     pub fn terminate_all(&mut self, grace: Duration) {
+        self.is_ending = true;
         for key in self.entries.keys().cloned().collect::<Vec<_>>() {
             let _not_running = self.terminate(&key, grace);
         }
@@ -604,7 +608,10 @@ impl Table {
                 false => self.leftovers.add_own(key, process.member()),
             }
         }
-        let end = self.groups.end(key, end);
+        let mut end = self.groups.end(key, end);
+        if self.is_ending && end == End::Code(0) {
+            end = End::Unknown;
+        }
         self.relays.finish(key);
         let at = now();
         entry.state = State::Ended { end, at };

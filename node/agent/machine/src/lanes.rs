@@ -156,7 +156,7 @@ impl Agent {
         if self.is_stopping() {
             return;
         }
-        let readiness = match self.room == Room::Free && self.keeper == Keeper::Known {
+        let readiness = match self.admission() == Room::Free && self.keeper == Keeper::Known {
             true => Readiness::Ready,
             false => Readiness::Paused,
         };

@@ -36,6 +36,7 @@ mod record;
 mod restart;
 mod session;
 mod shrink;
+mod shutdown;
 mod site;
 mod site_jobs;
 mod standby;

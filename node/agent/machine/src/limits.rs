@@ -129,6 +129,13 @@ pub const JOB_LISTEN: Duration = Duration::from_secs(10);
 pub const JOB_STALL: Duration = Duration::from_secs(3);
 /// How long after the timeout of a pre-stop hook the agent stops waiting for its result.
 pub const HOOK_SLACK: Duration = Duration::from_secs(1);
+/// How long the agent delays its machine's shutdown. Longer: the init system kills the tasks. Source: systemd forces a
+/// reboot after 30 minutes.
+pub const MACHINE_SHUTDOWN: Duration = Duration::from_secs(25 * 60);
+/// How long a shutdown waits for a process after its last deadline. Longer: it continues. Ours.
+pub const SHUTDOWN_SLACK: Duration = Duration::from_secs(15);
+/// How long a shutdown waits for masters to confirm the last updates. Longer: they follow after the boot. Ours.
+pub const SHUTDOWN_REPORT: Duration = Duration::from_secs(3);
 /// Layers in one image; an image with more is refused. Source: Docker, which builds at most 127.
 pub const IMAGE_LAYERS: usize = 128;
 

@@ -210,7 +210,7 @@ impl Agent {
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
         let standing = self.book.tasks.get(pin);
         let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
-        self.room == Room::Free
+        self.admission() == Room::Free
             && !self.is_stopping()
             && self.runtime.get(pin).is_some_and(runs)
             && standing.is_some_and(is_wanted)

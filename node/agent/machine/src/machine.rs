@@ -23,6 +23,7 @@ use crate::process::Runtime;
 use crate::quota::Excess;
 use crate::record::{Record, Ticket};
 use crate::session::Session;
+use crate::shutdown::Shutdown;
 use crate::site::{self, SiteTasks};
 use crate::timer::{Timer, Timers};
 use crate::updates::Tombstone;
@@ -88,6 +89,8 @@ pub struct Agent {
     pub(crate) gone: Option<SessionRefusal>,
     /// The cluster revoked this node.
     pub(crate) evicted: bool,
+    /// Set once the machine shuts down.
+    pub(crate) shutdown: Option<Shutdown>,
     /// Whether it can write to its disk.
     pub(crate) room: Room,
     pub(crate) lanes: Lanes,
@@ -154,6 +157,7 @@ impl Agent {
             reads: 0,
             gone: None,
             evicted: false,
+            shutdown: None,
             room: Room::Free,
             lending: Lending::default(),
             pins,
@@ -224,15 +228,18 @@ impl Agent {
             Input::VolumeTrashed(volume) => self.volume_trashed(volume),
             Input::Lane(input) => self.lane_input(input),
             Input::Evicted => self.evicted = true,
+            Input::MachineShutdown => self.begin_shutdown(),
             Input::Shutdown { restarting } => self.shut_down(restarting),
         }
         self.leave_if_evicted();
+        self.advance_shutdown();
         self.settle_lanes();
         self.report_to_site();
         self.end_if_over();
     }
 
     fn shut_down(&mut self, restarting: Option<std::time::Duration>) {
+        let restarting = restarting.filter(|_| !self.is_shutting_down());
         if let Some(back_within) = restarting {
             self.step_site(shoal_site::Input::Restarting { back_within });
         }
@@ -442,6 +449,7 @@ impl Agent {
             match timer {
                 // The end of the step wakes the worker.
                 Timer::Lanes => {}
+                Timer::Shutdown => self.shutdown = Some(Shutdown::Done),
                 Timer::Dial => self.dial(),
                 Timer::Attempt => self.attempt_timed_out(),
                 Timer::Silence => self.master_silent(),

@@ -164,6 +164,8 @@ pub enum Input {
     Lane(shoal_lanes::worker::Input),
     /// The cluster revoked this node: kill all tasks. [`Output::Fatal`] follows when none runs.
     Evicted,
+    /// The machine shuts down: stop all processes, until [`crate::Agent::is_ready_for_power_off`].
+    MachineShutdown,
     /// Stop: tasks keep running. [`Output::Stopped`] follows once everything said is on disk.
     Shutdown {
         /// Ask the master to keep the lease for that much longer, at most 60 s.

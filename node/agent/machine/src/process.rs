@@ -626,7 +626,8 @@ impl Agent {
     }
 
     fn observe_running(&mut self, task: &TaskKey, since: Timestamp) {
-        let grace = self.book.tasks[task].kill;
+        let resumed = self.is_interrupted(task).then(|| self.grace_of(task, None));
+        let grace = self.book.tasks[task].kill.or(resumed);
         let now = self.now;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
@@ -662,6 +663,9 @@ impl Agent {
     }
 
     fn observe_end(&mut self, task: &TaskKey, end: &End, at: Timestamp) {
+        if self.is_interrupted(task) {
+            return self.end_interrupted(task, at);
+        }
         self.say_running(task, at);
         let killed = self.book.tasks[task].kill.is_some() || self.runtime[task].kill.is_some();
         let minted = match end {
@@ -727,6 +731,7 @@ impl Agent {
                 self.observe_end(task, &end, at);
             }
             Failure::Setup(_) if self.book.tasks[task].kill.is_some() => self.end_unlaunched(task),
+            Failure::Setup(_) if self.is_shutting_down() => self.end_interrupted(task, at),
             Failure::Setup(why) => {
                 let minted = Minted::of(TaskState::Failed, Source::Agent, at)
                     .because(Reason::ContainerLaunchFailed)

@@ -105,7 +105,10 @@ impl Agent {
             && self.book.tasks[task].assignment.is_sidecar()
             && self.runtime[task].kill.is_none();
         let policy = policy.map(|mut policy| {
-            policy.restarts.limit.take_if(|_| rests);
+            policy
+                .restarts
+                .limit
+                .take_if(|_| rests || end.is_interruption());
             policy
         });
         let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.now)) else {
@@ -116,12 +119,28 @@ impl Agent {
         self.cancel_pre_stop(task);
         self.end_watch(task);
         let message = format!("the task's process ended: {}", end.message());
-        let told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
+        let mut told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
+        if end.is_interruption() {
+            told = told.because(shoal_api::Reason::AgentRestarted);
+        }
         self.mint(task, told.saying(&message));
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         (runtime.stage, runtime.kill) = (Stage::Down, None);
         runtime.tries = Some(Box::new(tries));
         self.hold_until(task, Some(end), (!rests).then_some(tries.until));
+    }
+
+    /// Keeps a task without a process until the machine powers off, whatever masters confirm. Only a kill ends it.
+    pub(crate) fn hold_for_boot(&mut self, task: &TaskKey, end: Minted) {
+        self.timers.stop(&Timer::Kill(task.clone()));
+        self.cancel_pre_stop(task);
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        (runtime.stage, runtime.kill) = (Stage::Down, None);
+        runtime.held = Some(Box::new(Held {
+            sequence: u64::MAX,
+            end: Some(end),
+            is_done: false,
+        }));
     }
 
     /// A task has just been said to be too ill to go on.
@@ -185,7 +204,7 @@ impl Agent {
         if self.book.tasks[task].kill.is_some() {
             return;
         }
-        if self.keeper != Keeper::Known {
+        if self.keeper != Keeper::Known || self.is_shutting_down() {
             self.timers
                 .set(Timer::Held(task.clone()), self.now + limits::HELD);
             return;

@@ -288,9 +288,17 @@ impl Agent {
         }
     }
 
-    /// Tells the master whether the disk can be written, unless it always could in this session.
-    fn tell_room(&mut self) {
-        let room = self.room;
+    /// Whether the agent can start tasks, or why not.
+    pub(crate) fn admission(&self) -> Room {
+        match self.is_shutting_down() {
+            true => Room::ShuttingDown,
+            false => self.room,
+        }
+    }
+
+    /// Reports whether the agent can start tasks, unless it always could in this session.
+    pub(crate) fn tell_room(&mut self) {
+        let room = self.admission();
         let Some(connection) = self.session.open() else {
             return;
         };
@@ -374,7 +382,8 @@ impl Agent {
                 self.counters.ignored += 1;
             }
             MasterMessage::Launch { fence, assignment } => {
-                if self.obeys(connection, fence) {
+                // Below level 3 the master would answer a refusal with another launch. It handles this one as lost.
+                if self.obeys(connection, fence) && !self.is_shutting_down() {
                     self.launch(fence, assignment);
                 }
             }

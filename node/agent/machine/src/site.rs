@@ -227,6 +227,7 @@ impl Agent {
         let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
+            Stage::Running | Stage::Dormant if self.is_shutting_down() => State::Stopping,
             Stage::Dormant if can_start => State::Idle,
             Stage::Dormant => State::Preparing,
             Stage::Writing if own.is_standby => State::Preparing,

@@ -34,6 +34,8 @@ pub(crate) enum Timer {
     Held(TaskKey),
     /// The site machine is due.
     Site,
+    /// A phase of the machine's shutdown takes too long.
+    Shutdown,
 }
 
 /// Deadlines by what they are for, and in order.

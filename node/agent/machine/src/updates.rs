@@ -86,6 +86,11 @@ impl Minted {
         self.state
     }
 
+    /// Whether a shutdown or a reboot caused it.
+    pub fn is_interruption(&self) -> bool {
+        self.reason == Some(Reason::AgentRestarted)
+    }
+
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -328,8 +333,9 @@ impl Agent {
 
     /// That nothing can be written to the disk, if that is so.
     pub(crate) fn no_room(&self) -> Option<Minted> {
-        let why = match self.room {
+        let why = match self.admission() {
             Room::Free => return None,
+            Room::ShuttingDown => "the agent's machine is shutting down",
             Room::Full => "the agent's disk is full: it starts no tasks until space is freed",
             Room::ReadOnly => {
                 "the agent's disk is not writable: it starts no tasks until that is fixed"

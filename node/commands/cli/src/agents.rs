@@ -65,6 +65,7 @@ fn standing(row: &AgentSummary) -> String {
         Some(drain) if drain.phase == Some(Phase::Migrating) => "draining (migrating)",
         Some(drain) => &drain.state,
         None if row.deactivated => "deactivated",
+        None if row.state == "shutting_down" => "shutting down",
         None if row.disk_full => "disk full",
         None if row.disk_read_only => "disk read-only",
         None => return row.status.clone(),

@@ -471,6 +471,8 @@ fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
             TaskExit::Code(code) => Some(code),
             TaskExit::Signal(signal) => signal.checked_add(128),
         });
+        // A task that was stopped has not completed, even if it exited with 0.
+        let one = one.filter(|code| *code != 0 || end.state == "TASK_FINISHED");
         let wanted = wanted.filter(|_| end.state == "TASK_KILLED");
         let one = one.or(wanted).unwrap_or_else(|| {
             let (state, message) = (&end.state, end.message.as_deref().unwrap_or_default());
@@ -514,6 +516,8 @@ mod tests {
         assert_eq!(code("TASK_LOST", None, Some(130)), 125);
         assert_eq!(code("TASK_KILLED", None, Some(130)), 130);
         assert_eq!(code("TASK_KILLED", None, None), 125);
+        assert_eq!(code("TASK_KILLED", Some(exited(0)), None), 125);
+        assert_eq!(code("TASK_KILLED", Some(exited(0)), Some(130)), 130);
         let both = [
             ended("TASK_FINISHED", Some(exited(0))),
             ended("TASK_FAILED", Some(exited(7))),

@@ -270,6 +270,13 @@ impl Mailbox {
         }
     }
 
+    /// Waits until the master's loop responds or has ended. It needs no quorum.
+    pub async fn ping(&self) {
+        let (request, (reply, answer)) = (Box::new(Request::ReadStale), oneshot::channel());
+        self.send(Mail::Request { request, reply }).await;
+        drop(answer.await);
+    }
+
     /// Sends a request to the coordination store.
     ///
     /// # Errors

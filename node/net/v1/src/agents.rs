@@ -39,8 +39,8 @@ pub struct AgentSummary {
     pub http: String,
     /// `connected`; `disconnected` while its lease is valid; or `unreachable` after that.
     pub status: String,
-    /// `ready`, or why it accepts no new task: `cordoned`, `draining`, `drained`, `disk_full`, `disconnected` or
-    /// `unreachable`.
+    /// `ready`, or why it accepts no new task: `cordoned`, `draining`, `drained`, `disk_full`, `shutting_down`,
+    /// `disconnected` or `unreachable`.
     #[serde(default)]
     pub state: String,
     /// `alive`, `suspect`, `failed`, `leaving` or `left`. Null if it does not gossip with the master that answers, as

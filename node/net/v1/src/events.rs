@@ -68,12 +68,15 @@ pub enum EventDetails {
     },
     /// An agent's lease expired.
     AgentUnreachable,
-    /// The state of an agent's disk changed. If either field is true, the agent accepts no new work.
+    /// An agent's ability to start tasks changed. If any field is true, the agent accepts no new work.
     AgentRoom {
         /// The disk is full.
         full: bool,
         /// The disk is read-only.
         read_only: bool,
+        /// The machine is shutting down.
+        #[serde(default)]
+        shutting_down: bool,
     },
     /// An agent was removed, and its tasks are lost.
     AgentRemoved {

@@ -195,7 +195,10 @@ impl<'a> Moment<'a> {
         let (presence, since) = match row.presence {
             shoal_offers::Presence::Connected { since, .. }
             | shoal_offers::Presence::Full { since, .. }
-            | shoal_offers::Presence::ReadOnly { since, .. } => (Presence::Connected, Some(since)),
+            | shoal_offers::Presence::ReadOnly { since, .. }
+            | shoal_offers::Presence::ShuttingDown { since, .. } => {
+                (Presence::Connected, Some(since))
+            }
             shoal_offers::Presence::Disconnected { .. } => (Presence::Disconnected, None),
             shoal_offers::Presence::Unreachable { .. } => (Presence::Unreachable, None),
         };

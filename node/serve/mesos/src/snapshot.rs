@@ -249,7 +249,10 @@ fn agents(state: &State, found: &mut BTreeMap<String, f64>) {
     let mut idle = 0_u32;
     for (id, row) in state.offers.agents() {
         match row.presence {
-            Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => {
+            Presence::Connected { .. }
+            | Presence::Full { .. }
+            | Presence::ReadOnly { .. }
+            | Presence::ShuttingDown { .. } => {
                 connected += 1;
                 idle += u32::from(state.offers.orders(id).is_some());
             }

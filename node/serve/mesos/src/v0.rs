@@ -168,6 +168,7 @@ fn outside(view: &View) -> Outside {
         Presence::Connected { .. }
         | Presence::Full { .. }
         | Presence::ReadOnly { .. }
+        | Presence::ShuttingDown { .. }
         | Presence::Disconnected { .. } => None,
     });
     Outside {

@@ -17,6 +17,8 @@ pub enum Unavailable {
     Drained,
     /// An operator stopped scheduling on it.
     Cordoned,
+    /// Its machine is shutting down.
+    ShuttingDown,
 }
 
 impl Unavailable {
@@ -28,6 +30,7 @@ impl Unavailable {
             Unavailable::Draining => "draining",
             Unavailable::Drained => "drained",
             Unavailable::Cordoned => "cordoned",
+            Unavailable::ShuttingDown => "shutting down",
         }
     }
 }

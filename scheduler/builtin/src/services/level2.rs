@@ -36,3 +36,9 @@ pub(super) fn overlooks_held_orphans(level: FormatLevel) -> bool {
 pub(super) fn fixes_containers(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether an instance keeps serving while its machine shuts down, and a reboot counts towards the backoff and the
+/// limit of restarts.
+pub(super) fn ignores_shutdowns(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

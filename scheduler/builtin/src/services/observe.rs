@@ -31,6 +31,13 @@ pub struct Seen<'a> {
     pub networks: &'a [Joined],
 }
 
+impl Seen<'_> {
+    /// Whether a shutdown or a reboot of the machine caused the update.
+    fn is_interruption(&self, now: Moment) -> bool {
+        self.reason == Some(Reason::AgentRestarted) && !super::level2::ignores_shutdowns(now.level)
+    }
+}
+
 impl Services {
     /// Whether all these instances wait, each named once: the check before an accept that claims them.
     pub fn can_claim(&self, claims: &[Claim]) -> bool {
@@ -148,6 +155,12 @@ impl Services {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) -> bool {
+        // The task stays RUNNING because its agent may restart it after the boot. The instance must leave the routes.
+        let state = match seen.state == TaskState::Running && seen.is_interruption(now) {
+            true => TaskState::Killing,
+            false => seen.state,
+        };
+        let seen = &Seen { state, ..*seen };
         let known = self.instances.get(&id).cloned();
         match known {
             None if seen.state.is_terminal() || seen.state == TaskState::Unreachable => false,
@@ -300,7 +313,9 @@ impl Services {
             false => delay,
         };
         // What was replaced already is no reason to wait with what replaces it.
-        let is_wanted = self.wants(known, configured) && seen.state != TaskState::Killed;
+        let is_wanted = self.wants(known, configured)
+            && seen.state != TaskState::Killed
+            && !seen.is_interruption(now);
         let delay = match (is_wanted, last.until > now.time) {
             (false, _) => delay,
             // Others of the same moment are the same failure.

@@ -733,6 +733,7 @@ fn short_presence(presence: Presence) -> String {
     match presence {
         Presence::Connected { master, .. } => format!("connected to {:x}", master.0),
         Presence::Full { master, .. } => format!("full, connected to {:x}", master.0),
+        Presence::ShuttingDown { .. } => "shutting down".to_owned(),
         Presence::ReadOnly { master, .. } => format!("read-only, connected to {:x}", master.0),
         Presence::Disconnected { restarting, .. } => {
             format!("disconnected, restarting {restarting:?}")

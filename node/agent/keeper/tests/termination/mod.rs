@@ -124,3 +124,16 @@ fn a_daemon_without_environment_ends_with_its_own_task_only() {
         assert!(alive(other), "{way}");
     }
 }
+
+#[test]
+fn a_task_that_exits_with_0_because_the_keeper_stops_has_not_succeeded() {
+    let mut keeper = Keeper::start();
+    let ready = keeper.gate("ready");
+    let mut client = keeper.subscribe();
+    let line = "trap 'exit 0' TERM; sleep 1000 & echo > ready; wait";
+    keeper.spawn(&mut client, "t", &shell(&keeper, line));
+    ready.wait();
+    keeper.kill("TERM");
+    assert_eq!(ended(&mut client, "t"), End::Unknown);
+    keeper.wait();
+}

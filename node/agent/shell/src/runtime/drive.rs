@@ -642,6 +642,7 @@ impl Driver {
             connected: self.agent.is_connected(),
             keeper: self.life.is_some(),
             room: self.agent.room(),
+            is_ready_for_power_off: self.agent.is_ready_for_power_off(),
             doubts_clock: !self.agent.trusts_clock(),
             tasks: self.agent.tasks().len(),
             running: self.agent.running(),

@@ -162,6 +162,8 @@ pub struct Status {
     pub room: Room,
     /// Whether its clock is before the last time that it knew, or far from those of other members.
     pub doubts_clock: bool,
+    /// Whether it has stopped its tasks for the machine's shutdown.
+    pub is_ready_for_power_off: bool,
     /// Tasks that are not forgotten.
     pub tasks: usize,
     /// Those of them that have not ended.
@@ -292,6 +294,16 @@ impl Executor {
                 }
             }
         });
+    }
+
+    /// A future that, once polled, stops all tasks gracefully for the machine's shutdown.
+    pub fn prepare_power_off(&self) -> impl Future<Output = ()> + use<> {
+        let (events, mut status) = (self.events.clone(), self.status.clone());
+        async move {
+            // Both fail only if the agent has stopped already.
+            drop(events.send(Input::MachineShutdown).await);
+            drop(status.wait_for(|now| now.is_ready_for_power_off).await);
+        }
     }
 
     /// Kills all tasks because the cluster revoked this node, and waits until the agent has stopped.

@@ -164,7 +164,7 @@ impl Lookout<'_> {
         }
         reserve::replenish(&self.folder);
         let least = match self.told {
-            Room::Free | Room::ReadOnly => limits::ROOM_LEAST,
+            Room::Free | Room::ReadOnly | Room::ShuttingDown => limits::ROOM_LEAST,
             Room::Full => limits::ROOM_AGAIN,
         };
         // A disk that cannot even say what it has is judged by the next write.
@@ -186,6 +186,7 @@ impl Lookout<'_> {
         self.told = room;
         let folder = self.folder.display();
         match room {
+            Room::ShuttingDown => {}
             Room::Free => {
                 tracing::info!(%folder, "the disk is writable again; the agent accepts tasks");
             }

@@ -46,6 +46,9 @@ pub fn unavailable(state: &State, id: AgentId) -> Option<Unavailable> {
     match state.offers.drain_state(id) {
         Some(DrainState::Drained) => Some(Unavailable::Drained),
         _ if !row.is_connected() => Some(Unavailable::Disconnected),
+        _ if matches!(row.presence, shoal_offers::Presence::ShuttingDown { .. }) => {
+            Some(Unavailable::ShuttingDown)
+        }
         Some(DrainState::Draining) => Some(Unavailable::Draining),
         None if state.drains.get(id).is_some() => Some(Unavailable::Draining),
         None if state.offers.orders(id).is_some() => Some(Unavailable::Cordoned),

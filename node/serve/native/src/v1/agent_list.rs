@@ -22,7 +22,7 @@ use super::{Call, Outcome, drains, names, volumes};
 use crate::placement::{Unavailable, unavailable};
 
 /// The values of an agent's `status` and `state`.
-const STATES: [&str; 8] = [
+const STATES: [&str; 9] = [
     "connected",
     "disconnected",
     "unreachable",
@@ -31,6 +31,7 @@ const STATES: [&str; 8] = [
     "draining",
     "drained",
     "disk_full",
+    "shutting_down",
 ];
 
 impl Call<'_> {
@@ -252,9 +253,10 @@ impl<'a> Fleet<'a> {
 /// Whether an agent has a session.
 pub(super) fn status(row: &AgentRow) -> &'static str {
     match row.presence {
-        Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => {
-            "connected"
-        }
+        Presence::Connected { .. }
+        | Presence::Full { .. }
+        | Presence::ReadOnly { .. }
+        | Presence::ShuttingDown { .. } => "connected",
         Presence::Disconnected { .. } => "disconnected",
         Presence::Unreachable { .. } => "unreachable",
     }
@@ -266,6 +268,7 @@ fn readiness(state: &State, id: AgentId, row: &AgentRow) -> &'static str {
         None => "ready",
         Some(Unavailable::Disconnected) => status(row),
         Some(Unavailable::DiskFull) => "disk_full",
+        Some(Unavailable::ShuttingDown) => "shutting_down",
         Some(Unavailable::Draining) => "draining",
         Some(Unavailable::Drained) => "drained",
         Some(Unavailable::Cordoned) => "cordoned",

@@ -216,6 +216,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
             other => panic!("no such room: {other}"),
         }),
         "evicted" => Input::Evicted,
+        "poweroff" => Input::MachineShutdown,
         "shutdown" => Input::Shutdown {
             restarting: words.duration("restarting"),
         },

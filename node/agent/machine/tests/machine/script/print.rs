@@ -111,6 +111,7 @@ fn message(message: &AgentMessage) -> String {
         AgentMessage::Pong => "pong".to_owned(),
         AgentMessage::Stale { fence: ours } => format!("stale, at {}", fence(*ours)),
         AgentMessage::Room(Room::Free) => "the disk has room".to_owned(),
+        AgentMessage::Room(Room::ShuttingDown) => "shutting down".to_owned(),
         AgentMessage::Room(Room::Full) => "the disk is full".to_owned(),
         AgentMessage::Room(Room::ReadOnly) => "the disk is read-only".to_owned(),
         AgentMessage::Lends { resources } => format!("lends {resources}"),

@@ -42,7 +42,7 @@ fn details(what: &What) -> EventDetails {
             D::AgentDisconnected { restarting: seconds(restarting) },
         What::AgentUnreachable { .. } => D::AgentUnreachable,
         What::AgentRoom { room, .. } =>
-            D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly },
+            D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly, shutting_down: *room == Room::ShuttingDown },
         What::AgentRemoved { by, .. } => D::AgentRemoved { by: by.map(|by| by.to_string()) },
         What::AgentGone { .. } => D::AgentGone,
         What::AgentOrdered { order, .. } => D::AgentOrdered { order: ordered(*order) },

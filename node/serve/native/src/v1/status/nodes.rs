@@ -145,16 +145,19 @@ fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
         Unavailable::Disconnected | Unavailable::DiskFull => {
             (Severity::Error, "shoal agents".to_owned())
         }
-        Unavailable::Draining => (Severity::Warning, "shoal agents".to_owned()),
+        Unavailable::Draining | Unavailable::ShuttingDown => {
+            (Severity::Warning, "shoal agents".to_owned())
+        }
         Unavailable::Drained => (Severity::Warning, format!("shoal undrain {}", names[0])),
         Unavailable::Cordoned => (Severity::Warning, format!("shoal uncordon {}", names[0])),
     };
     let condition = match why {
         Unavailable::Disconnected => conditions::AGENT_DISCONNECTED,
         Unavailable::DiskFull => conditions::AGENT_DISK_FULL,
-        Unavailable::Draining | Unavailable::Drained | Unavailable::Cordoned => {
-            conditions::AGENT_CORDONED
-        }
+        Unavailable::Draining
+        | Unavailable::Drained
+        | Unavailable::Cordoned
+        | Unavailable::ShuttingDown => conditions::AGENT_CORDONED,
     };
     let object = (names.len() == 1).then(|| names[0].to_owned());
     let message = format!("{} {}", subject("agent", names), why.as_str());

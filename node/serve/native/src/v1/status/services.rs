@@ -234,7 +234,10 @@ impl<'a> Inspector<'a> {
                 self.view.time.since(since) > restarting.unwrap_or(STATUS_RECONNECT)
             }
             Presence::Unreachable { .. } => true,
-            Presence::Connected { .. } | Presence::Full { .. } | Presence::ReadOnly { .. } => false,
+            Presence::Connected { .. }
+            | Presence::Full { .. }
+            | Presence::ReadOnly { .. }
+            | Presence::ShuttingDown { .. } => false,
         });
         // The instances of a dark site most likely still run.
         let is_dark = || self.site_of(row).is_some_and(|(_, site)| site.is_dark());

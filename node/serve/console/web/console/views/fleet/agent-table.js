@@ -7,7 +7,7 @@ import { Card, Empty, Loaded } from "../../ui/layout.js";
 import { Filter, Pager, SearchBox, Table, usePage } from "../../ui/table.js";
 import { Badge, Meter, None } from "../../ui/values.js";
 
-const STATES = ["ready", "cordoned", "draining", "drained", "disk_full", "disconnected", "unreachable"];
+const STATES = ["ready", "cordoned", "draining", "drained", "disk_full", "shutting_down", "disconnected", "unreachable"];
 
 /** @type {Column<Api<"AgentSummary">>[]} */
 const COLUMNS = [

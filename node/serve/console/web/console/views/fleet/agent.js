@@ -66,6 +66,7 @@ function Condition({ status, state, disk_full: isFull, disk_read_only: isReadOnl
     [status === "unreachable", "bad", "This agent is unreachable", "Its lease has expired, so its tasks count as unreachable. They may return with it. If the machine is lost, mark the agent as gone."],
     [status === "disconnected", "warning", "This agent is disconnected", "Its tasks count as running until its lease expires."],
     [isFull || isReadOnly, "bad", `This agent's disk is ${isFull ? "full" : "read-only"}`, "It accepts no new task until it can write."],
+    [state === "shutting_down", "warning", "This agent's machine is shutting down", "The agent is stopping its tasks."],
     [state === "cordoned", "warning", "This agent is cordoned", "It accepts no new task. Its tasks keep running."],
   ];
   return conditions.map(([holds, tone, title, text]) => holds && html`<${Notice} tone=${tone} title=${title}><p>${text}</p><//>`);

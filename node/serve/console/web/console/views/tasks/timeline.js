@@ -88,6 +88,7 @@ function stepOf(entry, agent) {
     case "agent_unreachable":
       return { title: `${agent} became unreachable`, tone: "bad" };
     case "agent_room":
+      if (entry.shutting_down) return { title: `The machine of ${agent} is shutting down`, tone: "warning" };
       return entry.full || entry.read_only
         ? { title: `The disk of ${agent} is ${entry.full ? "full" : "read-only"}`, tone: "warning" }
         : { title: `${agent} can write to its disk again`, tone: "good" };

@@ -1,0 +1,173 @@
+//! Stops all processes when the machine shuts down.
+//!
+//! The agent first marks each running task as *interrupted*, with a RUNNING update whose reason is `AgentRestarted`.
+//! The update takes the instance out of the routes. Once it is on disk, the task stops as for a kill, and its exit code
+//! no longer counts. Pins, standbys and tasks with `Offline::Restart` do not end, so they resume after a boot without
+//! a master.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use shoal_api::standing::Offline;
+use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
+
+use crate::limits;
+use crate::machine::{Agent, Keeper};
+use crate::port::Output;
+use crate::process::{Kill, Stage};
+use crate::timer::Timer;
+use crate::updates::Minted;
+
+/// The phase of a shutdown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    /// Processes are left.
+    Stopping {
+        /// The tasks whose preparation has been cancelled.
+        cancelled: BTreeSet<TaskKey>,
+    },
+    /// Updates are on their way to the ledger.
+    Reporting,
+    /// The machine may power off.
+    Done,
+}
+
+impl Agent {
+    /// Whether [`crate::Input::MachineShutdown`] has arrived.
+    pub fn is_shutting_down(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    /// Whether the shutdown has nothing more to wait for.
+    pub fn is_ready_for_power_off(&self) -> bool {
+        self.shutdown == Some(Shutdown::Done)
+    }
+
+    pub(crate) fn begin_shutdown(&mut self) {
+        if self.is_shutting_down() {
+            return;
+        }
+        let cancelled = BTreeSet::new();
+        self.shutdown = Some(Shutdown::Stopping { cancelled });
+        let longest = self.with_process().map(|task| self.stop_time(task)).max();
+        let wait = longest
+            .unwrap_or_default()
+            .saturating_add(limits::SHUTDOWN_SLACK);
+        self.timers.set(
+            Timer::Shutdown,
+            self.now + wait.min(limits::MACHINE_SHUTDOWN),
+        );
+        self.tell_room();
+    }
+
+    /// The longest time that a graceful stop of a task takes.
+    fn stop_time(&self, task: &TaskKey) -> Duration {
+        let standing = &self.book.tasks[task];
+        let steps = standing.assignment.spec.lifecycle();
+        let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
+        self.grace_of(task, standing.kill)
+            .saturating_add(steps.unwrap_or_default())
+    }
+
+    /// The tasks that have a process of their own, or are about to get one.
+    fn with_process(&self) -> impl Iterator<Item = &TaskKey> {
+        let live = self.runtime.iter().filter(|(task, own)| match own.stage {
+            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Running => {
+                !own.hosted && !self.is_pin(task) && !self.is_stand_in(task)
+            }
+            Stage::Down | Stage::Dormant | Stage::Ended => false,
+        });
+        live.map(|(task, _)| task)
+    }
+
+    /// Advances a shutdown at the end of each step.
+    pub(crate) fn advance_shutdown(&mut self) {
+        if !self.is_shutting_down() || self.is_stopping() || self.keeper != Keeper::Known {
+            return;
+        }
+        for task in self.with_process().cloned().collect::<Vec<_>>() {
+            self.interrupt(&task);
+        }
+        if matches!(self.shutdown, Some(Shutdown::Stopping { .. }))
+            && self.with_process().next().is_none()
+        {
+            self.shutdown = Some(Shutdown::Reporting);
+            self.timers
+                .set(Timer::Shutdown, self.now + limits::SHUTDOWN_REPORT);
+        }
+        let is_unconfirmed =
+            || self.is_connected() && self.runtime.values().any(|own| own.flight.is_some());
+        if self.shutdown == Some(Shutdown::Reporting)
+            && self.written == self.last_ticket()
+            && !is_unconfirmed()
+        {
+            self.shutdown = Some(Shutdown::Done);
+            self.timers.stop(&Timer::Shutdown);
+        }
+    }
+
+    fn interrupt(&mut self, task: &TaskKey) {
+        let runtime = &self.runtime[task];
+        if self.book.tasks[task].kill.is_some() || runtime.is_standing_down {
+            return;
+        }
+        match runtime.stage {
+            Stage::Writing => {
+                let dropped = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
+                    .because(Reason::TaskKilledDuringLaunch)
+                    .saying("the machine shut down before the task started");
+                self.end(task, dropped);
+            }
+            Stage::Asked => {
+                if let Some(Shutdown::Stopping { cancelled }) = &mut self.shutdown
+                    && cancelled.insert(task.clone())
+                {
+                    self.output(Output::GiveUp { task: task.clone() });
+                }
+            }
+            Stage::Running if self.is_standby(task) => self.stand_down(task),
+            Stage::Running if !self.is_interrupted(task) => {
+                self.release(task);
+                self.end_watch(task);
+                let mark = Minted::of(TaskState::Running, Source::Executor, self.timestamp())
+                    .because(Reason::AgentRestarted)
+                    .saying("the machine is shutting down");
+                let ticket = self.mint(task, mark);
+                let mut kill = Kill::quiet(self.now + self.grace_of(task, None));
+                // A full disk must not prevent the graceful stop.
+                if self.room == Room::Free {
+                    kill.recorded = ticket;
+                }
+                let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+                runtime.kill.get_or_insert(kill);
+                self.advance_process(task);
+            }
+            Stage::Recovered | Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => {}
+        }
+    }
+
+    /// Whether a shutdown or a reboot has stopped the task's process, or is stopping it.
+    pub(crate) fn is_interrupted(&self, task: &TaskKey) -> bool {
+        let latest = self.book.tasks[task].latest();
+        // While the keeper starts a new process, the update still describes the previous one.
+        self.runtime[task].stage != Stage::Asked
+            && latest.is_some_and(|update| update.reason == Some(Reason::AgentRestarted))
+    }
+
+    /// The process of an interrupted task has exited, or will not start.
+    pub(crate) fn end_interrupted(&mut self, task: &TaskKey, at: Timestamp) {
+        let state = match self.book.tasks[task].kill {
+            Some(_) => TaskState::Killed,
+            None => TaskState::Failed,
+        };
+        let end = Minted::of(state, Source::Agent, at)
+            .because(Reason::AgentRestarted)
+            .saying("the machine shut down, which stopped the task");
+        let offline = self.restart_policy(task).map(|own| own.restarts.offline);
+        match offline {
+            _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
+            Some(Offline::Restart) => self.hold_for_boot(task, end),
+            Some(Offline::Wait | Offline::Keep) | None => self.end(task, end),
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Distinguishes a stop of the node, which leaves tasks running, from a shutdown of the machine, which stops them.
+
+use rustix::process::Signal;
+use shoal_host::stop::Stop;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::systemd;
+
+/// Waits until the node must stop. If the machine shuts down, it also waits for the agent's `stop_tasks`.
+pub async fn wait(stop: &mut Stop, stop_tasks: Option<impl Future<Output = ()>>) {
+    let power = async {
+        signal(SignalKind::from_raw(Signal::POWER.as_raw()))
+            .ok()?
+            .recv()
+            .await
+    };
+    let is_signalled = tokio::select! {
+        biased;
+        Some(()) = power => true,
+        () = stop.wanted() => false,
+    };
+    let Some(stop_tasks) = stop_tasks else { return };
+    let finish = async {
+        if is_signalled || systemd::is_system_stopping().await {
+            tracing::info!("the machine is shutting down; stopping all tasks");
+            stop_tasks.await;
+        }
+    };
+    tokio::select! {
+        () = finish => {}
+        never = systemd::extend_stop() => match never {},
+    }
+}
