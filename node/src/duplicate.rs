@@ -5,8 +5,12 @@ use shoal_disk::DataDirectory;
 use shoal_gossip_shell::gossip::duplicate::{Search, Verdict};
 use shoal_gossip_shell::gossip::join_file;
 use shoal_gossip_shell::gossip::memory::Memory;
+use shoal_gossip_shell::limits::DUPLICATE_ROUND_IN_PLACE;
 use shoal_host::failure::{Exit, Failure};
 use shoal_membership::Secrecy;
+use tokio::time::timeout;
+
+use crate::address::restart;
 
 /// Checks that no other process runs with the identity in the node's data directory. This must happen before the
 /// node raises its generation or opens a port.
@@ -34,7 +38,15 @@ pub async fn refuse(config: &NodeConfig, secrecy: Secrecy) -> Result<(), Failure
         previous: data.last_address(),
         members,
     };
-    let verdict = search.run().await.map_err(|error| {
+    let verdict = match restart::is_restarted() {
+        // This process has just left the previous address, so silence there is expected. An answer still exposes a
+        // clone of a running virtual machine.
+        true => timeout(DUPLICATE_ROUND_IN_PLACE, search.run())
+            .await
+            .unwrap_or(Ok(Verdict::Unique)),
+        false => search.run().await,
+    };
+    let verdict = verdict.map_err(|error| {
         let error = format!("cannot check whether this node runs elsewhere: {error}");
         Failure::new(Exit::Failed, error, "")
     })?;

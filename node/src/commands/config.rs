@@ -43,12 +43,13 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
         None => standard_file()?,
     };
     let mut warnings = Vec::new();
-    let problems = match shoal_config::load_file(&file) {
+    let problems = match shoal_config::provisional(layers::Layers::of_file(&file)) {
         Ok(loaded) => {
             warnings.extend(warnings::advertised_loopback(&loaded));
             warnings.extend(warnings::join_file(&loaded));
             let is_root = rustix::process::getuid().is_root();
             warnings.extend(warnings::root_by_default(&loaded, is_root));
+            warnings.extend(loaded.absent_address());
             shoal_config::files(&loaded)
         }
         Err(Problems(problems)) => problems,

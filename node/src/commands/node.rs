@@ -4,16 +4,18 @@ use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
 use std::process::ExitCode;
 
-use shoal_config::Loaded;
+use rustix::process::Signal;
 use shoal_config::node::NodeConfig;
 use shoal_config::settings::flags::NodeFlags;
-use shoal_config::settings::layers;
+use shoal_config::settings::layers::{self, Layers};
 use shoal_config::warnings;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::telemetry::log::{self, Log, LogFormat};
 use shoal_host::{io_runtime, stop};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
 
+use crate::address::{self, restart};
 use crate::node;
 use crate::reload::Reloader;
 
@@ -22,7 +24,8 @@ use crate::reload::Reloader;
 /// # Errors
 /// What keeps it from running.
 pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
-    let loaded = shoal_config::load(flags)?;
+    let given = Layers::gather(flags, |name| std::env::var_os(name));
+    let loaded = shoal_config::provisional(given.clone())?;
     let format = loaded.settings.log_format;
     let log = log::start(&loaded.settings.log_level, format);
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -40,7 +43,7 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     {
         tracing::warn!(hint = warning.hint, "{}", warning.error);
     }
-    match (live(flags, loaded, log), format) {
+    match (live(flags, given, log), format) {
         (Err(failure), LogFormat::Json) => {
             // Standard error holds lines of the log only.
             tracing::error!(hint = failure.hint, "{}", failure.error);
@@ -50,42 +53,79 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     }
 }
 
-fn live(flags: &NodeFlags, loaded: Loaded, log: Log) -> Result<ExitCode, Failure> {
+/// Why a node has stopped without a failure.
+#[derive(Clone, Copy, Debug)]
+enum End {
+    Stopped,
+    Moved,
+}
+
+fn live(flags: &NodeFlags, given: Layers, log: Log) -> Result<ExitCode, Failure> {
+    let lifeline = flags.lifeline.then(hold_lifeline).transpose()?;
+    let runtime = io_runtime::runtime()?;
+    let end = runtime.block_on(serve(flags, given, log, lifeline));
+    runtime.shutdown_background();
+    match end? {
+        End::Stopped => Ok(ExitCode::SUCCESS),
+        End::Moved => Err(restart::exec()),
+    }
+}
+
+/// Waits for the node's address, then runs the node until a signal or a change of that address.
+async fn serve(
+    flags: &NodeFlags,
+    given: Layers,
+    log: Log,
+    lifeline: Option<OwnedFd>,
+) -> Result<End, Failure> {
+    let failed = |error| {
+        Failure::new(
+            Exit::Failed,
+            format!("cannot listen for signals: {error}"),
+            "",
+        )
+    };
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    let mut power = signal(SignalKind::from_raw(Signal::POWER.as_raw())).map_err(failed)?;
+    let hang_up = signal(SignalKind::hangup()).map_err(failed)?;
+    restart::resume();
+    let loaded = tokio::select! {
+        loaded = address::wait(given) => loaded?,
+        _ = interrupt.recv() => return Ok(End::Stopped),
+        _ = power.recv() => return Ok(End::Stopped),
+        _ = terminate.recv() => return Ok(End::Stopped),
+    };
     let config = NodeConfig::of(loaded.settings.clone())?;
+    if let Some(file) = &loaded.layers.file {
+        address::contexts::update(&config, file);
+    }
+    let used = loaded.settings.bind.clone().zip(loaded.address);
     let https = config.https_certificate.clone();
     let reloader = Reloader::new(flags.clone(), loaded.settings, log, https);
-    let lifeline = if flags.lifeline {
-        Some(hold_lifeline()?)
-    } else {
-        None
-    };
-    let runtime = io_runtime::runtime()?;
-    let outcome = runtime.block_on(async {
-        let (stop, stopped) = stop::pair();
-        let failed = |error| {
-            Failure::new(
-                Exit::Failed,
-                format!("cannot listen for signals: {error}"),
-                "",
-            )
-        };
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-        let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-        let hang_up = signal(SignalKind::hangup()).map_err(failed)?;
-        let life = node::run(config, lifeline, stopped, |gossip, handlers, keys| {
-            tokio::spawn(reloader.serve(hang_up, gossip, handlers, keys));
-        });
-        tokio::pin!(life);
-        loop {
-            tokio::select! {
-                result = &mut life => return result,
-                _ = interrupt.recv() => stop.stop(),
-                _ = terminate.recv() => stop.stop(),
-            }
-        }
+    let ((stop, stopped), opened) = (stop::pair(), Notify::new());
+    let life = node::run(config, lifeline, stopped, |gossip, handlers, keys| {
+        tokio::spawn(reloader.serve(hang_up, gossip, handlers, keys));
+        opened.notify_one();
     });
-    runtime.shutdown_background();
-    outcome.map(|()| ExitCode::SUCCESS)
+    let moved = async {
+        // A restart shortens the check for a copied data directory, so the node must have passed it.
+        opened.notified().await;
+        address::changed(flags, used).await;
+    };
+    tokio::pin!(life, moved);
+    let mut end = None;
+    loop {
+        end = Some(tokio::select! {
+            biased;
+            _ = interrupt.recv() => End::Stopped,
+            _ = power.recv() => End::Stopped,
+            _ = terminate.recv() => End::Stopped,
+            result = &mut life => return result.map(|()| end.unwrap_or(End::Stopped)),
+            () = &mut moved, if end.is_none() => End::Moved,
+        });
+        stop.stop();
+    }
 }
 
 /// Ends this process at once when standard input does, and gives a copy of it for the keeper.

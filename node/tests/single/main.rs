@@ -7,6 +7,7 @@ mod addresses;
 mod config;
 mod copies;
 mod credentials;
+mod dhcp;
 mod discovery;
 mod doctor;
 mod full_disk;

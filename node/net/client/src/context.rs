@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use crate::verifier::Anchors;
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
-    /// The masters, as `https://HOST:PORT`. The client never changes this list.
+    /// The masters, as `https://HOST:PORT`. Only [`Context::readdress`] changes this list.
     pub addresses: Vec<String>,
     /// The other masters, as a master last reported them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -111,6 +111,38 @@ impl Context {
         let mut public = self.clone();
         public.token = None;
         public.write(path, 0o644)
+    }
+
+    /// Replaces the former addresses of a master in a file, which keeps its owner and mode.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub fn readdress(path: &Path, former: &[String], current: &str) -> Result<(), Failure> {
+        let old = Context::load(path)?;
+        let mut new = old.clone();
+        let all = new
+            .addresses
+            .iter_mut()
+            .chain(&mut new.discovered)
+            .chain(&mut new.preferred);
+        for address in all.filter(|it| former.contains(it)) {
+            current.clone_into(address);
+        }
+        if new == old {
+            return Ok(());
+        }
+        let failed = |error| {
+            Failure::new(
+                Exit::Failed,
+                format!("cannot update context {}: {error}", path.display()),
+                "",
+            )
+        };
+        let path = path.canonicalize().map_err(failed)?;
+        let file = path.metadata().map_err(failed)?;
+        new.write(&path, 0o600)?;
+        chown(&path, Some(file.uid()), Some(file.gid())).map_err(failed)?;
+        fs::set_permissions(&path, file.permissions()).map_err(failed)
     }
 
     pub(crate) fn write(&self, path: &Path, mode: u32) -> Result<(), Failure> {
