@@ -185,6 +185,7 @@ impl Cluster {
     }
 
     pub(super) fn start_agent(&mut self, host: Host) {
+        self.move_agent(host);
         let now = self.hosts.clock(host, self.queue.now());
         let calendar = self.hosts.calendar(host, self.queue.now());
         let life = self.hosts.get(host).life;
@@ -228,6 +229,7 @@ impl Cluster {
         self.step_agent(host, Input::Measured(used));
         self.queue
             .push(now + MEASURE, Event::Measure { host, life });
+        self.power_off_if(host, Agent::is_ready_for_power_off);
     }
 
     /// The process dies. Who finds its checkpoint damaged moves it away, and is a new agent.

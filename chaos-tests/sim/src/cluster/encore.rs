@@ -75,6 +75,7 @@ impl Cluster {
                 Presence::Connected { .. }
                 | Presence::Full { .. }
                 | Presence::ReadOnly { .. }
+                | Presence::ShuttingDown { .. }
                 | Presence::Disconnected { .. },
             )
             | None => Some(format!("the agent on dead host {} is {presence:?}", lost.0)),

@@ -17,6 +17,7 @@ mod kv;
 mod master;
 mod operator;
 pub mod processes;
+mod reboot;
 mod restore;
 mod services;
 mod settle;
@@ -691,6 +692,11 @@ impl Cluster {
         );
         self.carry(out);
         match planned.fault {
+            Fault::Crash {
+                host,
+                death: Death::Machine,
+                wipe: false,
+            } if self.is_clean_reboot(host, number) => self.reboot(host, begins),
             Fault::Crash { host, death, wipe } if begins => {
                 let loss = if wipe { Loss::All } else { Loss::UnderWay };
                 self.crash(host, death, loss);

@@ -28,9 +28,11 @@ pub(in crate::cluster) enum Feature {
     WrongClock,
     /// From level 3, updates add and remove sidecars, and a system service has volumes.
     Combinations,
+    /// Agents restart at other addresses, including those that other agents had.
+    Moves,
 }
 
-const ALL: [Feature; 14] = [
+const ALL: [Feature; 15] = [
     Feature::Services,
     Feature::Sidecars,
     Feature::Volumes,
@@ -45,6 +47,7 @@ const ALL: [Feature; 14] = [
     Feature::Upgrade,
     Feature::WrongClock,
     Feature::Combinations,
+    Feature::Moves,
 ];
 
 /// The features of one run.

@@ -303,6 +303,29 @@ impl Cluster {
         self.whole.as_ref().map_or(VERSION, |whole| whole.installed)
     }
 
+    /// May give a starting agent an unused address, or exchange its address with that of a stopped agent. Only the
+    /// address of its tasks changes: the simulated network delivers by host.
+    pub(super) fn move_agent(&mut self, host: Host) {
+        let whole = self
+            .whole
+            .as_mut()
+            .filter(|it| it.features.has(Feature::Moves));
+        let Some(whole) = whole.filter(|_| self.newest.1.level() >= FormatLevel(3)) else {
+            return;
+        };
+        let number = whole.dice.below(self.agents.len() as u64 + 3) as usize;
+        let address = super::gossip::address(Host(super::MASTERS + number));
+        let new: Arc<str> = Arc::from(address.ip().to_string());
+        let own = host.0 - super::MASTERS;
+        let old = Arc::clone(&self.agents[own].info.http.host);
+        match self.agents.iter_mut().find(|it| it.info.http.host == new) {
+            Some(holder) if holder.machine.is_some() => return,
+            Some(holder) => holder.info.http.host = old,
+            None => {}
+        }
+        self.agents[own].info.http.host = new;
+    }
+
     /// Checks a snapshot of the newest ledger at some indexes.
     pub(super) fn sample_snapshot(&mut self) {
         if (self.whole.as_mut()).is_some_and(|whole| whole.dice.chance(SNAPSHOTS)) {
