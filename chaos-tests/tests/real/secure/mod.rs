@@ -8,8 +8,10 @@ mod hosts;
 mod join;
 mod lifecycle;
 mod migrate;
+mod moves;
 mod restore;
 mod secrets;
+mod shutdown;
 mod tokens;
 mod upgrade;
 
