@@ -46,7 +46,13 @@ impl Machine {
     fn cut(&self, life: Life) -> Machine {
         let home = isolated(&[Isolator::Images]).unwrap();
         life.crash();
-        let next = Machine::mount(home, &format!("cp {}/disk .", self.0.dir.path().display()));
+        // A copy during which the kernel wrote to the disk has no state that a power cut could leave.
+        let copy = format!(
+            "disk={}/disk; written() {{ stat -c %.9Y $disk; }}
+            until before=$(written); sleep 0.02; cp $disk .; [ $before = $(written) ]; do :; done",
+            self.0.dir.path().display()
+        );
+        let next = Machine::mount(home, &copy);
         next.script(
             "rm shop.tar; echo 12 > boot; mount --bind boot /proc/sys/kernel/random/boot_id",
         );
