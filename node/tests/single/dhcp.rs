@@ -188,18 +188,7 @@ fn nodes_wait_for_a_lease_and_follow_a_new_one() {
     lan.lease(AGENT, 21);
     lan.admin("apply web.toml");
     let page = published_page(21);
-    lan.must(
-        AGENT,
-        SHOAL,
-        "members --context=0/admin.toml --addr=https://10.73.0.21:5050",
-    );
-    for line in ["status", "status --context=1/context.toml"] {
-        let (_, _, error) = run(&mut lan.command(AGENT, SHOAL, line));
-        assert!(
-            error.contains("to get a context") && !error.contains("shoal dev"),
-            "{error}"
-        );
-    }
+    assert_contexts_on_agent(&lan);
 
     lan.lose_lease(AGENT);
     agent.until(&["has lost its address"]);
@@ -222,6 +211,25 @@ fn nodes_wait_for_a_lease_and_follow_a_new_one() {
     let starts = agent.seen.iter().filter(|it| it.contains("node started"));
     assert_eq!(starts.count(), 2, "{:#?}", agent.seen);
 
+    assert_literal_address_waits(&lan);
+}
+
+fn assert_contexts_on_agent(lan: &Lan) {
+    lan.must(
+        AGENT,
+        SHOAL,
+        "members --context=0/admin.toml --addr=https://10.73.0.21:5050",
+    );
+    for line in ["status", "status --context=1/context.toml"] {
+        let (_, _, error) = run(&mut lan.command(AGENT, SHOAL, line));
+        assert!(
+            error.contains("to get a context") && !error.contains("shoal dev"),
+            "{error}"
+        );
+    }
+}
+
+fn assert_literal_address_waits(lan: &Lan) {
     // A literal address stays literal, and the message names the remedy.
     let line = "node --config 1/shoal.toml --bind 10.73.0.11";
     let mut pinned = Node::start(&mut lan.command(AGENT, SHOAL, line));

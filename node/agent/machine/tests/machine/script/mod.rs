@@ -209,12 +209,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
             }],
         },
         "used" => used(words),
-        "room" => Input::Room(match words.plain[0] {
-            "free" => Room::Free,
-            "full" => Room::Full,
-            "readonly" => Room::ReadOnly,
-            other => panic!("no such room: {other}"),
-        }),
+        "room" => room(words),
         "evicted" => Input::Evicted,
         "poweroff" => Input::MachineShutdown,
         "shutdown" => Input::Shutdown {
@@ -238,6 +233,15 @@ fn input(command: &str, words: &Words<'_>) -> Input {
             message: master_message(command, words),
         },
     }
+}
+
+fn room(words: &Words<'_>) -> Input {
+    Input::Room(match words.plain[0] {
+        "free" => Room::Free,
+        "full" => Room::Full,
+        "readonly" => Room::ReadOnly,
+        other => panic!("no such room: {other}"),
+    })
 }
 
 fn pre_stopped(words: &Words<'_>) -> Input {
