@@ -327,7 +327,7 @@ fn shutdown_ends_everything() {
         ends.iter().all(|state| matches!(
             state,
             State::Ended {
-                end: End::Code(0) | End::Signal(_),
+                end: End::Unknown | End::Signal(_),
                 ..
             }
         )),
