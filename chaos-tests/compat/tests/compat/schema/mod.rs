@@ -112,6 +112,16 @@ fn extends(current: &str, released: &str) -> bool {
     })
 }
 
+/// Whether two lines describe one untagged variant of an enum that is tagged by name. Serde requires that variant to be
+/// the last, so every new variant moves it, and its position is not encoded.
+fn is_same_fallback(current: &str, released: &str) -> bool {
+    fn parts(line: &str) -> Option<(&str, &str)> {
+        let (head, variant) = line.strip_suffix(" #[serde(untagged)]")?.split_once(": ")?;
+        Some((head.rsplit_once(' ')?.0, variant)).filter(|_| head.contains("#[serde(tag="))
+    }
+    parts(released).is_some_and(|old| parts(current) == Some(old))
+}
+
 /// Describes each released line that `current` lacks. Types share names, so a line matches only once.
 fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<String> {
     let mut unmatched: Vec<&str> = current.map(|fact| fact.line.as_str()).collect();
@@ -124,9 +134,9 @@ fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<S
         let is_text = TEXT_CRATES.iter().any(|it| file.starts_with(it));
         let same = unmatched.iter().position(|other| *other == line);
         let extended = || {
-            unmatched
-                .iter()
-                .position(|other| is_text && extends(other, line))
+            unmatched.iter().position(|other| {
+                is_text && (extends(other, line) || is_same_fallback(other, line))
+            })
         };
         match same.or_else(extended) {
             Some(index) => _ = unmatched.swap_remove(index),
@@ -244,5 +254,16 @@ fn a_json_document_may_gain_a_field_and_may_not_lose_one() {
             count,
             "{new}"
         );
+    }
+}
+
+#[test]
+fn only_the_untagged_variant_of_a_json_enum_may_move() {
+    let old =
+        "#[derive(Serialize)] #[serde(tag = \"type\")] enum E { A, #[serde(untagged)] Other(u8) }";
+    let files = BTreeMap::from([("node/net/v1/sample.rs".into(), scan(old).unwrap())]);
+    for (from, to, count) in [("A,", "A, B,", 0), ("A,", "B, A,", 1), ("u8", "u16", 1)] {
+        let edited = scan(&old.replace(from, to)).unwrap();
+        assert_eq!(changes(&record(&files), edited.iter()).len(), count, "{to}");
     }
 }
