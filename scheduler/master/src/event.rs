@@ -372,6 +372,7 @@ impl What {
         "deployment",
         "instance",
         "operation",
+        "agent_shutting_down",
     ];
 
     /// The name of its kind.
@@ -385,6 +386,10 @@ impl What {
             What::AgentConnected { .. } => "agent_connected",
             What::AgentDisconnected { .. } => "agent_disconnected",
             What::AgentUnreachable { .. } => "agent_unreachable",
+            What::AgentRoom {
+                room: Room::ShuttingDown,
+                ..
+            } => "agent_shutting_down",
             What::AgentRoom { .. } => "agent_room",
             What::AgentRemoved { .. } => "agent_removed",
             What::AgentGone { .. } => "agent_gone",

@@ -125,12 +125,8 @@ fn of_event(event: &LedgerEvent, agent_name: Option<&str>, history: &TaskTimelin
             format!("agent {agent} disconnected; the task is presumed running")
         }
         EventDetails::AgentUnreachable => format!("agent {agent} became unreachable"),
-        EventDetails::AgentRoom {
-            full,
-            read_only,
-            shutting_down,
-        } => match (full, read_only) {
-            _ if *shutting_down => format!("the machine of agent {agent} is shutting down"),
+        EventDetails::AgentShuttingDown => format!("the machine of agent {agent} is shutting down"),
+        EventDetails::AgentRoom { full, read_only } => match (full, read_only) {
             (true, _) => format!("the disk of agent {agent} is full; it starts no tasks"),
             (_, true) => format!("the disk of agent {agent} is read-only; it starts no tasks"),
             (false, false) => format!("agent {agent} can write to its disk again"),

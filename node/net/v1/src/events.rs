@@ -68,15 +68,12 @@ pub enum EventDetails {
     },
     /// An agent's lease expired.
     AgentUnreachable,
-    /// An agent's ability to start tasks changed. If any field is true, the agent accepts no new work.
+    /// The state of an agent's disk changed. If either field is true, the agent accepts no new work.
     AgentRoom {
         /// The disk is full.
         full: bool,
         /// The disk is read-only.
         read_only: bool,
-        /// The machine is shutting down.
-        #[serde(default)]
-        shutting_down: bool,
     },
     /// An agent was removed, and its tasks are lost.
     AgentRemoved {
@@ -235,6 +232,8 @@ pub enum EventDetails {
         #[serde(flatten)]
         change: InstanceChange,
     },
+    /// An agent's machine is shutting down.
+    AgentShuttingDown,
     /// A type that this release does not know.
     #[serde(untagged)]
     #[schemars(skip)]

@@ -12,7 +12,7 @@ const REFRESH_GAP_MS = 500;
 /** Offers and acknowledgements are frequent, and change nothing that a view shows. */
 const EVENT_TYPES = [
   "leader_elected,quorum_changed,masters_changed,deployment,instance,run_created",
-  "agent_connected,agent_disconnected,agent_unreachable,agent_room,agent_removed,agent_gone,agent_ordered",
+  "agent_connected,agent_disconnected,agent_unreachable,agent_room,agent_shutting_down,agent_removed,agent_gone,agent_ordered",
   "framework_subscribed,framework_disconnected,framework_removed,task_launched,task_status,task_kill_ordered",
 ].join(",");
 

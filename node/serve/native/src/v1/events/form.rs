@@ -41,8 +41,9 @@ fn details(what: &What) -> EventDetails {
         What::AgentDisconnected { restarting, .. } =>
             D::AgentDisconnected { restarting: seconds(restarting) },
         What::AgentUnreachable { .. } => D::AgentUnreachable,
+        What::AgentRoom { room: Room::ShuttingDown, .. } => D::AgentShuttingDown,
         What::AgentRoom { room, .. } =>
-            D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly, shutting_down: *room == Room::ShuttingDown },
+            D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly },
         What::AgentRemoved { by, .. } => D::AgentRemoved { by: by.map(|by| by.to_string()) },
         What::AgentGone { .. } => D::AgentGone,
         What::AgentOrdered { order, .. } => D::AgentOrdered { order: ordered(*order) },

@@ -87,8 +87,9 @@ function stepOf(entry, agent) {
       return { title: `${agent} disconnected`, detail: "The task is presumed running", tone: "warning" };
     case "agent_unreachable":
       return { title: `${agent} became unreachable`, tone: "bad" };
+    case "agent_shutting_down":
+      return { title: `The machine of ${agent} is shutting down`, tone: "warning" };
     case "agent_room":
-      if (entry.shutting_down) return { title: `The machine of ${agent} is shutting down`, tone: "warning" };
       return entry.full || entry.read_only
         ? { title: `The disk of ${agent} is ${entry.full ? "full" : "read-only"}`, tone: "warning" }
         : { title: `${agent} can write to its disk again`, tone: "good" };
