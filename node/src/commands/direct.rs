@@ -24,16 +24,21 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
         "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
         "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
-        shoal_chaos::guard::COMMAND => Some(guard(Path::new(&words.next()?))),
+        shoal_chaos::guard::COMMAND => {
+            Some(guard(shoal_chaos::guard::run, Path::new(&words.next()?)))
+        }
+        shoal_chaos::freeze::COMMAND => {
+            Some(guard(shoal_chaos::freeze::guard, Path::new(&words.next()?)))
+        }
         shoal_chaos::stress::COMMAND => Some(Ok(stress(words.next()?.to_str()?))),
         name_completion::COMMAND => Some(Ok(name_completion::run(words))),
         _ => None,
     }
 }
 
-fn guard(plan: &Path) -> Result<ExitCode, Failure> {
+fn guard(run: fn(&Path) -> Result<(), String>, plan: &Path) -> Result<ExitCode, Failure> {
     shoal_host::program::take_name();
-    let ended = shoal_chaos::guard::run(plan).map(|()| ExitCode::SUCCESS);
+    let ended = run(plan).map(|()| ExitCode::SUCCESS);
     ended.map_err(|why| Failure::new(Exit::Failed, why, ""))
 }
 

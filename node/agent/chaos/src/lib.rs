@@ -2,7 +2,7 @@
 //!
 //! The node's [`Injector`] checks an [`Order`], writes it to a plan file and starts a guard process. The guard applies
 //! the fault and reverts it, so a fault ends even if its node is paused, killed or cut off. The masters select the
-//! targets; see `shoal-serve-chaos`.
+//! targets; see `shoal-serve-chaos`. [`freeze`] pauses tasks for snapshots, also under a guard.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -10,6 +10,7 @@
 mod delay;
 mod effects;
 mod firewall;
+pub mod freeze;
 pub mod guard;
 mod halts;
 mod injector;

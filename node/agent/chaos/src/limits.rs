@@ -24,3 +24,7 @@ pub const NETWORK_TOOL: Duration = Duration::from_secs(5);
 pub const SIGNAL_PASSES: usize = 20;
 /// Bytes that a `disk` fault leaves free on the file system. Fewer: the fault is refused. Ours.
 pub const DISK_RESERVE_BYTES: u64 = 512 * 1024 * 1024;
+/// How often a freeze checks whether its tasks have stopped. Ours.
+pub const FREEZE_POLL: Duration = Duration::from_millis(2);
+/// How long tasks may take to stop. Longer: they are thawed and frozen again, with twice the time. Ours.
+pub const FREEZE_RETRY: Duration = Duration::from_millis(200);

@@ -75,7 +75,7 @@ impl Task {
     }
 
     /// The processes in its cgroups. Without cgroups, the session of its first process and their descendants.
-    fn members(&self) -> BTreeSet<Process> {
+    pub(crate) fn members(&self) -> BTreeSet<Process> {
         let mut pids = BTreeSet::from([self.leader.pid]);
         if let Some(cgroup) = self.cgroups.first() {
             let listed = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
