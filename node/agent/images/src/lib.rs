@@ -20,6 +20,7 @@ mod attributes;
 mod copy;
 pub mod fetch;
 mod gate;
+mod health;
 mod layers;
 mod layout;
 pub mod limits;
@@ -58,9 +59,11 @@ use self::sum::digest_of;
 use crate::root::spare::Spare;
 
 pub use self::gate::Gate;
+pub use self::pax::Headers as PaxHeaders;
 pub use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::sources::{Place, Sources};
+pub use attributes::DEFAULT_CAPABILITIES;
 
 /// The images of an agent.
 #[derive(Debug)]
@@ -123,9 +126,41 @@ impl Images {
         root.owner(&self.layers)
     }
 
+    /// Resolves `USER[:GROUP]` in a task's image.
+    ///
+    /// # Errors
+    /// The image has no such user or group.
+    pub fn user(&self, root: &Root, name: &str) -> Result<Owner, String> {
+        root.user(&self.layers, name)
+    }
+
     /// The home directory of a user in a task's image.
     pub fn home_of(&self, root: &Root, uid: u32) -> String {
         root.home(&self.layers, uid)
+    }
+
+    /// Copies a directory of a task's image, with its owner and mode, into the empty directory `to`. Does nothing if the
+    /// image has no such directory.
+    ///
+    /// # Errors
+    /// The disk's, or the task was killed.
+    pub fn copy_directory(
+        &self,
+        root: &Root,
+        path: &str,
+        to: &Path,
+        cancel: &Cancel,
+    ) -> io::Result<()> {
+        let layers = root.layers.iter().rev().map(|name| self.layers.path(name));
+        let found = merged::Merged::root(layers.collect()).directory(Path::new(path));
+        let mut parts = found.map(|it| it.directories).unwrap_or_default();
+        parts.reverse();
+        let Some(top) = parts.last().map(fs::metadata).transpose()? else {
+            return Ok(());
+        };
+        copy::copy(&parts, to, &Allowance::new(&self.home, cancel.clone()))?;
+        copy::own(to, &top)?;
+        fs::set_permissions(to, top.permissions())
     }
 
     /// The union of the file capabilities in a task's image.
@@ -210,7 +245,7 @@ impl Images {
     }
 
     /// Stores the record of an image atomically and durably. A pull that finds nothing new writes nothing.
-    fn keep(&self, name: &ImageName, record: &Record) -> io::Result<()> {
+    fn keep(&self, name: &ImageName, record: &health::RecordWithHealth) -> io::Result<()> {
         let (path, text) = (self.record_path(name), serde_json::to_vec(record)?);
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());

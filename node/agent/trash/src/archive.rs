@@ -1,19 +1,33 @@
-//! Copies a directory as a tar stream, with owners, modes, modification times, links, holes and FIFOs.
+//! Copies a directory as a tar stream, with owners, modes, modification times, links, holes, FIFOs and extended
+//! attributes.
 //!
-//! The last member is the directory itself, `.`, so a truncated stream is always detected. Sockets,
-//! device nodes and extended attributes are not copied.
+//! The last member is the directory itself, `.`, so a truncated stream is always detected. Sockets and device nodes
+//! are not copied.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, Write};
-use std::os::unix::fs::{
-    DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _,
-    PermissionsExt as _, lchown, symlink,
-};
-use std::path::{Component, Path, PathBuf};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps};
+use rustix::fs::FileType;
+use shoal_images::{Gate, PaxHeaders};
 use tar::{EntryType, Header};
+
+use crate::tree::{Attribute, Node, Tree, as_path};
+
+const BLOCK: usize = 512;
+/// The end of an archive from [`pack`]: the member `.` and tar's end marker.
+pub const TAIL_BYTES: usize = 3 * BLOCK;
+
+/// What happens to the set-id bits and capabilities of unpacked files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Privileges {
+    /// They are kept if this process is root.
+    Keep,
+    /// They are removed.
+    Drop,
+}
 
 /// Writes the archive of a directory. Symbolic links are stored, never followed.
 ///
@@ -41,6 +55,7 @@ pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
             } else if kind.is_fifo() {
                 archive.append_data(&mut header, &name, io::empty())?;
             } else if kind.is_file() || kind.is_dir() {
+                append_attributes(&mut archive, &file.path())?;
                 archive.append_path_with_name(file.path(), &name)?;
             }
             if kind.is_dir() {
@@ -50,8 +65,41 @@ pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
             }
         }
     }
+    append_attributes(&mut archive, root)?;
     archive.append_dir(".", root)?;
     archive.into_inner()?.flush()
+}
+
+/// Whether these last bytes of a stream are the end of an archive from [`pack`].
+pub fn is_complete(tail: &[u8]) -> bool {
+    tail.last_chunk::<TAIL_BYTES>().is_some_and(|tail| {
+        let name = Header::from_byte_slice(&tail[..BLOCK]).path_bytes();
+        as_path(&name) == Path::new(".") && tail[BLOCK..] == [0; 2 * BLOCK]
+    })
+}
+
+/// A PAX comment, which readers ignore. It can precede an archive any number of times.
+pub fn heartbeat() -> Vec<u8> {
+    const COMMENT: &[u8] = b"17 comment=shoal\n";
+    let mut header = Header::new_ustar();
+    header.set_path("pax_global_header").expect("the name fits");
+    header.set_entry_type(EntryType::XGlobalHeader);
+    header.set_size(COMMENT.len() as u64);
+    header.set_cksum();
+    [header.as_bytes(), COMMENT, &[0; BLOCK - COMMENT.len()]].concat()
+}
+
+fn append_attributes(archive: &mut tar::Builder<impl Write>, path: &Path) -> io::Result<()> {
+    let records = Attribute::read(path)?
+        .into_iter()
+        .map(|Attribute { name, value }| {
+            (
+                format!("SCHILY.xattr.{}", String::from_utf8_lossy(&name)),
+                value,
+            )
+        });
+    let records: Vec<_> = records.collect();
+    archive.append_pax_extensions(records.iter().map(|(key, value)| (&**key, &**value)))
 }
 
 /// Stores the target byte for byte: `append_link` normalizes a target that fits in the header.
@@ -79,60 +127,115 @@ fn append_symlink(
 /// # Errors
 /// The archive is incomplete or malformed, or the disk's. The caller removes what was written.
 pub fn unpack(from: impl Read, root: &Path) -> io::Result<()> {
-    fs::create_dir_all(root)?;
-    fs::set_permissions(root, fs::Permissions::from_mode(0o700))?;
-    let handle = File::open(root)?;
-    let mut created = BTreeSet::from([root.to_owned()]);
-    // Their modes and times are set last, children first.
-    let mut directories = Vec::new();
-    let mut archive = tar::Archive::new(from);
-    for member in archive.entries()? {
-        let mut member = member?;
-        let (name, header) = (member.path()?.into_owned(), member.header().clone());
-        if name == Path::new(".") {
-            for (path, header) in directories.iter().rev() {
-                set_attributes(PathBuf::as_path(path), header)?;
-            }
-            set_attributes(root, &header)?;
-            return Ok(rustix::fs::syncfs(handle)?);
-        }
-        let path = resolve(root, &name, &created)?;
-        let target = member.link_name()?.unwrap_or_default().into_owned();
-        match header.entry_type() {
-            EntryType::Directory => {
-                DirBuilder::new().mode(0o700).create(&path)?;
-                created.insert(path.clone());
-                directories.push((path, header));
-                continue;
-            }
-            EntryType::Link => {
-                fs::hard_link(resolve(root, &target, &created)?, &path)?;
-                continue;
-            }
-            EntryType::Symlink => symlink(target, &path)?,
-            EntryType::Fifo => rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::RUSR, 0)?,
-            EntryType::Regular => drop(io::copy(&mut member, &mut create(&path)?)?),
-            EntryType::GNUSparse => write_sparse(&mut member, create(&path)?)?,
-            other => return Err(malformed(format!("a member has the type {other:?}"))),
-        }
-        set_attributes(&path, &header)?;
+    let mut tree = Tree::new(root, root)?;
+    match extract(from, &mut tree, Privileges::Keep)? {
+        Some(last) if as_path(&last) == Path::new(".") => tree.finish(),
+        Some(_) | None => Err(malformed("it is incomplete".to_owned())),
     }
-    Err(malformed("it is incomplete".to_owned()))
+}
+
+/// Like [`unpack`], for an uncompressed archive from any tar program. If it has no member `.`, then `root` takes the
+/// owner and mode of `like`.
+///
+/// # Errors
+/// The archive is empty, incomplete or malformed, or the disk's. The caller removes what was written.
+pub fn import(
+    mut from: impl Read,
+    root: &Path,
+    like: &Path,
+    privileges: Privileges,
+) -> io::Result<()> {
+    let mut tree = Tree::new(root, like)?;
+    let last = extract(&mut from, &mut tree, privileges)?;
+    last.ok_or_else(|| malformed("it is empty".to_owned()))?;
+    // The end marker is two blocks of zeros, and the first has been read.
+    let mut marker = [0; BLOCK];
+    if from.read_exact(&mut marker).is_err() || marker != [0; BLOCK] {
+        return Err(malformed("it is incomplete".to_owned()));
+    }
+    tree.finish()
+}
+
+/// Adds all members to a tree, and returns the name of the last.
+fn extract(
+    from: impl Read,
+    tree: &mut Tree,
+    privileges: Privileges,
+) -> io::Result<Option<Vec<u8>>> {
+    let ((from, gate), headers) = (Gate::new(from), PaxHeaders::default());
+    let (mut archive, mut last) = (tar::Archive::new(headers.watch(from)), None);
+    headers.start();
+    for member in archive.entries()? {
+        let mut member = member.map_err(|error| match last {
+            None => malformed("it is not a tar archive; decompress it if it is compressed".into()),
+            Some(_) => malformed(format!(
+                "it is incomplete or damaged: {:?}",
+                error.to_string()
+            )),
+        })?;
+        let (attributes, kind) = (headers.finish(), member.header().entry_type());
+        gate.open();
+        if kind != EntryType::XGlobalHeader {
+            let mut node = describe(&mut member)?;
+            let attributes = attributes
+                .into_iter()
+                .map(|(name, value)| Attribute { name, value });
+            let is_kept = |it: &Attribute| {
+                it.is_unprivileged()
+                    || (privileges == Privileges::Keep && it.name == b"security.capability")
+            };
+            node.attributes = attributes.filter(is_kept).collect();
+            if privileges == Privileges::Drop && node.kind() != FileType::Directory {
+                node.mode &= !0o6000;
+            }
+            tree.add(&node, |path| match kind {
+                EntryType::GNUSparse => write_sparse(&mut member, create(path)?),
+                _ => io::copy(&mut member, &mut create(path)?).map(drop),
+            })?;
+            last = Some(node.path);
+        }
+        io::copy(&mut member, &mut io::sink())?;
+        gate.shut();
+        headers.start();
+    }
+    Ok(last)
+}
+
+fn describe(member: &mut tar::Entry<impl Read>) -> io::Result<Node> {
+    let (path, header) = (member.path_bytes().into_owned(), member.header().clone());
+    let unsupported = |what: &str| malformed(format!("{:?} {what}", as_path(&path)));
+    let kind = match header.entry_type() {
+        EntryType::Directory => FileType::Directory,
+        EntryType::Symlink => FileType::Symlink,
+        EntryType::Fifo => FileType::Fifo,
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse | EntryType::Link => {
+            FileType::RegularFile
+        }
+        other => return Err(unsupported(&format!("has the unsupported type {other:?}"))),
+    };
+    let mut records = member.pax_extensions()?.into_iter().flatten().flatten();
+    if records.any(|record| record.key_bytes().starts_with(b"GNU.sparse.")) {
+        return Err(unsupported(
+            "is a PAX sparse file; create the archive with --format=gnu or without --sparse",
+        ));
+    }
+    let id = |id: u64| u32::try_from(id).map_err(|_| unsupported("has an invalid owner"));
+    let target = member.link_name_bytes().unwrap_or_default().into_owned();
+    Ok(Node {
+        mode: kind.as_raw_mode() | (header.mode()? & 0o7777),
+        uid: id(header.uid()?)?,
+        gid: id(header.gid()?)?,
+        modified_seconds: header.mtime()?.cast_signed(),
+        same_as: header.entry_type().is_hard_link().then(|| target.clone()),
+        target,
+        path,
+        ..Node::default()
+    })
 }
 
 fn malformed(why: String) -> io::Error {
     let why = format!("cannot unpack the archive: {why}");
     io::Error::new(io::ErrorKind::InvalidData, why)
-}
-
-fn resolve(root: &Path, name: &Path, created: &BTreeSet<PathBuf>) -> io::Result<PathBuf> {
-    let is_plain = |part| matches!(part, Component::Normal(_));
-    let path = root.join(name);
-    let is_inside = path.parent().is_some_and(|parent| created.contains(parent));
-    match is_inside && name.components().all(is_plain) {
-        true => Ok(path),
-        false => Err(malformed(format!("{name:?} is outside its directories"))),
-    }
 }
 
 fn create(path: &Path) -> io::Result<File> {
@@ -155,34 +258,13 @@ fn write_sparse(from: &mut impl Read, mut file: File) -> io::Result<()> {
     file.set_len(length)
 }
 
-fn set_attributes(path: &Path, header: &Header) -> io::Result<()> {
-    let mut mode = header.mode()? & 0o7777;
-    if rustix::process::geteuid().is_root() {
-        let id = |id: u64| u32::try_from(id).map_err(io::Error::other);
-        lchown(path, Some(id(header.uid()?)?), Some(id(header.gid()?)?))?;
-    } else if !header.entry_type().is_dir() {
-        mode &= 0o1777;
-    }
-    if !header.entry_type().is_symlink() {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
-    }
-    let time = Timespec {
-        tv_sec: header.mtime()?.cast_signed(),
-        tv_nsec: 0,
-    };
-    let times = Timestamps {
-        last_access: time,
-        last_modification: time,
-    };
-    let flags = AtFlags::SYMLINK_NOFOLLOW;
-    Ok(rustix::fs::utimensat(CWD, path, &times, flags)?)
-}
-
 #[cfg(test)]
 mod tests {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt as _;
-    use std::os::unix::fs::FileExt as _;
+    use std::os::unix::fs::{FileExt as _, PermissionsExt as _, lchown, symlink};
+
+    use rustix::fs::{CWD, Mode};
 
     use super::*;
 
@@ -250,6 +332,45 @@ mod tests {
         let cuts = [&[], &archive[..700], &archive[..1536], &ended];
         for (number, cut) in cuts.into_iter().enumerate() {
             assert!(unpack(cut, &home.path().join(number.to_string())).is_err());
+        }
+    }
+
+    /// An archive of set-uid files that contain their names.
+    fn foreign(names: &[&str]) -> Vec<u8> {
+        let mut archive = tar::Builder::new(Vec::new());
+        for name in names {
+            let mut header = Header::new_ustar();
+            header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+            header.set_size(name.len() as u64);
+            header.set_mode(0o4755);
+            header.set_uid(0);
+            header.set_gid(0);
+            header.set_cksum();
+            archive.append(&header, name.as_bytes()).unwrap();
+        }
+        archive.into_inner().unwrap()
+    }
+
+    #[test]
+    fn an_import_takes_ordinary_archives_and_names_what_is_wrong_with_others() {
+        let home = tempfile::tempdir().unwrap();
+        fs::set_permissions(&home, fs::Permissions::from_mode(0o750)).unwrap();
+        let at = |name: &str| home.path().join(name);
+        let import = |archive: &[u8], to| import(archive, &at(to), home.path(), Privileges::Drop);
+        let good = foreign(&["a/b/c", "./a/b/c", "/d"]);
+        import(&good, "good").unwrap();
+        assert_eq!(fs::read(at("good/a/b/c")).unwrap(), b"./a/b/c");
+        let modes =
+            ["good", "good/a", "good/d"].map(|it| at(it).metadata().unwrap().mode() & 0o7777);
+        assert_eq!(modes, [0o750, 0o750, 0o755]);
+        for (archive, why) in [
+            (&good[..2048], "incomplete"),
+            (&[], "empty"),
+            (&[0x1f; 600], "decompress"),
+            (&foreign(&["../up"]), "contains '..'"),
+        ] {
+            let error = import(archive, why).unwrap_err();
+            assert!(error.to_string().contains(why), "{error}");
         }
     }
 

@@ -1,8 +1,10 @@
-//! An agent's trash of persistent volumes, and the archive format that copies an entry to another machine.
+//! The data of persistent volumes at rest and in transit: an agent's trash, copies, snapshots and tar archives.
 
 mod ages;
 pub mod archive;
+pub mod copy;
 pub mod limits;
 mod store;
+mod tree;
 
 pub use store::{Claim, Trash, TrashError};

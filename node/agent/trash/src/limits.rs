@@ -8,3 +8,21 @@ pub const TRASH_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const TRASH_ENTRIES: usize = 10_000;
 /// How far the purge of an entry may move before its listed expiry follows.
 pub const EXPIRY_SLACK: Duration = Duration::from_secs(60);
+/// How long the staging of an unfinished copy is kept without a pass. Longer: it is deleted.
+pub const STAGING_IDLE: Duration = Duration::from_secs(24 * 3600);
+/// Nested directories in a volume. More: a copy fails.
+pub const COPY_DEPTH: usize = 200;
+/// Bytes in a path inside a volume. More: a copy fails.
+pub const COPY_PATH_BYTES: usize = 3072;
+/// Bytes in one frame of a copy, and so in the extended attributes of one file. More: the copy fails.
+pub const COPY_FRAME_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes between two progress reports of a copy.
+pub const COPY_PROGRESS_BYTES: u64 = 8 * 1024 * 1024;
+/// How long a file must be unchanged before a pass for later passes to trust its change time. Less: they read it again.
+pub const COPY_SETTLE: Duration = Duration::from_secs(2);
+/// How long a copy waits for an earlier one to release its staging. Longer: it fails. It outlasts a stalled stream.
+pub const COPY_LOCK: Duration = Duration::from_secs(40);
+/// How often a waiting copy tries that lock.
+pub const COPY_LOCK_POLL: Duration = Duration::from_millis(10);
+/// How long the deletion of a snapshot waits for its readers. Longer: it is refused.
+pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use shoal_client::copy::Failure;
 use shoal_client::trash::Entry;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_host::{clock, entropy};
@@ -47,6 +48,18 @@ pub enum TrashError {
     /// A disk or stream error.
     #[error("the trash operation failed: {0}")]
     Io(#[from] io::Error),
+}
+
+impl From<TrashError> for io::Error {
+    fn from(error: TrashError) -> io::Error {
+        match error {
+            TrashError::Io(error) => error,
+            TrashError::NotFound(_) => Failure::NotFound.error(error.to_string()),
+            TrashError::Busy(_) | TrashError::TargetInUse => {
+                Failure::Unavailable.error(error.to_string())
+            }
+        }
+    }
 }
 
 /// Why an entry is purged: the `reason` label of the metric.
@@ -136,6 +149,33 @@ impl Trash {
         rename(directory, &claim.data())?;
         self.remaining(&claim.id);
         Ok(claim.id.clone())
+    }
+
+    /// Renames the directory `data` to `volume`. Existing contents become a new entry, described by `previous`, whose
+    /// id is returned.
+    ///
+    /// # Errors
+    /// The disk's. Both contents are whole.
+    pub fn replace(
+        &self,
+        volume: &Path,
+        data: &Path,
+        previous: Entry,
+    ) -> io::Result<Option<String>> {
+        let is_empty = match fs::read_dir(volume) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            names => names?.next().is_none(),
+        };
+        let replaced = (!is_empty).then(|| self.put(volume, previous));
+        let replaced = replaced.transpose()?;
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o755);
+        let parent = volume.parent().unwrap_or(volume);
+        builder.create(parent)?;
+        shoal_disk::sync_path(parent)?;
+        // A rename replaces an empty directory, and no other.
+        rename(data, volume)?;
+        Ok(replaced)
     }
 
     /// Claims a new, empty directory. Its [`Claim::scratch`] can receive an archive.
@@ -355,20 +395,9 @@ impl Claim {
     /// # Errors
     /// The disk's. Both contents are whole, in the trash or in the volume.
     pub fn install(&self, volume: &Path, previous: Entry) -> io::Result<Option<String>> {
-        let is_empty = match fs::read_dir(volume) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-            names => names?.next().is_none(),
-        };
-        let replaced = (!is_empty).then(|| self.trash.put(volume, previous));
-        let replaced = replaced.transpose()?;
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o755);
-        let parent = volume.parent().unwrap_or(volume);
-        builder.create(parent)?;
-        shoal_disk::sync_path(parent)?;
         let data = Some(self.data()).filter(|data| data.is_dir());
-        // A rename replaces an empty directory, and no other.
-        rename(&data.unwrap_or_else(|| self.scratch()), volume)?;
+        let data = data.unwrap_or_else(|| self.scratch());
+        let replaced = self.trash.replace(volume, &data, previous)?;
         counter(&catalogue::TRASH_RESTORED, &[]).increment(1);
         Ok(replaced)
     }
@@ -400,7 +429,7 @@ impl Drop for Claim {
     }
 }
 
-fn is_id(text: &str) -> bool {
+pub(crate) fn is_id(text: &str) -> bool {
     text.len() == ID_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
@@ -412,7 +441,7 @@ fn now() -> u64 {
     u64::try_from(clock::calendar().as_nanos() / 1_000_000_000).unwrap_or(0)
 }
 
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)?;
     sync_parent(from)
@@ -423,7 +452,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Bytes allocated below a directory. Links are not followed, and what cannot be read counts as 0.
-fn disk_usage(directory: &Path) -> u64 {
+pub(crate) fn disk_usage(directory: &Path) -> u64 {
     let (mut bytes, mut linked) = (0, BTreeSet::new());
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {

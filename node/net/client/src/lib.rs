@@ -7,6 +7,7 @@ mod access;
 pub mod client;
 pub mod context;
 pub mod contexts;
+pub mod copy;
 pub mod discovery;
 pub mod exec;
 pub mod lanes;

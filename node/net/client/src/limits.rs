@@ -51,3 +51,10 @@ pub const CLIENT_BODY_BYTES: usize = 256 * 1024 * 1024;
 pub const PROMETHEUS_BYTES: usize = 1024 * 1024;
 
 const _: () = assert!(CLIENT_READ.as_secs() > HTTP_REQUEST.as_secs());
+
+/// How long a snapshot or an export may freeze tasks by default. Longer: they are thawed, and it fails.
+pub const SNAPSHOT_FREEZE: Duration = Duration::from_secs(10);
+/// How long an agent that copies a volume is silent before it sends a heartbeat.
+pub const COPY_HEARTBEAT: Duration = Duration::from_secs(2);
+/// How long the stream of a volume copy may be silent. Longer: the pass fails, and the next one resumes.
+pub const COPY_STALL: Duration = Duration::from_secs(30);

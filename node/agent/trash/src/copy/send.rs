@@ -1,0 +1,227 @@
+//! Writes the difference between one tree and the index of a replica.
+//!
+//! A task may change a volume during the walk. Each name is therefore opened once, relative to its directory and
+//! without following links, and everything else is read through that descriptor.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::fd::{AsFd, AsRawFd as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, FileType, Mode, OFlags};
+use shoal_client::copy::{Failure, Pass};
+use shoal_host::clock;
+
+use super::blocks::{self, Contents, Index};
+use super::frame::{Block, Frame, Summary, verify};
+use super::replica::Replica;
+use crate::limits;
+use crate::tree::{Attribute, Node, as_path, if_present};
+
+/// The file systems on which a write through `mmap` to a synced page updates the change time: ext4, XFS, Btrfs, F2FS.
+/// Source: `linux/magic.h`.
+const STAMPING: [u32; 4] = [0xEF53, 0x5846_5342, 0x9123_683E, 0xF2F5_2010];
+
+/// The state of the walk over one tree.
+pub(super) struct Sender<'a> {
+    out: &'a mut dyn Write,
+    known: Index,
+    pass: Pass,
+    /// When the pass began, in nanoseconds since 1970.
+    began: i64,
+    /// The device on which every write after `began` changes a file's stamp.
+    synced: Option<u64>,
+    /// The first path of each file that has several, by device and inode.
+    linked: BTreeMap<(u64, u64), Vec<u8>>,
+    nodes: u64,
+}
+
+impl<'a> Sender<'a> {
+    pub fn new(out: &'a mut dyn Write, known: Index, pass: Pass, began: i64) -> Sender<'a> {
+        Sender {
+            out,
+            known,
+            pass,
+            began,
+            synced: None,
+            linked: BTreeMap::new(),
+            nodes: 0,
+        }
+    }
+
+    /// Sends a directory. A missing one has no nodes.
+    pub fn directory(mut self, root: &Path) -> io::Result<()> {
+        if let Some(handle) = open(CWD, root)? {
+            let about = handle.metadata()?;
+            verify(about.is_dir(), "the volume is not a directory")?;
+            let kind = rustix::fs::fstatfs(&handle)?.f_type as u32;
+            if self.pass == Pass::Early && STAMPING.contains(&kind) {
+                rustix::fs::syncfs(File::open(through(&handle))?)?;
+                self.synced = Some(about.dev());
+            }
+            self.visit(&handle, Path::new(""))?;
+        }
+        Frame::End(self.nodes).write(self.out)
+    }
+
+    /// Sends the tree in a replica, and verifies it against the replica's index.
+    pub fn replica(mut self, replica: &Replica) -> io::Result<()> {
+        let stored = replica.index()?;
+        let nodes = replica.each_node(|node| {
+            let (key, name) = (blocks::key(&node.path), as_path(&node.path).to_owned());
+            Frame::Node(node).write(self.out)?;
+            let Some(stored) = stored.0.get(&key) else {
+                return Ok(());
+            };
+            let file = File::open(replica.file(&key))?;
+            let summary = self.contents(&file, key, stored.summary.size, Some(stored))?;
+            verify(
+                summary.digest == stored.summary.digest,
+                &format!("{name:?} is damaged in the snapshot"),
+            )?;
+            Frame::Close(summary).write(self.out)
+        })?;
+        Frame::End(nodes).write(self.out)
+    }
+
+    fn visit(&mut self, handle: &File, path: &Path) -> io::Result<()> {
+        let context = |error: io::Error| match error.raw_os_error() {
+            Some(_) => io::Error::other(format!("cannot copy {path:?}: {error}")),
+            None => error,
+        };
+        if path.iter().count() > limits::COPY_DEPTH
+            || path.as_os_str().len() > limits::COPY_PATH_BYTES
+        {
+            return Err(context(rustix::io::Errno::NAMETOOLONG.into()));
+        }
+        let about = handle.metadata()?;
+        self.node(handle, path, &about).map_err(context)?;
+        if about.is_dir() {
+            for entry in if_present(fs::read_dir(through(handle)))
+                .map_err(context)?
+                .into_iter()
+                .flatten()
+            {
+                let Some(entry) = if_present(entry)? else {
+                    break;
+                };
+                let name = PathBuf::from(entry.file_name());
+                if let Some(child) = open(handle, &name).map_err(context)? {
+                    self.visit(&child, &path.join(name))?;
+                }
+            }
+        }
+        if self.pass == Pass::Final {
+            let after = handle.metadata()?;
+            let is_recent = (self.began..=clock::calendar().as_nanos()).contains(&changed(&after));
+            if is_recent || blocks::stamp(&after) != blocks::stamp(&about) {
+                let why = format!(
+                    "{:?} changed during the final pass; another process writes to the volume",
+                    Path::new(".").join(path)
+                );
+                return Err(Failure::Unavailable.error(why));
+            }
+        }
+        Ok(())
+    }
+
+    fn node(&mut self, handle: &File, path: &Path, about: &Metadata) -> io::Result<()> {
+        let mut node = Node::of(about);
+        if node.kind() == FileType::Socket {
+            return Ok(());
+        }
+        self.nodes += 1;
+        node.path = path.as_os_str().as_bytes().to_vec();
+        if !about.is_dir() && about.nlink() > 1 {
+            let first = self
+                .linked
+                .entry((about.dev(), about.ino()))
+                .or_insert_with(|| node.path.clone());
+            if *first != node.path {
+                node.same_as = Some(first.clone());
+                return Frame::Node(node).write(self.out);
+            }
+        }
+        if about.is_symlink() {
+            node.target = rustix::fs::readlinkat(handle, "", Vec::new())?.into_bytes();
+        }
+        node.attributes = Attribute::read(&through(handle))?;
+        let (key, stamp) = (blocks::key(&node.path), Some(blocks::stamp(about)));
+        Frame::Node(node).write(self.out)?;
+        if !about.is_file() {
+            return Ok(());
+        }
+        if let Some(known) = self
+            .known
+            .0
+            .get(&key)
+            .filter(|it| it.summary.source_stamp == stamp)
+        {
+            Frame::Skipped(known.bytes()).write(self.out)?;
+            return Frame::Close(known.summary.clone()).write(self.out);
+        }
+        let mut summary = self.contents(&File::open(through(handle))?, key, about.len(), None)?;
+        let is_settled = changed(about) < self.began - limits::COPY_SETTLE.as_nanos() as i64;
+        summary.source_stamp = stamp.filter(|_| is_settled && self.synced == Some(about.dev()));
+        Frame::Close(summary).write(self.out)
+    }
+
+    /// Sends the blocks that differ. For a file of a replica, `stored` decides which blocks are holes.
+    fn contents(
+        &mut self,
+        file: &File,
+        key: String,
+        size: u64,
+        stored: Option<&Contents>,
+    ) -> io::Result<Summary> {
+        let known = self.known.0.remove(&key).unwrap_or_default().hashes;
+        let mut skipped = 0;
+        let each = |block: &Block, hash| {
+            if known.get(&block.number) != Some(&hash) {
+                return Frame::Write(block.clone()).write(self.out);
+            }
+            skipped += block.data.len() as u64;
+            if skipped >= limits::COPY_PROGRESS_BYTES {
+                Frame::Skipped(std::mem::take(&mut skipped)).write(self.out)?;
+                self.out.flush()?;
+            }
+            Ok(())
+        };
+        let hashes = match stored {
+            Some(stored) => blocks::reread(file, stored, each)?,
+            None => blocks::scan(file, size, each)?,
+        };
+        Frame::Skipped(skipped).write(self.out)?;
+        for number in known.keys().filter(|number| !hashes.contains_key(number)) {
+            Frame::Clear(*number).write(self.out)?;
+        }
+        Ok(Summary {
+            key,
+            size,
+            digest: blocks::digest(&hashes),
+            ..Summary::default()
+        })
+    }
+}
+
+/// A descriptor of the name itself, whatever its type. `None` if it has vanished.
+fn open(directory: impl AsFd, name: &Path) -> io::Result<Option<File>> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let opened = rustix::fs::openat(directory, name, flags, Mode::empty());
+    if_present(opened.map(File::from).map_err(Into::into))
+}
+
+/// A path to the inode of a descriptor. If that is a symbolic link, the kernel does not follow it.
+fn through(handle: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
+}
+
+fn changed(about: &Metadata) -> i64 {
+    about
+        .ctime()
+        .saturating_mul(1_000_000_000)
+        .saturating_add(about.ctime_nsec())
+}

@@ -1,0 +1,192 @@
+//! The orders with which a master copies volumes between agents, and the agents' reports.
+
+use std::io;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use shoal_api::trash::{OwnedVolume, VolumeOwner};
+use shoal_http::reply::{self, Reply};
+
+pub use crate::limits::SNAPSHOT_FREEZE as FREEZE;
+
+/// The path on an agent's tunnel. The parameter `order` holds an [`Order`] as JSON.
+pub const PATH: &str = "/copy";
+
+/// Orders the requests for one target volume. Its agent refuses a fence below the highest that it has seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Fence {
+    /// The id of the move or restore.
+    pub transfer: u64,
+    /// Rises with each pass.
+    pub attempt: u64,
+}
+
+/// What a copy reads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Source {
+    /// Volumes of the agent.
+    Volumes(Vec<OwnedVolume>),
+    /// Volumes in a snapshot that the agent holds.
+    Snapshot {
+        /// See [`Snapshot::id`].
+        id: String,
+        /// Elements of [`Snapshot::paths`].
+        paths: Vec<String>,
+    },
+}
+
+/// What a copy writes. `V` names a volume.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Target<V = OwnedVolume> {
+    /// The staging directories of volumes.
+    Volumes(Fence, Vec<V>),
+    /// A new snapshot, which a final pass commits.
+    Snapshot {
+        /// Its description.
+        about: Snapshot,
+        /// How many snapshots of its series remain after the commit.
+        keep: u32,
+    },
+}
+
+/// The kind of a pass over the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pass {
+    /// The source may change meanwhile. The result only shortens later passes.
+    Early,
+    /// The pass fails if the source changes meanwhile.
+    Final,
+}
+
+/// The progress of one pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// The size of the source without holes. It is an estimate until the pass ends.
+    pub total_bytes: u64,
+    /// The part that is up to date on the target.
+    pub scanned_bytes: u64,
+    /// The part that had to be sent.
+    pub sent_bytes: u64,
+    /// How long tasks were frozen.
+    pub frozen_ms: u64,
+}
+
+/// A crash-consistent copy of one or more volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Snapshot {
+    /// Twelve hexadecimal digits.
+    pub id: String,
+    /// Snapshots of one series share unchanged files, and count toward one retention limit.
+    pub series: String,
+    /// The instance that the volumes belong to.
+    pub owner: VolumeOwner,
+    /// One label for each volume.
+    pub paths: Vec<String>,
+    /// The name of the volumes' agent.
+    pub source: String,
+    /// When the final pass began, in seconds since 1970.
+    pub taken: u64,
+    /// The size of the files without holes.
+    pub size_bytes: u64,
+    /// How long tasks were frozen.
+    pub frozen_ms: u64,
+}
+
+/// A request to an agent. Unless stated otherwise, the response is lines of [`Report`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Order {
+    /// The response is the block hashes of what the target already has.
+    Describe(Target),
+    /// The body is the response to `Describe`, and the response is the difference.
+    Send {
+        /// What to read.
+        source: Source,
+        /// The kind of pass.
+        pass: Pass,
+        /// How long a final pass may freeze tasks. Without it, no task may use the volumes.
+        freeze: Option<Duration>,
+    },
+    /// The body is the response to `Send`.
+    Receive(Target, Pass),
+    /// Renames the result of a final pass into the volumes.
+    Install(Fence, Vec<OwnedVolume>),
+    /// Lists the snapshots.
+    List,
+    /// Deletes the snapshot with this id.
+    Delete(String),
+    /// The response is a tar archive of one volume. Its tasks are frozen for at most the given time.
+    Export(Source, Duration),
+    /// The body is a tar archive that replaces the contents of the volume.
+    Import(OwnedVolume),
+}
+
+/// One line of a response. An empty line is a heartbeat.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Report<T> {
+    /// The order is running.
+    Progress(Progress),
+    /// The last line.
+    Ended(Result<T, CopyError>),
+}
+
+/// Why an order failed. No data was lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct CopyError {
+    /// What the caller can do.
+    pub kind: Failure,
+    /// The cause.
+    pub message: String,
+}
+
+/// The kind of a [`CopyError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Failure {
+    /// An agent is unreachable, or the data is in use. A retry may succeed.
+    Unavailable,
+    /// A later attempt has superseded this one.
+    Fenced,
+    /// The snapshot, the source directory or the final pass does not exist.
+    NotFound,
+    /// The archive is malformed, or the agent does not support the order.
+    Invalid,
+    /// A disk is full or has failed, the data is damaged, or the freeze took too long.
+    #[serde(other)]
+    Failed,
+}
+
+impl Failure {
+    /// An I/O error that converts to a [`CopyError`] of this kind.
+    pub fn error(self, message: impl Into<String>) -> io::Error {
+        let (kind, message) = (self, message.into());
+        io::Error::other(CopyError { kind, message })
+    }
+}
+
+impl From<io::Error> for CopyError {
+    fn from(error: io::Error) -> CopyError {
+        error.downcast().unwrap_or_else(|error| CopyError {
+            kind: match error.kind() {
+                io::ErrorKind::InvalidData => Failure::Invalid,
+                _ => Failure::Failed,
+            },
+            message: error.to_string(),
+        })
+    }
+}
+
+impl CopyError {
+    /// The error as a response of the API.
+    pub fn reply(&self) -> Reply {
+        let status = match self.kind {
+            Failure::Unavailable | Failure::Fenced => StatusCode::CONFLICT,
+            Failure::NotFound => StatusCode::NOT_FOUND,
+            Failure::Invalid => StatusCode::BAD_REQUEST,
+            Failure::Failed => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        reply::problem(status, &self.message, "", "")
+    }
+}
