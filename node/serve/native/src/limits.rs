@@ -160,3 +160,26 @@ pub const STORE_FULL_BYTES: u64 = 1024;
 pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
 /// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
 pub const STATUS_STALLED: Duration = Duration::from_secs(60);
+
+/// Teams. More: refused. Ours: as many as API tokens.
+pub const TEAMS: usize = 1_000;
+
+/// Roles of one team. More: refused. Ours.
+pub const TEAM_ROLES: usize = 64;
+/// Bytes in the encoded order for one copy, enough for about 60 volumes. More: the copy is refused.
+pub const COPY_ORDER_BYTES: usize = 60 * 1024;
+
+/// How often the leader records the progress of a volume transfer. Ours.
+pub const VOLUME_PROGRESS: Duration = Duration::from_secs(1);
+/// Snapshots of volumes in a cluster. Beyond it, only a snapshot that replaces another is taken. Ours.
+pub const VOLUME_SNAPSHOTS: usize = 10_000;
+/// Scheduled snapshots that the leader takes at once. The others wait. Ours.
+pub const SNAPSHOTS_AT_ONCE: usize = 4;
+/// How often the leader looks for snapshots that are due. Ours.
+pub const SNAPSHOT_TICK: Duration = Duration::from_secs(2);
+/// The longest wait before the first scheduled snapshot, and between the retries of a failed one. Ours.
+pub const SNAPSHOT_DELAY: Duration = Duration::from_secs(60);
+/// How long an agent may take to list or delete snapshots. The next snapshot cleans up what is left. Ours.
+pub const SNAPSHOT_CLEANUP: Duration = Duration::from_secs(30);
+/// How long the target of a volume transfer may take to download a service's images and files. Ours.
+pub const VOLUME_PREFETCH: Duration = Duration::from_secs(3_600);

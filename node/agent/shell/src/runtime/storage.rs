@@ -326,6 +326,9 @@ impl Caretaker {
             if let Err(error) = own.trash.store.sweep() {
                 tracing::warn!(%error, "cannot sweep the trash");
             }
+            if let Err(error) = own.trash.copies.sweep(shoal_trash::limits::STAGING_IDLE) {
+                tracing::warn!(%error, "cannot delete abandoned copies of volumes");
+            }
             drop(turn);
         });
     }

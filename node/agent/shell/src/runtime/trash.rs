@@ -1,4 +1,4 @@
-//! Moves the data of volumes into the agent's trash and back. `shoal_trash` has the trash itself.
+//! Joins the agent's volumes to its trash and its copies. `shoal_trash` has their data.
 
 use std::fs;
 use std::io::{self, Read};
@@ -7,8 +7,13 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use shoal_agent::AgentView;
+use shoal_api::TaskKey;
+use shoal_api::task::Assignment;
 use shoal_api::trash::{OwnedVolume, VolumeKey};
+use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
+use shoal_trash::archive::Privileges;
+use shoal_trash::copy::{Copies, Location, Origin};
 use shoal_trash::{Claim, Trash, TrashError, archive};
 
 use super::sandbox::Sandboxes;
@@ -21,6 +26,8 @@ const TRASH: &str = "volumes/trash";
 pub struct VolumeTrash {
     /// The entries.
     pub store: Trash,
+    /// Staging and snapshots.
+    pub copies: Copies,
     sandboxes: Sandboxes,
 }
 
@@ -31,6 +38,8 @@ pub enum Source<R> {
     Entry(String),
     /// The archive of an entry on another agent.
     Archive(R),
+    /// A user's tar archive.
+    Import(R),
 }
 
 impl VolumeTrash {
@@ -39,6 +48,7 @@ impl VolumeTrash {
         let root = sandboxes.root.join(TRASH);
         VolumeTrash {
             store: Trash::new(root, retention),
+            copies: Copies::new(&sandboxes.root),
             sandboxes: sandboxes.clone(),
         }
     }
@@ -49,6 +59,9 @@ impl VolumeTrash {
     /// The disk's. The volume is whole.
     pub(super) fn discard(&self, volume: &OwnedVolume) -> io::Result<()> {
         let (directory, service) = (self.directory(volume)?, &volume.owner.service);
+        if let Err(error) = self.copies.abandon(&self.locate(volume)?) {
+            tracing::warn!(service, %error, "cannot delete the staging of a volume");
+        }
         let folders = self.sandboxes.folders.lock();
         let held = folders.unwrap_or_else(PoisonError::into_inner);
         if directory.try_exists()? {
@@ -98,9 +111,86 @@ impl VolumeTrash {
             tracing::warn!(%error, "cannot purge a trash entry after copying it to another disk");
         }
         let service = &target.owner.service;
-        tracing::info!(service, replaced, "restored a volume from the trash");
+        tracing::info!(service, replaced, "replaced the contents of a volume");
         self.refresh();
         Ok(replaced)
+    }
+
+    /// Makes the final pass of a fence the contents of a volume. Repeating it changes nothing.
+    ///
+    /// # Errors
+    /// The fence is superseded or has no final pass, a task uses the volume, or the disk's. No data was lost.
+    pub fn install(
+        &self,
+        fence: Fence,
+        target: &OwnedVolume,
+        view: impl FnOnce() -> Option<AgentView>,
+    ) -> io::Result<()> {
+        let location = self.locate(target)?;
+        self.copies.install(fence, &location, |tree| {
+            // As in a restore, no task can start meanwhile.
+            let folders = self.sandboxes.folders.lock();
+            let _held = folders.unwrap_or_else(PoisonError::into_inner);
+            if view().is_none_or(|view| is_used(&view, target)) {
+                return Err(TrashError::TargetInUse.into());
+            }
+            let (store, previous) = (self.store_for(target), entry(target, Reason::Replaced));
+            let replaced = store.replace(&location.directory, tree, previous)?;
+            let service = &target.owner.service;
+            tracing::info!(service, replaced, "installed the copy of a volume");
+            Ok(())
+        })
+    }
+
+    /// Locates the source of a copy.
+    ///
+    /// # Errors
+    /// Its data is not on this agent.
+    pub fn origin(&self, source: &copy::Source) -> io::Result<Origin> {
+        let volumes = match source {
+            copy::Source::Snapshot { id, paths } => return self.copies.snapshots.open(id, paths),
+            copy::Source::Volumes(volumes) => self.locate_all(volumes)?,
+        };
+        // A volume has no directory before its first use. But neither has one whose disk is not mounted.
+        let is_mounted = |disk: &Option<PathBuf>| {
+            volumes
+                .iter()
+                .any(|it| it.disk == *disk && it.directory.exists())
+        };
+        if let Some(Location { directory, .. }) = volumes.iter().find(|it| !is_mounted(&it.disk)) {
+            let why = format!(
+                "{directory:?} does not exist: no task has used the volume yet, or its disk is not mounted"
+            );
+            return Err(Failure::NotFound.error(why));
+        }
+        Ok(Origin::directories(
+            volumes.into_iter().map(|it| it.directory).collect(),
+        ))
+    }
+
+    /// Locates the target of a copy.
+    ///
+    /// # Errors
+    /// A resource is not a persistent volume.
+    pub fn target(&self, target: Target) -> io::Result<Target<Location>> {
+        Ok(match target {
+            Target::Volumes(fence, volumes) => Target::Volumes(fence, self.locate_all(&volumes)?),
+            Target::Snapshot { about, keep } => Target::Snapshot { about, keep },
+        })
+    }
+
+    /// The file that lists the tasks that are frozen for a copy.
+    pub fn freeze_record(&self) -> PathBuf {
+        self.sandboxes.root.join("volumes/frozen.json")
+    }
+
+    fn locate_all(&self, volumes: &[OwnedVolume]) -> io::Result<Vec<Location>> {
+        volumes.iter().map(|volume| self.locate(volume)).collect()
+    }
+
+    fn locate(&self, volume: &OwnedVolume) -> io::Result<Location> {
+        let (directory, disk) = (self.directory(volume)?, disk(volume).map(Path::to_owned));
+        Ok(Location { directory, disk })
     }
 
     /// Deletes an entry permanently.
@@ -116,14 +206,8 @@ impl VolumeTrash {
 
     /// The trash, set to keep contents on the disk of a volume, where they can be renamed.
     fn store_for(&self, volume: &OwnedVolume) -> Trash {
-        let source = volume
-            .terms
-            .disk
-            .as_ref()
-            .and_then(|disk| disk.source.as_ref());
-        let root = source.and_then(|source| source.root.as_deref());
         self.store
-            .on_disk(root.map(|root| Path::new(root).join(TRASH)))
+            .on_disk(disk(volume).map(|root| root.join(TRASH)))
     }
 
     fn claim(&self, source: Source<impl Read>, target: &OwnedVolume) -> Result<Claim, TrashError> {
@@ -133,6 +217,21 @@ impl VolumeTrash {
             Source::Archive(stream) => {
                 let claim = store.create()?;
                 archive::unpack(stream, &claim.scratch())?;
+                Ok(claim)
+            }
+            Source::Import(stream) => {
+                // A set-uid file would make the user of any other service root.
+                let privileges = match target.owner.users.iter().any(|user| user == "root") {
+                    true => Privileges::Keep,
+                    false => Privileges::Drop,
+                };
+                let claim = store.create()?;
+                archive::import(
+                    stream,
+                    &claim.scratch(),
+                    &self.directory(target)?,
+                    privileges,
+                )?;
                 Ok(claim)
             }
         }
@@ -151,6 +250,12 @@ impl VolumeTrash {
     }
 }
 
+/// The root of a volume's PATH or MOUNT disk.
+fn disk(volume: &OwnedVolume) -> Option<&Path> {
+    let source = volume.terms.disk.as_ref()?.source.as_ref()?;
+    source.root.as_deref().map(Path::new)
+}
+
 fn entry(OwnedVolume { terms, owner }: &OwnedVolume, reason: Reason) -> Entry {
     let path = terms.volume().map(|volume| &*volume.container_path);
     Entry {
@@ -165,11 +270,27 @@ fn entry(OwnedVolume { terms, owner }: &OwnedVolume, reason: Reason) -> Entry {
 }
 
 fn is_used(view: &AgentView, volume: &OwnedVolume) -> bool {
+    !users(view, volume).is_empty()
+}
+
+/// The live tasks that can write to a volume: those that hold it, and all tasks of the same executor or pod.
+pub fn users<'a>(view: &'a AgentView, volume: &OwnedVolume) -> Vec<&'a TaskKey> {
     let wanted = volume.terms.volume().map(VolumeKey::of);
-    let tasks = view.tasks.iter().filter(|task| !task.state.is_terminal());
-    let resources = tasks.flat_map(|task| task.assignment.spec.resources.iter());
-    let mut volumes = resources.filter_map(|resource| resource.terms.as_ref()?.volume());
-    volumes.any(|used| Some(VolumeKey::of(used)) == wanted)
+    let live = view
+        .tasks
+        .iter()
+        .filter(|task| !task.state.is_terminal())
+        .map(|task| &*task.assignment);
+    let group = |task: &Assignment| task.host().unwrap_or_else(|| task.key.clone());
+    let holders = live.clone().filter(|task| {
+        task.spec
+            .volume_terms()
+            .any(|terms| terms.volume().map(VolumeKey::of) == wanted)
+    });
+    let groups: Vec<TaskKey> = holders.map(group).collect();
+    live.filter(|task| groups.contains(&group(task)))
+        .map(|task| &task.key)
+        .collect()
 }
 
 #[cfg(test)]

@@ -14,12 +14,14 @@ use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, Window};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
+use shoal_chaos::freeze::Freezer;
 use shoal_client::exec::PROTOCOL;
 use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_peer::Stream;
 use shoal_serve_core::basics;
+use shoal_serve_core::downloads::StagedFile;
 use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
@@ -29,7 +31,7 @@ use shoal_v1::tasks::{
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode};
-use super::{port_forward, trash};
+use super::{copy, port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 
@@ -37,6 +39,7 @@ use crate::limits;
 pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<Stream>) {
     let agent = Arc::new(Relayed {
         api,
+        freezer: Arc::new(Freezer::recover(window.trash.freeze_record())),
         window,
         forwards: Arc::new(Semaphore::new(limits::FORWARDED_CONNECTIONS)),
     });
@@ -58,6 +61,7 @@ pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<St
 struct Relayed {
     api: Arc<Api>,
     window: Window,
+    freezer: Arc<Freezer>,
     /// Slots for forwarded connections.
     forwards: Arc<Semaphore>,
 }
@@ -96,6 +100,7 @@ impl Relayed {
             "/usage" => self.usage().await,
             "/metrics" => basics::node_metrics(&self.api, request.headers()).await,
             "/pull" => self.pull(query(asked, "secret"), request).await,
+            "/prefetch" => self.prefetch(request).await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
             "/port-forward" => {
@@ -105,6 +110,7 @@ impl Relayed {
                 shoal_serve_core::chaos::serve_tunnel(&self.api, request).await
             }
             "/audit" => shoal_serve_core::audit::serve_own(asked).await,
+            shoal_client::copy::PATH => copy::answer(&self.window, &self.freezer, request).await,
             "/trash" => trash::list(&self.window).await,
             "/trash/archive" => trash::export(&self.window, asked).await,
             "/trash/purge" => trash::purge(&self.window, asked).await,
@@ -126,6 +132,25 @@ impl Relayed {
             return refused(StatusCode::BAD_REQUEST, "an image is required");
         };
         match self.window.pull_image(image, secret).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(why) => refused(StatusCode::CONFLICT, why),
+        }
+    }
+
+    async fn prefetch(&self, request: Request<Incoming>) -> Reply {
+        let (parts, incoming) = request.into_parts();
+        let bytes = body::read(&parts.headers, incoming)
+            .await
+            .unwrap_or_default();
+        let Ok(StagedFile {
+            version,
+            url,
+            launches,
+        }) = serde_json::from_slice(&bytes)
+        else {
+            return refused(StatusCode::BAD_REQUEST, "a file is required");
+        };
+        match self.window.stage_file(version, url, launches).await {
             Ok(()) => reply::empty(StatusCode::NO_CONTENT),
             Err(why) => refused(StatusCode::CONFLICT, why),
         }

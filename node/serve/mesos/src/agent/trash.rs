@@ -1,6 +1,7 @@
 //! Answers a master's requests about this agent's trash. The master has authorized the caller.
 
 use std::io::{self, BufWriter, Read, Write};
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -72,11 +73,7 @@ pub(super) async fn restore(window: &Window, request: Request<Incoming>) -> Repl
     let (window, runtime) = (window.clone(), Handle::current());
     let source = match query(asked, "entry") {
         Some(id) => Source::Entry(id),
-        None => Source::Archive(Received {
-            body: request.into_body(),
-            piece: Bytes::new(),
-            runtime: runtime.clone(),
-        }),
+        None => Source::Archive(Received::new(request.into_body(), limits::TRASH_STALL)),
     };
     respond(move || {
         let view = || view(&runtime, window.clone());
@@ -87,7 +84,7 @@ pub(super) async fn restore(window: &Window, request: Request<Incoming>) -> Repl
 }
 
 /// The agent's tasks. The caller holds a lock that can block the runtime, so the timeout must not need the runtime.
-fn view(runtime: &Handle, window: Window) -> Option<AgentView> {
+pub(super) fn view(runtime: &Handle, window: Window) -> Option<AgentView> {
     let (send, seen) = std::sync::mpsc::sync_channel(1);
     runtime.spawn(async move { drop(send.send(window.view().await)) });
     seen.recv_timeout(limits::TRASH_VIEW).ok()?
@@ -121,17 +118,21 @@ fn refusal(error: &TrashError) -> Reply {
 }
 
 /// Waits on a blocking thread for the other end of a stream.
-fn wait<T>(runtime: &Handle, other_end: impl Future<Output = T>) -> io::Result<T> {
-    let waited = async { tokio::time::timeout(limits::TRASH_STALL, other_end).await };
+fn wait<T>(runtime: &Handle, stall: Duration, other_end: impl Future<Output = T>) -> io::Result<T> {
+    let waited = async { tokio::time::timeout(stall, other_end).await };
     Ok(runtime.block_on(waited)?)
 }
 
 /// The body of a response, as a blocking writer.
-struct Outgoing(mpsc::Sender<Bytes>, Handle);
+pub(super) struct Outgoing(pub mpsc::Sender<Bytes>, pub Handle);
 
 impl Write for Outgoing {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = wait(&self.1, self.0.send(Bytes::copy_from_slice(bytes)))?;
+        let sent = wait(
+            &self.1,
+            limits::TRASH_STALL,
+            self.0.send(Bytes::copy_from_slice(bytes)),
+        )?;
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
         Ok(bytes.len())
     }
@@ -142,16 +143,29 @@ impl Write for Outgoing {
 }
 
 /// The body of a request, as a blocking reader.
-struct Received {
+pub(super) struct Received {
     body: Incoming,
     piece: Bytes,
     runtime: Handle,
+    stall: Duration,
+}
+
+impl Received {
+    /// A read fails if nothing arrives for the time `stall`.
+    pub fn new(body: Incoming, stall: Duration) -> Received {
+        Received {
+            body,
+            piece: Bytes::new(),
+            runtime: Handle::current(),
+            stall,
+        }
+    }
 }
 
 impl Read for Received {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() {
-            let Some(frame) = wait(&self.runtime, self.body.frame())? else {
+            let Some(frame) = wait(&self.runtime, self.stall, self.body.frame())? else {
                 return Ok(0);
             };
             let frame = frame.map_err(io::Error::other)?;

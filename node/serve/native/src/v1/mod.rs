@@ -5,6 +5,7 @@ mod agent_metrics;
 mod agents;
 pub mod apply;
 mod backup;
+pub mod copy;
 mod deployments;
 mod drains;
 mod events;
@@ -37,6 +38,7 @@ mod traefik;
 mod trash;
 mod upgrade;
 mod usage;
+mod volume_data;
 mod volumes;
 mod why;
 mod why_service;
@@ -58,6 +60,7 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::route::orders::VolumeRoute;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
@@ -69,6 +72,7 @@ pub use quorum::leader;
 pub use runs::read_run;
 pub use status::{metrics, watch};
 pub use usage::used_on;
+pub use volume_data::leader::run as run_volume_copies;
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
@@ -89,6 +93,9 @@ pub async fn answer(
     }
     if let Ours::TaskTerminal(task) = &ours {
         return terminal::open(api, caller, master, task, request).await;
+    }
+    if let Ours::Volumes(VolumeRoute::Import) = &ours {
+        return volume_data::import(api, caller, master, request).await;
     }
     let (parts, incoming) = request.into_parts();
     let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
@@ -181,6 +188,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Status(route) => self.status(route).await,
+            Ours::Volumes(route) => self.volume_data(route).await,
             Ours::Trash(route) => self.trash(route).await,
             Ours::Security(route) => self.security(route).await,
             Ours::Quorum => self.quorum().await,
@@ -351,7 +359,8 @@ pub fn refusal(refused: &Refused) -> Reply {
             ServiceRefusal::Cycle(_)
             | ServiceRefusal::Clash(_)
             | ServiceRefusal::OtherKind(_)
-            | ServiceRefusal::Resident(_),
+            | ServiceRefusal::Resident(_)
+            | ServiceRefusal::Volume(_),
         ) => StatusCode::UNPROCESSABLE_ENTITY,
         Refused::Service(ServiceRefusal::TooMany { .. }) => StatusCode::FORBIDDEN,
         Refused::Job(JobRefusal::NotFound(_)) => StatusCode::NOT_FOUND,

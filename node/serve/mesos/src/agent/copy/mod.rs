@@ -1,0 +1,202 @@
+//! Executes a master's orders to copy volumes. The master has authorized the caller.
+//!
+//! Each order runs on a blocking thread. Its response starts early and carries heartbeats, so that the other end can
+//! tell slow work from a lost agent.
+
+mod users;
+
+use std::io::{self, BufWriter, Read, Write};
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use serde::Serialize;
+use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::trash::Source;
+use shoal_chaos::freeze::Freezer;
+use shoal_client::copy::{CopyError, Order, Pass, Report};
+use shoal_client::limits::{COPY_HEARTBEAT, COPY_STALL};
+use shoal_client::trash::Installed;
+use shoal_http::query::query;
+use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_trash::archive;
+use shoal_trash::copy::{self, Quiesce};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use self::users::Users;
+use super::trash::{Outgoing, Received, view};
+use crate::limits;
+
+/// The format of a response.
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Frames,
+    Reports,
+    Tar,
+}
+
+/// Executes the order in the parameter `order`.
+pub(super) async fn answer(
+    window: &Window,
+    freezer: &Arc<Freezer>,
+    request: Request<Incoming>,
+) -> Reply {
+    let order = query(request.uri().query(), "order").unwrap_or_default();
+    let order: Order = match serde_json::from_str(&order) {
+        Ok(order) => order,
+        Err(error) => return refusal(io::Error::from(error).into()),
+    };
+    let format = match order {
+        Order::Describe(_) | Order::Send { .. } => Format::Frames,
+        Order::Export(..) => Format::Tar,
+        Order::Receive(..)
+        | Order::Install(..)
+        | Order::List
+        | Order::Delete(_)
+        | Order::Import(_) => Format::Reports,
+    };
+    let (window, freezer) = (window.clone(), Arc::clone(freezer));
+    let (pieces, mut written) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+    let worker = spawn_blocking(move || {
+        let mut body = Received::new(request.into_body(), COPY_STALL);
+        let mut out = BufWriter::with_capacity(
+            limits::COPY_PIECE_BYTES,
+            Outgoing(pieces, Handle::current()),
+        );
+        let error = execute(&window, &freezer, order, &mut body, &mut out)
+            .err()
+            .map(CopyError::from);
+        if let Some(error) = &error {
+            tracing::warn!(%error, "cannot copy a volume");
+            let _disconnected = match format {
+                Format::Frames => copy::fail(&mut out, error),
+                Format::Reports => report(&mut out, &Report::<()>::Ended(Err(error.clone()))),
+                Format::Tar => Ok(()),
+            };
+        }
+        let _disconnected = out.flush();
+        drain(&mut body);
+        error
+    });
+    let mut first = None;
+    // A tar stream cannot carry an error, so its response waits for early ones.
+    if format == Format::Tar
+        && let Ok(piece) = timeout(limits::EXPORT_START, written.recv()).await
+    {
+        if piece.is_none()
+            && let Ok(Some(error)) = worker.await
+        {
+            return refusal(error);
+        }
+        first = piece;
+    }
+    stream(format, first, written)
+}
+
+fn execute(
+    window: &Window,
+    freezer: &Freezer,
+    order: Order,
+    body: &mut dyn Read,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let (trash, copies) = (&window.trash, &window.trash.copies);
+    let view = || view(&Handle::current(), window.clone());
+    match order {
+        Order::Describe(target) => copies.describe(&trash.target(target)?, out),
+        Order::Send {
+            source,
+            pass,
+            freeze,
+        } => {
+            let users = Users::of(window, freezer, &source, freeze)?;
+            let quiesce = (pass == Pass::Final).then_some::<&dyn Quiesce>(&users);
+            copies.send(&trash.origin(&source)?, quiesce, body, out)
+        }
+        Order::Receive(target, pass) => {
+            let mut progress = |progress| report(out, &Report::<()>::Progress(progress));
+            let progress = copies.receive(&trash.target(target)?, pass, body, &mut progress)?;
+            done(out, progress)
+        }
+        Order::Install(fence, volumes) => {
+            volumes
+                .iter()
+                .try_for_each(|volume| trash.install(fence, volume, view))?;
+            done(out, ())
+        }
+        Order::List => done(out, copies.snapshots.list()?),
+        Order::Delete(id) => {
+            copies.snapshots.delete(&id)?;
+            done(out, ())
+        }
+        Order::Export(source, freeze) => {
+            let users = Users::of(window, freezer, &source, Some(freeze))?;
+            copies.export(&trash.origin(&source)?, &users, out)
+        }
+        Order::Import(volume) => {
+            let replaced = trash.restore(Source::Import(body), &volume, view)?;
+            done(out, Installed { replaced })
+        }
+    }
+}
+
+/// The response, with a heartbeat whenever the worker is silent.
+fn stream(format: Format, mut first: Option<Bytes>, mut written: mpsc::Receiver<Bytes>) -> Reply {
+    let (content_type, heartbeat) = match format {
+        Format::Frames => ("application/octet-stream", Bytes::from(copy::HEARTBEAT)),
+        Format::Reports => ("application/x-ndjson", Bytes::from("\n")),
+        Format::Tar => ("application/x-tar", Bytes::from(archive::heartbeat())),
+    };
+    let (pieces, stream) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let mut is_in_archive = false;
+        loop {
+            let next = match first.take() {
+                Some(first) => Ok(Some(first)),
+                None => timeout(COPY_HEARTBEAT, written.recv()).await,
+            };
+            is_in_archive |= format == Format::Tar && next.is_ok();
+            let piece = match next {
+                Ok(Some(piece)) => piece,
+                Ok(None) => break,
+                Err(_) if is_in_archive => continue,
+                Err(_) => heartbeat.clone(),
+            };
+            if pieces.send(piece).await.is_err() {
+                break;
+            }
+        }
+    });
+    let mut reply = Reply::new(ReplyBody::Stream(stream));
+    reply
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    reply
+}
+
+/// Closing a connection with unread data resets it, and the master could miss the end of the response.
+fn drain(body: &mut dyn Read) {
+    let (start, mut unread) = (Instant::now(), vec![0; limits::COPY_PIECE_BYTES]);
+    while start.elapsed() < COPY_HEARTBEAT && body.read(&mut unread).is_ok_and(|length| length > 0)
+    {
+    }
+}
+
+fn done(out: &mut dyn Write, result: impl Serialize) -> io::Result<()> {
+    report(out, &Report::Ended(Ok(result)))
+}
+
+fn report(out: &mut dyn Write, report: &Report<impl Serialize>) -> io::Result<()> {
+    out.write_all((serde_json::to_string(report)? + "\n").as_bytes())?;
+    out.flush()
+}
+
+fn refusal(error: CopyError) -> Reply {
+    reply::json(StatusCode::CONFLICT, &Report::<()>::Ended(Err(error)))
+}
