@@ -16,6 +16,8 @@ pub const LANE_TIMEOUT: Duration = Duration(600_000);
 
 /// The `interval` of a check.
 pub const CHECK_INTERVAL: Duration = Duration(5_000);
+/// `snapshots.keep`.
+pub const SNAPSHOTS_KEPT: u32 = 3;
 /// `health.grace`.
 pub const HEALTH_GRACE: Duration = Duration(60_000);
 /// `health.failures`.

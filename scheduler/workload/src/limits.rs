@@ -34,3 +34,13 @@ pub const ERRORS: usize = 100;
 pub const LANE_MAX_SLOTS: u32 = 1_024;
 /// The `timeout` of a lane. A longer one is refused.
 pub const LANE_MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// The highest `snapshots.keep`. Ours.
+pub const SNAPSHOTS_KEPT: u32 = 100;
+/// The lowest `snapshots.every`. Ours: each snapshot freezes the service briefly.
+pub const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10);
+/// Entries in each of `extra_hosts`, `tmpfs`, `sysctls` and `devices` of one container.
+pub const CONTAINER_ENTRIES: usize = 256;
+/// Bytes of a `hostname`. Source: sethostname(2).
+pub const HOSTNAME_BYTES: usize = 64;
+/// Bytes in the full name of a named volume, which becomes the name of a directory.
+pub const VOLUME_NAME_BYTES: usize = 250;

@@ -187,6 +187,15 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
                 new.config = old.config;
             }
         }
+        // Marathon's format cannot hold `snapshots`, so the definition changes its form and keeps its hash.
+        [None, Some(mut after)] if after.snapshots.is_some() => {
+            after.snapshots = None;
+            if let Ok((_, mut plain)) = compile::service(id.as_str(), &after) {
+                plain.instances = new.instances;
+                keep_equivalent(id, old, &mut plain);
+                new.config = plain.config;
+            }
+        }
         [None, Some(after)] => {
             let Some(mut lowered) = level2::service(id.as_str(), &after) else {
                 return;

@@ -9,7 +9,7 @@ use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::key::Key;
 use crate::defaults::{SINGLE_INSTANCE, UPDATE_WATCH};
-use crate::limits::{INSTANCES, QUERY_BYTES, STOPS};
+use crate::limits::{INSTANCES, QUERY_BYTES, SNAPSHOT_INTERVAL, SNAPSHOTS_KEPT, STOPS};
 use crate::model::{self, Autoscale, Duration, Instances, OnFailure, Percent, Service, Update};
 
 const YEAR: Duration = Duration(31_557_600_000);
@@ -157,6 +157,21 @@ pub(super) fn upgrade(key: &Key, service: &Service) -> Upgrade {
         "must be 0 with persistent volumes",
     );
     Upgrade { minimum, surplus }
+}
+
+/// The leader reads `snapshots` from the definition, so it is only validated.
+pub(super) fn check_snapshots(key: &Key, service: &Service) {
+    let Some(own) = &service.snapshots else {
+        return;
+    };
+    let why = "needs a persistent or named volume; add one to `volumes`";
+    key.refuse_if(!service.is_persistent(), "", why);
+    key.within("keep", own.keep.unwrap_or(1), 1..=SNAPSHOTS_KEPT);
+    let is_short = own
+        .every
+        .is_some_and(|it| key.time("every", it) < SNAPSHOT_INTERVAL);
+    let why = format!("must be at least {}s", SNAPSHOT_INTERVAL.as_secs());
+    key.refuse_if(is_short, "every", &why);
 }
 
 pub(super) fn backoff(key: &Key, own: &model::Backoff) -> Backoff {

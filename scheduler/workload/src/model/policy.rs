@@ -89,6 +89,17 @@ words! {
 }
 
 table! {
+    /// Scheduled snapshots of a service's volumes.
+    pub struct Snapshots {
+        /// The time between two snapshots, such as `"1h"`. At least `"10s"`. Default: only `shoal volumes snapshot`
+        /// takes them.
+        pub every: Option<Duration>,
+        /// How many snapshots of each instance are kept, from 1 to 100. Default: 3.
+        pub keep: Option<u32>,
+    }
+}
+
+table! {
     /// An exponential backoff.
     pub struct Backoff {
         /// The first delay. Default: `"1s"` for a service, `"1m"` for a job.
@@ -139,6 +150,11 @@ table! {
     pub struct Pod {
         /// The name of the service's own container. Templates and hooks need the default, `"main"`.
         pub main: Option<String>,
+        /// Whether a sidecar that exits or fails its health check restarts after the service's `backoff`, while the main
+        /// process keeps running. Default: false, so a sidecar that fails ends the instance.
+        pub restart_sidecars: bool,
+        /// Whether sidecars receive SIGTERM only after the main process has exited. Default: false.
+        pub stop_sidecars_last: bool,
         /// CPUs to reserve in addition to those of the containers. Default: 0.
         pub cpus: Option<Cpus>,
         /// Memory to reserve in addition to that of the containers. Default: 0.

@@ -15,6 +15,10 @@ use shoal_workload::compile::{self, mount_point};
 use crate::model::{Job, Service};
 
 pub(crate) fn service(name: &str, service: &Service) -> Option<ServiceSpec> {
+    // Only the definition holds this key, so the comparison below would miss it.
+    if service.snapshots.is_some() {
+        return None;
+    }
     let (id, compiled) = compile::service(name, service).ok()?;
     let (read, checked) = App::read_leniently(&id, &shoal_marathon::render(name, service));
     (checked.is_ok() && meaning(read.clone()) == meaning(compiled)).then_some(read)

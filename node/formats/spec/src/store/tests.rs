@@ -23,16 +23,31 @@ const TASK_KEYS: &[&str] = &[
     "disk = '1GiB'",
     "gpus = 1",
     "user = 'www'",
+    "env_file = '.env'",
     "env = { A = '1', B.secret = 'key' }",
     "fetch = [{ url = 'https://a/b.tgz', cache = true }]",
     "volumes = [{ path = 'tmp' }, { path = '/a', host = '/b' }, { path = 'key', secret = 'key' }]",
     "volumes = [{ path = 'data', size = '1GiB' }]",
+    "volumes = [{ path = '/db', source = 'db', read_only = true, no_copy = true }]",
     "limits = { cpus = 'unlimited', memory = '2GiB' }",
     "kill_timeout = '5s'",
     "tty = true",
     "seccomp = 'strict'",
     "ipc = 'shared'",
     "shm_size = '64MiB'",
+    "image = { name = 'a:1', privileged = true }",
+    "entrypoint = ['init']\nimage = 'a'",
+    "working_dir = '/srv'\nimage = 'a'",
+    "hostname = 'db'\nimage = 'a'",
+    "extra_hosts.db = '10.0.0.5'\nimage = 'a'",
+    "read_only = true\nimage = 'a'",
+    "devices = ['/dev/ttyUSB0']\nimage = 'a'",
+    "sysctls.'kernel.shmmni' = 64\nimage = 'a'",
+    "tmpfs = ['/tmp', { path = '/run', size = '1MiB', mode = '1770', owner = 7 }]",
+    "stop_signal = 'SIGQUIT'",
+    "ulimits = { core = 0, memlock = { soft = 1, hard = 'unlimited' } }",
+    "capabilities.drop = ['ALL']",
+    "templates.a = { content = '{{', verbatim = true }",
     "labels.team = 'shop'",
     "ports.http = {}",
     "health.command = 'true'",
@@ -69,7 +84,7 @@ const KINDS: &[(&str, &str)] = &[
 /// The combinations that are refused: a part of the key, the kinds, and a part of the reason that users read.
 const REFUSED: &[(&str, &[&str], &str)] = &[
     (
-        "privileged",
+        "docker_options",
         &["pod", "sidecar"],
         "a Docker daemon, which cannot start the containers",
     ),
@@ -77,6 +92,27 @@ const REFUSED: &[(&str, &[&str], &str)] = &[
         "'data'",
         &["job", "local job", "lane"],
         "each task can run on another agent",
+    ),
+    // The reader replaces it with `env`.
+    (
+        "env_file",
+        &[
+            "service",
+            "system service",
+            "site service",
+            "pod",
+            "sidecar",
+            "job",
+            "local job",
+            "lane",
+        ],
+        "only the command line reads files",
+    ),
+    ("templates", &["lane"], "unknown field"),
+    (
+        "source = 'db'",
+        &["system service", "local job", "lane"],
+        "a named volume is on one agent",
     ),
     ("gpus", &["lane"], "idle slots would hold the GPUs"),
     (
@@ -133,7 +169,7 @@ fn every_task_key_takes_effect_in_every_kind_or_is_refused_with_a_reason() {
         .filter_map(|key| key.split([' ', '.']).next());
     assert_eq!(BTreeSet::from_iter(declared), sampled.collect());
     for (name, kind) in KINDS {
-        let plain = compiled(kind, "").unwrap();
+        let plain = ["", "image = 'a'"].map(|key| compiled(kind, key).unwrap());
         let placement = PLACEMENT_KEYS
             .iter()
             .filter(|key| *name != "sidecar" && !kind.contains(**key));
@@ -142,7 +178,7 @@ fn every_task_key_takes_effect_in_every_kind_or_is_refused_with_a_reason() {
                 .iter()
                 .find(|(part, kinds, _)| key.contains(part) && kinds.contains(name));
             match (compiled(kind, key), refusal) {
-                (Ok(effect), None) => assert_ne!(effect, plain, "{name}: {key}"),
+                (Ok(effect), None) => assert!(!plain.contains(&effect), "{name}: {key}"),
                 (Err(error), Some((.., why))) if error.contains(why) => {}
                 (other, _) => panic!("{name}: {key}: {other:?}"),
             }
@@ -208,11 +244,21 @@ fn only_a_change_of_the_tasks_replaces_instances_in_either_stored_form() {
 fn newer_combinations_need_level_3_and_survive_an_update_through_marathon() {
     for text in [
         "sidecars.b.command = 'b'\nports.http = {}\nready.http = '/'",
+        "ports.http = {}\nready = { http = '/', continuous = true }",
+        "image = 'a'\nhealth.image = true",
+        "sidecars.b.command = 'b'\npod = { restart_sidecars = true, stop_sidecars_last = true }",
         "sidecars.b.command = 'b'\ndepends_on = ['db']",
         "sidecars.b.command = 'b'\nsite = 'shop'\ninit = ['migrate']",
         "sidecars.b.command = 'b'\nnetwork = 'none'",
         "instances = 'all'\nvolumes = [{ path = 'data', size = '1GiB' }]",
         "volumes = [{ path = 'tmp' }]",
+        "volumes = [{ path = '/db', source = 'db' }]",
+        "sidecars.b = { command = 'b', volumes = [{ path = 'db', source = 'db' }] }",
+        "image = 'a'\nhostname = 'db'",
+        "ulimits.nofile = 64",
+        "volumes = [{ path = 'key', secret = 'key', mode = '0444' }]",
+        "templates.a = { content = '{{ secret \"key\" }}', mode = '0444' }",
+        "volumes = [{ path = 'data', size = '1GiB' }]\nsnapshots.every = '1h'",
     ] {
         assert_eq!(stored(text, 2), Err(needs_level()), "{text}");
         let old = stored(text, 3).unwrap();
@@ -235,6 +281,7 @@ fn newer_keys_of_a_job_need_level_3_and_survive_an_update_through_chronos() {
         "gpus = 1",
         "kill_timeout = '9s'",
         "labels.a = 'b'",
+        "volumes = [{ path = '/db', source = 'db' }]",
         "limits.cpus = 2",
         "seccomp = 'strict'",
         "network = 'none'",
@@ -249,4 +296,75 @@ fn newer_keys_of_a_job_need_level_3_and_survive_an_update_through_chronos() {
         chronos_update(&store("old", LEVEL).unwrap().spec, &mut sent, VALIDATED_AT).unwrap();
         assert_eq!(Ok(sent), store("new", LEVEL), "{key}");
     }
+}
+
+#[test]
+fn snapshots_are_validated_and_replace_no_instance() {
+    let with = |key: &str, level| {
+        stored(
+            &format!("volumes = [{{ path = 'data', size = '1GiB' }}]\n{key}"),
+            level,
+        )
+    };
+    for level in [2, 3] {
+        let mut old = with("", level).unwrap();
+        for key in ["snapshots.every = '1h'", "snapshots.keep = 9", ""] {
+            let mut new = with(key, 3).unwrap();
+            export::keep_equivalent(&id(), &old, &mut new);
+            assert_eq!(new.config, old.config, "{level}: {key}");
+            assert_eq!(
+                export::service(&new).native.snapshots.is_none(),
+                key.is_empty()
+            );
+            old = new;
+        }
+    }
+    for (refused, why) in [
+        (with("snapshots.every = '1s'", 3), "at least 10s"),
+        (with("snapshots.keep = 0", 3), "between 1 and 100"),
+        (stored("snapshots.keep = 1", 3), "needs a persistent"),
+    ] {
+        assert!(KeyError::join(&refused.unwrap_err()).contains(why), "{why}");
+    }
+}
+
+#[test]
+fn the_template_modes_of_release_0_2_need_no_newer_level() {
+    for keys in [
+        "content = 'a', mode = '0755'",
+        "content = '{{ secret \"a\" }}', mode = '0600'",
+    ] {
+        assert!(
+            stored(&format!("templates.a = {{ {keys} }}"), 2).is_ok(),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn a_named_volume_belongs_to_its_group_and_site() {
+    let text = |source, rest| {
+        format!("command = 'a'\nvolumes = [{{ path = 'a', source = '{source}' }}]\n{rest}")
+    };
+    for (name, source, rest, expected) in [
+        ("db", "pg_data", "", Some("/pg_data")),
+        ("shop/db", "data", "", Some("/shop/data")),
+        ("shop/db", "blog/data", "", Some("/blog/data")),
+        ("shop/db", "/data", "", Some("/data")),
+        ("shop/db/s1", "data", "site = 's1'", Some("/shop/data/s1")),
+        ("shop/db", "../blog/data", "", None),
+        ("shop/db", "", "", None),
+        ("db", "data", "site = 's1'\nstandby = 1", None),
+        ("db", "data", "unreachable.replace_after = '1m'", None),
+    ] {
+        let app = service(name, &toml::from_str(&text(source, rest)).unwrap(), LEVEL);
+        let found = app
+            .as_ref()
+            .ok()
+            .and_then(|it| it.spec.named_volumes().next());
+        assert_eq!(found.map(|it| &*it.name), expected, "{name} {source}");
+    }
+    let own = toml::from_str(&text("data", "")).unwrap();
+    let error = KeyError::join(&job("shop_backup", &own, LEVEL, VALIDATED_AT).unwrap_err());
+    assert!(error.contains(r#"write "shop/data" or "/data""#), "{error}");
 }
