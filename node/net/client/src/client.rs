@@ -337,6 +337,22 @@ impl Client {
         self.begin(request, 200).map(Body::new)
     }
 
+    /// Streams a tar archive, and expects JSON with a status of success.
+    ///
+    /// # Errors
+    /// What the API says, as a [`Failure`].
+    pub fn put_archive(
+        &self,
+        path: &str,
+        source: impl Read + Send + 'static,
+    ) -> Result<Value, Failure> {
+        let mut request = Request::new("PUT", path, "");
+        request.archive = Some(shoal_http::client::Upload::new(source));
+        let Err::<Infallible, _>(answer) =
+            self.exchange(request, |response| self.read(response).map(Err))?;
+        parse_json(&expect_success(answer)?)
+    }
+
     /// Switches a connection to another protocol.
     ///
     /// # Errors

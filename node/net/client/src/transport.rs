@@ -39,6 +39,8 @@ pub struct Request<'a> {
     pub path: &'a str,
     pub headers: Vec<(&'a str, String)>,
     pub body: Bytes,
+    /// A tar archive that is streamed in place of `body`.
+    pub archive: Option<client::Upload>,
     /// Whether it is sent without a token or a credential.
     pub is_anonymous: bool,
 }
@@ -81,6 +83,7 @@ impl<'a> Request<'a> {
             path,
             headers: Vec::new(),
             body: body.into(),
+            archive: None,
             is_anonymous: false,
         }
     }
@@ -159,11 +162,16 @@ impl Endpoint {
         };
         let client = client.map_err(|error| unsent(&error))?;
         let method = request.method.parse().map_err(|error| unsent(&error))?;
-        let mut builder = client
-            .request(method, url)
-            .header("content-type", "application/json")
-            .header("content-length", request.body.len())
-            .body(request.body.clone());
+        let builder = client.request(method, url);
+        let mut builder = match &request.archive {
+            Some(archive) => builder
+                .header("content-type", "application/x-tar")
+                .body(archive.body()),
+            None => builder
+                .header("content-type", "application/json")
+                .header("content-length", request.body.len())
+                .body(request.body.clone()),
+        };
         for (name, value) in &request.headers {
             builder = builder.header(*name, value);
         }

@@ -5,6 +5,7 @@
 
 mod error;
 mod proxy;
+mod upload;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub use shoal_auth::tls::Trust;
 
 pub use self::error::{Error, ErrorKind};
 pub use self::proxy::Proxies;
+pub use self::upload::Upload;
 use crate::limits;
 
 /// How a [`Client`] connects.

@@ -73,3 +73,5 @@ const _: () = assert!(HTTP_BODY.as_secs() < HTTP_HEAD.as_secs());
 
 const _: () = assert!(HTTP_BODY_BYTES < HTTP_BODIES_BYTES / 4);
 const _: () = assert!(HTTP_HEAD.as_secs() < HTTP_IDLE.as_secs());
+/// The size of each piece of a streamed request body. Ours.
+pub const UPLOAD_PIECE_BYTES: usize = 64 * 1024;
