@@ -148,6 +148,7 @@ fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
         let isolation = isolation.with_sandbox_access(told.sandbox_access);
         let isolation = isolation.dumping(told.core_bytes);
         let isolation = isolation.allowing(told.host_paths.clone());
+        let isolation = isolation.with_host_access(told.host_access.clone());
         let isolation = isolation.knowing(told.secrets.clone());
         let isolation = isolation.with_seccomp_profiles(told.seccomp_profiles.clone());
         let isolation = isolation.joining(told.networks.clone());
@@ -465,6 +466,11 @@ impl Node {
         let api = Arc::clone(&self.api);
         tokio::spawn(shoal_serve_edge::rollouts::leader::run(
             api,
+            master.clone(),
+            stop.clone(),
+        ));
+        tokio::spawn(shoal_serve_native::v1::run_volume_copies(
+            Arc::clone(&self.api),
             master.clone(),
             stop.clone(),
         ));

@@ -73,6 +73,12 @@ conditions! {
         "A healthy service cannot place a new instance.";
     ORPHANS_RUNNING = "orphans_running", "service", Some(PROBLEM_ALERT),
         "After a restore, tasks of a service run that no service manages.";
+    VOLUME_MOVE_STALLED = "volume_move_stalled", "volume", Some(PROBLEM_ALERT),
+        "A move or a restore of volumes is failing, or waits for an agent.";
+    SNAPSHOT_FAILING = "snapshot_failing", "volume", Some(PROBLEM_ALERT),
+        "The latest scheduled snapshot of a service's volumes failed, or none succeeded for two intervals.";
+    VOLUME_LOST = "volume_lost", "volume", Some(PROBLEM_ALERT),
+        "The agent of a volume with snapshots is gone, and its service waits for `shoal volumes restore`.";
     PORT_TAKEN = "port_taken", "port", Some(PROBLEM_ALERT),
         "An agent cannot listen on a published port.";
     ROLLOUT_WAITING = "rollout_waiting", "rollout", Some("ShoalDeploymentStuck"),

@@ -146,6 +146,10 @@ catalogue! {
         "Scheduled backups of this master, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
         "Unix time of this master's latest successful scheduled backup.";
+    VOLUME_COPIES = Kind::Counter, "shoal_volume_copies_total", ["kind", "result"],
+        "Copies of volumes that this master directed, by kind (transfer, snapshot or import) and result (ok or failed).";
+    VOLUME_FROZEN = Kind::Gauge, "shoal_volume_snapshot_frozen_seconds", [],
+        "How long the latest snapshot that this master directed froze its service.";
     BACKUP_INTERVAL = Kind::Gauge, "shoal_backup_interval_seconds", [],
         "Time between this master's scheduled backups; 0 if they are disabled.";
     SESSIONS = Kind::Gauge, "shoal_agent_sessions", [],
@@ -329,7 +333,7 @@ catalogue! {
     AGENT_STRAYS = Kind::Counter, "shoal_agent_stray_processes_total", [],
         "Processes that the keeper reported and this agent has no record of.";
     AGENT_RESTARTED = Kind::Counter, "shoal_agent_restarted_tasks_total", [],
-        "Tasks that this agent restarted locally because no master acknowledged their exit.";
+        "Tasks that this agent restarted locally: sidecars, and tasks whose exit no master acknowledged.";
     AGENT_CHECKS_SKIPPED = Kind::Counter, "shoal_agent_checks_skipped_total", [],
         "Checks that this agent could not run, for example for lack of file descriptors. They do not count against tasks.";
     AGENT_CHECK_FALLBACKS = Kind::Counter, "shoal_agent_check_loopback_fallbacks_total", [],

@@ -18,6 +18,7 @@ pub fn board() -> Board {
             published(),
             secrets(),
             trash(),
+            volume_copies(),
             machine(),
         ],
     }
@@ -229,6 +230,29 @@ fn trash() -> Row {
             .with(
                 "restored on {{instance}}",
                 of_agents(&rate(&catalogue::TRASH_RESTORED, &[])),
+            ),
+        ],
+    )
+}
+
+fn volume_copies() -> Row {
+    let copies = rate(&catalogue::VOLUME_COPIES, &[]);
+    let copies = format!("sum by (kind, result) ({copies})");
+    let frozen = shown(&catalogue::VOLUME_FROZEN, &[]);
+    row(
+        "Volume moves and snapshots",
+        vec![
+            lines(
+                "Copies of volumes",
+                Unit::PerSecond,
+                "{{kind}}: {{result}}",
+                copies,
+            ),
+            lines(
+                "Freeze time of the latest snapshot",
+                Unit::Seconds,
+                "{{instance}}",
+                frozen,
             ),
         ],
     )

@@ -14,6 +14,7 @@ mod overview;
 mod security;
 mod services;
 mod tasks;
+mod volumes;
 
 use std::sync::LazyLock;
 
@@ -34,6 +35,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
         ("overview", overview::operations()),
         ("services", services::operations()),
         ("deployments", deployments::operations()),
+        ("volumes", volumes::operations()),
         ("jobs", jobs::operations()),
         ("tasks", tasks::operations()),
         ("agents", agents::operations()),

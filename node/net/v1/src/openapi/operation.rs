@@ -20,6 +20,8 @@ pub struct Operation {
     /// The name, the description and the type of each query parameter, and whether it is required.
     query: Vec<(&'static str, &'static str, MakeSchema, bool)>,
     body: Option<MakeSchema>,
+    /// The content type of a body that is not JSON.
+    raw_body: Option<&'static str>,
     /// The status, the content type and the schema of each successful response.
     responses: Vec<(u16, &'static str, Option<MakeSchema>)>,
 }
@@ -72,6 +74,7 @@ impl Operation {
             summary,
             query: Vec::new(),
             body: None,
+            raw_body: None,
             responses: Vec::new(),
         }
     }
@@ -128,6 +131,12 @@ impl Operation {
     /// Sets the JSON body of the request.
     pub(super) fn takes<T: JsonSchema>(mut self) -> Operation {
         self.body = Some(SchemaGenerator::subschema_for::<T>);
+        self
+    }
+
+    /// Sets a request body of raw bytes.
+    pub(super) fn takes_raw(mut self, content_type: &'static str) -> Operation {
+        self.raw_body = Some(content_type);
         self
     }
 
@@ -188,6 +197,10 @@ impl Operation {
             "parameters": self.parameters(&mut schemas.requests),
             "responses": responses,
         });
+        if let Some(content_type) = self.raw_body {
+            let schema = json!({ "type": "string", "format": "binary" });
+            described["requestBody"]["content"][content_type]["schema"] = schema;
+        }
         if let Some(make) = self.body {
             let schema = make(&mut schemas.requests);
             described["requestBody"] = json!({ "content": { JSON: { "schema": schema } } });

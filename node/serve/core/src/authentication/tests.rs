@@ -37,7 +37,7 @@ const PUBLIC: [&str; 8] = [
 /// The beginnings of the routes that a deployer may use, and a viewer may not.
 const WORKLOADS: &str = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
                          tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
-                         site-rollouts/ services plan-toml kv/";
+                         site-rollouts/ named-volumes/ volumes/ services plan-toml kv/";
 /// `ops:hush`
 const PASSWORD: &str = "Basic b3BzOmh1c2g=";
 
@@ -276,7 +276,7 @@ async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
-                    scaling why/ usage events targets trash secrets tokens/self \
+                    scaling why/ usage events targets trash named-volumes secrets tokens/self \
                     resolve names published traefik specs status plan site overview session kv";
     let filtered: Vec<&str> = WORKLOADS.split(' ').chain(filtered.split(' ')).collect();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];

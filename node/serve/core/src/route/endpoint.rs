@@ -9,7 +9,9 @@ use super::kv::KvRoute;
 use super::lanes::LaneRoute;
 use super::marathon::Marathon;
 use super::orders::StatusRoute;
-use super::orders::{AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute};
+use super::orders::{
+    AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute, VolumeRoute,
+};
 use super::rollouts::RolloutRoute;
 use super::security::SecurityRoute;
 use super::services::{EditorRoute, ServiceVerb};
@@ -290,6 +292,8 @@ pub enum Ours {
     Status(StatusRoute),
     /// The trash of volumes.
     Trash(TrashRoute),
+    /// Moves, snapshots and archives of volumes.
+    Volumes(VolumeRoute),
     /// The quorum.
     Quorum,
     /// Take a master out.

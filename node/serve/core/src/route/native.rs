@@ -19,11 +19,13 @@ use super::needs::{
     some,
 };
 use super::orders::{
-    AgentVerb, Deployments, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute,
+    AgentVerb, Deployments, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute, VolumeRoute,
 };
 use super::rollouts::{RolloutRoute, RolloutVerb};
 use super::row::{Route, routes};
-use super::security::{ClusterRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TokenRoute};
+use super::security::{
+    ClusterRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TeamRoute, TokenRoute,
+};
 use super::services::{EditorRoute, ServiceVerb};
 use super::sites::SiteRoute;
 use super::{Endpoint, KeyringRoute, LaneRoute, Ours, Page};
@@ -183,12 +185,25 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "site-rollouts/{name}/rollback" DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Rollback, id);
         POST "site-rollouts/{name}/remove"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Remove, id);
     }
+    |it| Endpoint::Ours(Ours::Volumes(it)) => {
+        GET    "volumes/transfers"            VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::Transfers;
+        POST   "volumes/move"                 DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Move;
+        POST   "volumes/cancel"               DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Cancel;
+        POST   "volumes/restore"              DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Restore;
+        POST   "volumes/snapshot"             DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Snapshot;
+        GET    "volumes/snapshots"            VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::Snapshots;
+        DELETE "volumes/snapshots/{snapshot}" DEPLOY some(RunTasks)        Method Writes Node All "volumes" id => VolumeRoute::DeleteSnapshot(id);
+        GET    "volumes/export"               DEPLOY some(AccessSandboxes) Write  Always Node All "volumes" => VolumeRoute::Export;
+        PUT    "volumes/import"               DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Import;
+    }
     |it| Endpoint::Ours(Ours::Trash(it)) => {
         GET  "trash"                 VIEW   READ                  Method Writes Node All "trash" => TrashRoute::List;
         GET  "trash/preview"         VIEW   READ                  Method Writes Node All "trash" => TrashRoute::Preview;
         GET  "trash/{entry}/archive" DEPLOY some(AccessSandboxes) Method Always Node All "trash" id => TrashRoute::Archive(id);
         POST "trash/{entry}/restore" DEPLOY some(RunTasks)        Method Writes Node All "trash" id => TrashRoute::Restore(id);
         POST "trash/{entry}/purge"   DEPLOY some(RunTasks)        Method Writes Node All "trash" id => TrashRoute::Purge(id);
+        GET  "named-volumes"                 VIEW   READ           Method Writes Node All "trash" => TrashRoute::ListNamed;
+        POST "named-volumes/{volume}/remove" DEPLOY some(RunTasks) Method Writes Node All "trash" id => TrashRoute::RemoveNamed(id);
     }
     Endpoint::Ours => {
         GET  "quorum"           VIEW_ALL READ            Method Writes Node All "quorum"  => Ours::Quorum;
@@ -238,6 +253,11 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "tokens/self"           ANY   READ              Method Writes Node All "tokens" => TokenRoute::Own;
         POST "tokens/create"         ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::Create;
         POST "tokens/{token}/revoke" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Revoke(id);
+    }
+    |it| security(SecurityRoute::Teams(it)) => {
+        GET  "teams"               VIEW  READ              Method Writes Node All "teams" => TeamRoute::List;
+        POST "teams/{team}/set"    ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Set(id);
+        POST "teams/{team}/remove" ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Remove(id);
     }
     |it| security(SecurityRoute::Secrets(it)) => {
         GET  "secrets"                 VIEW   READ           Method Writes Node All "secrets" => SecretRoute::List;

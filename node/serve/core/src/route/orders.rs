@@ -104,6 +104,10 @@ pub enum TrashRoute {
     Restore(String),
     /// Delete an entry permanently.
     Purge(String),
+    /// List the named volumes.
+    ListNamed,
+    /// Move a named volume to the trash.
+    RemoveNamed(String),
 }
 
 /// What is ordered of a job.
@@ -123,4 +127,27 @@ pub enum JobVerb {
     Kill,
     /// Removes it, and kills its runs.
     Remove,
+}
+
+/// A request that copies the data of volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VolumeRoute {
+    /// List the moves and restores.
+    Transfers,
+    /// Start a move.
+    Move,
+    /// Cancel a move or a restore.
+    Cancel,
+    /// Start a restore from a snapshot.
+    Restore,
+    /// Take a snapshot.
+    Snapshot,
+    /// List the snapshots.
+    Snapshots,
+    /// Delete a snapshot.
+    DeleteSnapshot(String),
+    /// Download a volume as a tar archive.
+    Export,
+    /// Fill a volume from a tar archive.
+    Import,
 }

@@ -1,5 +1,6 @@
 //! `/shoal/v1/status` and `/shoal/v1/plan`: what is wrong, and what would not fit.
 
+mod checks;
 mod cluster;
 mod jobs;
 mod list;
@@ -9,6 +10,7 @@ mod plan;
 mod services;
 mod sites;
 mod summary;
+mod volumes;
 pub mod watch;
 
 use std::cell::Cell;
@@ -84,6 +86,7 @@ impl Call<'_> {
         if let Some(service) = &service {
             let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
             problems.extend(inspector.taken_ports(self.api).filter(is_own));
+            problems.extend(inspector.volume_problems(Some(&service.summary.service)));
         }
         problems.sort_by_key(|problem| problem.severity);
         Ok(listing(
@@ -132,6 +135,7 @@ impl<'a> Inspector<'a> {
         }
         overview.problems.extend(self.full_store(api));
         overview.problems.extend(self.taken_ports(api));
+        overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.dark_sites());
         overview.services = self.services(&mut overview.problems);
         overview.jobs = self.jobs(&mut overview.problems);

@@ -2,6 +2,7 @@
 //!
 //! Only agents know their entries, so each request is relayed through tunnels.
 
+mod named;
 mod relay;
 mod volumes;
 
@@ -33,6 +34,8 @@ impl Call<'_> {
         let view = self.view().await?;
         match route {
             TrashRoute::List => self.list_trash(&view).await,
+            TrashRoute::ListNamed => Ok(document(&self.named_volumes(&view))),
+            TrashRoute::RemoveNamed(name) => self.remove_named(&view, &name).await,
             TrashRoute::Preview => self.preview_removal(&view),
             TrashRoute::Archive(id) => {
                 let (agent, entry) = self.find_entry(&view, &id).await?;
@@ -73,7 +76,7 @@ impl Call<'_> {
 
     async fn list_trash(&self, view: &View) -> Outcome {
         let service = self.parameter("service");
-        let service = service.as_deref().map(service_id).transpose()?;
+        let service = service.as_deref().map(named::full_name);
         let found = self.entries(view).await?;
         let entries = found.entries.into_iter().map(|(_, entry)| entry);
         let is_wanted = |entry: &Entry| {
@@ -130,14 +133,15 @@ impl Call<'_> {
         }))
     }
 
-    async fn restore_entry(&self, view: &View, id: &str) -> Outcome {
-        let target: Target = self.json()?;
-        let (from, entry) = self.find_entry(view, id).await?;
-        self.may_read(&entry)?;
-        self.may_remove(&entry)?;
-        // Finding the entry can take seconds, in which the service may have changed.
-        let view = self.ask_for_view(shoal_master::Request::Read).await?;
-        let name = service_id(target.service.as_ref().unwrap_or(&entry.service))?;
+    /// The sized volume that a restore replaces.
+    fn stopped_instance(
+        &self,
+        view: &View,
+        name: &str,
+        index: Option<u32>,
+        path: &str,
+    ) -> Result<volumes::Destination, Box<Reply>> {
+        let name = service_id(name)?;
         allowed(self.caller.may_change(name.as_str()))?;
         let Some(service) = view.state.services.service(&name) else {
             let hint = "apply the service, scale it to 0, and restore again";
@@ -151,15 +155,28 @@ impl Call<'_> {
             &name,
             &service.spec,
         ))?;
-        let index = target.index.or(entry.index);
+        volumes::stopped(view, (&name, service), index, path)
+    }
+
+    async fn restore_entry(&self, view: &View, id: &str) -> Outcome {
+        let target: Target = self.json()?;
+        let (from, entry) = self.find_entry(view, id).await?;
+        self.may_read(&entry)?;
+        self.may_remove(&entry)?;
+        // Finding the entry can take seconds, in which the service may have changed.
+        let view = self.ask_for_view(shoal_master::Request::Read).await?;
+        let name = target.service.as_ref().unwrap_or(&entry.service);
         let path = target.path.unwrap_or(entry.path);
-        let to = volumes::stopped(&view, (&name, service), index, &path)?;
+        let to = match path == shoal_api::named::PATH {
+            true => self.idle_named(&view, name)?,
+            false => self.stopped_instance(&view, name, target.index.or(entry.index), &path)?,
+        };
         let relay = self.relay();
         patiently(async move {
             let installed = relay.restore((from, &entry.id), &to).await?;
             Ok(document(&Restored {
                 entry: entry.id,
-                service: name.to_string(),
+                service: to.volume.owner.service,
                 index: to.volume.owner.index,
                 path,
                 agent: to.agent_name,
@@ -188,7 +205,9 @@ fn service_id(text: &str) -> Result<ServiceId, Box<Reply>> {
 
 /// Runs an operation to its end, even if the caller disconnects. A slow one answers 200 early, sends
 /// newlines to keep the connection alive, and ends with its result or its error.
-async fn patiently(operation: impl Future<Output = Outcome> + Send + 'static) -> Outcome {
+pub(super) async fn patiently(
+    operation: impl Future<Output = Outcome> + Send + 'static,
+) -> Outcome {
     let mut running = tokio::spawn(operation);
     let crashed = |_| Err(Box::new(super::unexpected()));
     if let Ok(ended) = timeout(limits::TRASH_KEEPALIVE, &mut running).await {

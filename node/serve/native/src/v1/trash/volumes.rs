@@ -4,12 +4,14 @@ use http::StatusCode;
 use shoal_api::member::Member;
 use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceId};
+use shoal_builtin::services::transfers::Subject;
 use shoal_builtin::services::{HomeRow, ServiceRow, kept};
 use shoal_client::trash::{Fate, PreviewVolume};
 use shoal_http::reply::Reply;
 use shoal_master::View;
 use shoal_master::upgrade::Process;
 
+use super::super::volume_data::select::{agent_name, is_moving};
 use super::problem;
 
 /// The volume of a stopped instance on a connected agent.
@@ -45,7 +47,7 @@ pub(super) fn preview(view: &View, members: &[Member], service: &ServiceRow) -> 
                 .map(|volume| PreviewVolume {
                     index: services.index_of_home(home),
                     path: volume.path.to_string(),
-                    agent: agent_name(view, row.agent),
+                    agent: agent_name(&view.state, row.agent),
                     fate,
                 }),
         );
@@ -61,12 +63,16 @@ pub(super) fn stopped(
     path: &str,
 ) -> Result<Destination, Box<Reply>> {
     let (home, row) = home(view, (name, service), index)?;
+    if is_moving(&view.state, &Subject::Home(home)) {
+        let why = format!("a move or a restore of the volumes of {name} is in progress");
+        return Err(problem(StatusCode::CONFLICT, why, "wait until it ends"));
+    }
     if row.tenant.is_some() {
         let why = format!("the instance of {name} that uses this volume is still running");
         let hint = format!("stop it first: `shoal scale --wait {name} 0`");
         return Err(problem(StatusCode::CONFLICT, why, &hint));
     }
-    let agent_name = agent_name(view, row.agent);
+    let agent_name = agent_name(&view.state, row.agent);
     let agent = view.state.offers.agent(row.agent);
     let Some(agent) = agent.filter(|agent| agent.is_connected()) else {
         let why = format!("the volume's agent {agent_name} is not connected");
@@ -123,10 +129,3 @@ fn home(
     Err(problem(StatusCode::NOT_FOUND, why, &hint))
 }
 
-fn agent_name(view: &View, agent: AgentId) -> String {
-    let offers = &view.state.offers;
-    let up = offers.agent(agent).map(|row| &row.info.name);
-    let down = || offers.down_agents().find(|(id, _)| *id == agent);
-    let name = up.or_else(|| down().map(|(_, row)| &row.name));
-    name.map_or_else(|| agent.to_string(), ToString::to_string)
-}

@@ -1,0 +1,155 @@
+//! `/shoal/v1/volumes`: moves, snapshots, restores and archives of the volumes of services.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The prefix of the routes.
+pub const PATH: &str = "/shoal/v1/volumes";
+
+/// Selects the volumes of a service, or a named volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeSelector {
+    /// A service or a named volume.
+    pub name: String,
+    /// The instance index.
+    pub index: Option<u32>,
+}
+
+/// Starts a move. Repeating the request returns the move that is in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveVolumes {
+    /// A service or a named volume.
+    pub name: String,
+    /// The instance index. Required if several instances have volumes.
+    pub index: Option<u32>,
+    /// The name or id of the target agent.
+    pub to: String,
+    /// Accept an agent that the service's constraints exclude.
+    #[serde(default)]
+    pub ignore_constraints: bool,
+}
+
+/// Starts a restore from a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreVolumes {
+    /// A service or a named volume.
+    pub name: String,
+    /// The instance index. Required if several instances have volumes.
+    pub index: Option<u32>,
+    /// The id of the snapshot. Default: the newest.
+    pub snapshot: Option<String>,
+    /// The name or id of the target agent. Default: one that has room.
+    pub to: Option<String>,
+    /// Accept an agent that the service's constraints exclude.
+    #[serde(default)]
+    pub ignore_constraints: bool,
+    /// Confirms that the volumes' machine is off. Required unless its agent is marked as gone.
+    #[serde(default)]
+    pub machine_is_off: bool,
+    /// Accept that volumes which were added after the snapshot start empty.
+    #[serde(default)]
+    pub allow_empty: bool,
+    /// Only report what would be restored.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What a restore does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeRestore {
+    /// The snapshot. Later writes are lost.
+    pub snapshot: VolumeSnapshot,
+    /// The agent that has the volumes, unless it is marked as gone. Its machine must be off.
+    pub must_be_off: Option<String>,
+    /// The restore in progress. Absent in a dry run.
+    pub transfer: Option<VolumeTransfer>,
+}
+
+/// A move or a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeTransfer {
+    /// Unique in the cluster.
+    pub id: u64,
+    /// The service or named volume.
+    pub name: String,
+    /// The instance index.
+    pub index: Option<u32>,
+    /// The name of the source agent.
+    pub from: String,
+    /// The name of the target agent.
+    pub to: String,
+    /// The id of the snapshot, if this is a restore.
+    pub snapshot: Option<String>,
+    /// `copying`, `stopping`, `finishing`, `done`, `failed` or `cancelled`.
+    pub phase: String,
+    /// The bytes that the current pass has compared or sent.
+    pub copied_bytes: u64,
+    /// The size of the data, once it is known.
+    pub total_bytes: u64,
+    /// The latest failure. A transfer that has not ended retries.
+    pub error: Option<String>,
+    /// When it started, in seconds since 1970.
+    pub started: u64,
+    /// When it ended, in seconds since 1970.
+    pub ended: Option<u64>,
+    /// The time from the request to stop the service to the end of the transfer.
+    pub stopped_ms: Option<u64>,
+}
+
+/// The transfers that are in progress or have ended recently.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeTransferList {
+    /// Oldest first.
+    pub transfers: Vec<VolumeTransfer>,
+}
+
+/// A crash-consistent copy of volumes on another agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeSnapshot {
+    /// Unique in the cluster.
+    pub id: String,
+    /// The volumes, which were captured at one instant.
+    pub volumes: Vec<SnapshotVolume>,
+    /// The name of the agent that stores it.
+    pub agent: String,
+    /// Whether that agent is connected.
+    pub available: bool,
+    /// When it was taken, in seconds since 1970.
+    pub taken: u64,
+    /// Its age by the master's clock.
+    pub age_seconds: u64,
+    /// The size of the data.
+    pub size_bytes: u64,
+    /// How long the tasks that use the volumes were frozen.
+    pub frozen_ms: u64,
+}
+
+/// One volume in a snapshot or an archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotVolume {
+    /// The service or named volume.
+    pub name: String,
+    /// The instance index.
+    pub index: Option<u32>,
+    /// The volume's path in the sandbox, or `.` for a named volume.
+    pub path: String,
+}
+
+/// Snapshots of volumes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeSnapshotList {
+    /// Oldest first.
+    pub snapshots: Vec<VolumeSnapshot>,
+}
+
+/// The result of an import.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeImport {
+    /// The name of the volume's agent.
+    pub agent: String,
+    /// The trash entry that holds the volume's previous contents, unless it was empty.
+    pub replaced: Option<String>,
+}

@@ -1,0 +1,127 @@
+//! Lists named volumes, moves them to the trash, and finds the one that a restore replaces.
+
+use http::StatusCode;
+use shoal_api::AgentId;
+use shoal_api::trash::OwnedVolume;
+use shoal_builtin::ServicesCommand;
+use shoal_client::trash::Entry;
+use shoal_http::reply::Reply;
+use shoal_master::{Request, View};
+use shoal_serve_core::visibility;
+use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList};
+
+use super::super::volume_data::select::agent_name;
+use super::volumes::Destination;
+use super::{document, problem};
+use crate::v1::{Call, Outcome, agent_list, allowed, done};
+
+pub(super) fn full_name(text: &str) -> String {
+    format!("/{}", text.trim_matches('/'))
+}
+
+fn describe(view: &View, name: &str, agent: AgentId, used_by: Vec<String>) -> NamedVolume {
+    let offers = &view.state.offers;
+    let absent = if offers.is_down(agent) {
+        "down"
+    } else {
+        "gone"
+    };
+    NamedVolume {
+        name: name.to_owned(),
+        agent: agent_name(&view.state, agent),
+        agent_id: agent.to_string(),
+        agent_status: offers
+            .agent(agent)
+            .map_or(absent, agent_list::status)
+            .to_owned(),
+        used_by,
+    }
+}
+
+impl Call<'_> {
+    pub(super) fn named_volumes(&self, view: &View) -> NamedVolumeList {
+        let (state, sight) = (&view.state, self.sight());
+        let (named, mut users) = (&state.services.named, state.all_volume_users());
+        let sees =
+            |volume: OwnedVolume| volume.owner.users.iter().all(|it| sight.built_in(Some(it)));
+        let visible = named
+            .iter()
+            .filter(|(name, _)| sight.covers(name) && named.owned(name).is_some_and(sees));
+        let all = visible.map(|(name, binding)| {
+            let mut own = users.remove(name).unwrap_or_default();
+            own.services.retain(|id| {
+                state
+                    .services
+                    .service(id)
+                    .is_some_and(|row| sight.service(id, &row.spec))
+            });
+            own.jobs.retain(|job| {
+                state
+                    .jobs
+                    .job(job)
+                    .is_some_and(|row| visibility::sees(&sight, job, row))
+            });
+            let services = own.services.iter().map(ToString::to_string);
+            let used_by = services.chain(own.jobs.iter().map(ToString::to_string));
+            describe(view, name, binding.agent, used_by.collect())
+        });
+        NamedVolumeList {
+            named_volumes: all.collect(),
+        }
+    }
+
+    /// A volume that the caller may remove or replace, and its agent.
+    fn own_named(&self, view: &View, name: &str) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
+        allowed(self.caller.may_change(name))?;
+        let named = &view.state.services.named;
+        let Some((binding, volume)) = named.get(name).zip(named.owned(name)) else {
+            let hint =
+                "a named volume is created when its first user starts; `shoal volumes` lists them";
+            return Err(problem(
+                StatusCode::NOT_FOUND,
+                format!("volume {name} does not exist"),
+                hint,
+            ));
+        };
+        self.may_remove(&Entry {
+            users: volume.owner.users.clone(),
+            role: "*".to_owned(),
+            ..Entry::default()
+        })?;
+        Ok((binding.agent, volume))
+    }
+
+    pub(super) async fn remove_named(&self, view: &View, name: &str) -> Outcome {
+        let name = full_name(name);
+        let (agent, _) = self.own_named(view, &name)?;
+        let removed = describe(view, &name, agent, Vec::new());
+        let command = ServicesCommand::RemoveVolume(name);
+        done(&self.master.ask(Request::ChangeServices(command)).await)?;
+        Ok(document(&removed))
+    }
+
+    /// A volume that no task and no move uses.
+    pub(super) fn idle_named(&self, view: &View, name: &str) -> Result<Destination, Box<Reply>> {
+        let (state, name) = (&view.state, full_name(name));
+        let (agent, volume) = self.own_named(view, &name)?;
+        if !state.volume_tasks(&name).is_empty()
+            || state
+                .services
+                .named
+                .get(&name)
+                .is_some_and(|it| it.is_locked)
+        {
+            let hint = "scale its services to 0, and wait for its jobs and moves";
+            return Err(problem(
+                StatusCode::CONFLICT,
+                format!("volume {name} is in use"),
+                hint,
+            ));
+        }
+        Ok(Destination {
+            agent,
+            agent_name: agent_name(&view.state, agent),
+            volume,
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! Starts, lists and cancels moves and restores.
+
+use http::StatusCode;
+use shoal_builtin::services::ServicesCommand;
+use shoal_builtin::services::transfers::{self, Restore, Start, Subject, Transfer};
+use shoal_http::reply::{self, Reply};
+use shoal_master::{Request, State};
+use shoal_v1::volumes::{
+    MoveVolumes, RestoreVolumes, VolumeRestore, VolumeSelector, VolumeTransfer, VolumeTransferList,
+};
+
+use super::super::names::agent_named;
+use super::super::{Call, Outcome, done, listing, unexpected};
+use super::records::SnapshotRecord;
+use super::select::{self, agent_name, full_name};
+use super::{conflict, not_found};
+
+impl Call<'_> {
+    pub(super) async fn list_transfers(&self) -> Outcome {
+        let (view, sight) = (self.view().await?, self.sight());
+        let state = &view.state;
+        let mut all = Vec::from_iter(state.services.transfers.all());
+        all.retain(|it| select::is_visible(state, &sight, &it.name));
+        if let Some(name) = self.parameter("name").as_deref().map(full_name) {
+            let subjects = select::subjects(state, &name);
+            all.retain(|it| it.name == name || it.subjects().any(|own| subjects.contains(&own)));
+        }
+        all.sort_by_key(|it| it.id);
+        let transfers = all.into_iter().map(|it| describe(state, it)).collect();
+        Ok(listing(&view, &VolumeTransferList { transfers }))
+    }
+
+    pub(super) async fn move_volumes(&self) -> Outcome {
+        let wanted: MoveVolumes = self.json()?;
+        let state = self.volume_view().await?.state;
+        let subject = self.select_group(&state, &wanted.name, wanted.index)?;
+        let command = transfers::start(Start {
+            subject: subject.clone(),
+            to: agent_named(&state, &wanted.to)?,
+            ignore_constraints: wanted.ignore_constraints,
+            restore: None,
+        });
+        let transfer = self.change_transfer(&subject, command).await?;
+        Ok(reply::json(StatusCode::OK, &transfer))
+    }
+
+    pub(super) async fn cancel_transfer(&self) -> Outcome {
+        let VolumeSelector { name, index } = self.json()?;
+        let state = self.volume_view().await?.state;
+        let subject = self.select_group(&state, &name, index)?;
+        let Some(active) = state.services.transfers.running(&subject) else {
+            let why = format!("no move or restore of {} is in progress", full_name(&name));
+            return Err(conflict(why, "`shoal volumes moves` lists them"));
+        };
+        let transfer = self
+            .change_transfer(&subject, transfers::cancel(active.id))
+            .await?;
+        Ok(reply::json(StatusCode::OK, &transfer))
+    }
+
+    pub(super) async fn restore_volumes(&self) -> Outcome {
+        let wanted: RestoreVolumes = self.json()?;
+        let state = self.volume_view().await?.state;
+        let subject = self.select_group(&state, &wanted.name, wanted.index)?;
+        let agent = state.services.agent_of(&subject);
+        if let Some(agent) = agent.filter(|it| state.has_session(*it)) {
+            let why = format!(
+                "the volumes are not lost: agent {} is connected",
+                agent_name(&state, agent)
+            );
+            let hint = "to return to a snapshot, scale the service to 0, and pipe `shoal volumes export --snapshot` \
+                        into `shoal volumes import`";
+            return Err(conflict(why, hint));
+        }
+        let snapshot = choose_snapshot(&state, &subject, &wanted)?;
+        let active = state.services.transfers.running(&subject);
+        let to = match (&wanted.to, active) {
+            (Some(name), _) => agent_named(&state, name)?,
+            (None, Some(active)) => active.to(),
+            (None, None) => state
+                .choose_target(&subject)
+                .map_err(|why| conflict(why, "choose an agent with --to"))?,
+        };
+        let mut restore = VolumeRestore {
+            snapshot: snapshot.describe(&state),
+            must_be_off: agent.and_then(|it| select::known_agent(&state, it)),
+            transfer: None,
+        };
+        if !wanted.dry_run {
+            let command = transfers::start(Start {
+                subject: subject.clone(),
+                to,
+                ignore_constraints: wanted.ignore_constraints,
+                restore: Some(Restore {
+                    holder: snapshot.agent(),
+                    snapshot: snapshot.id,
+                    is_machine_off: wanted.machine_is_off,
+                }),
+            });
+            restore.transfer = Some(self.change_transfer(&subject, command).await?);
+        }
+        Ok(reply::json(StatusCode::OK, &restore))
+    }
+
+    async fn change_transfer(
+        &self,
+        subject: &Subject,
+        command: ServicesCommand,
+    ) -> Result<VolumeTransfer, Box<Reply>> {
+        done(&self.master.ask(Request::ChangeServices(command)).await)?;
+        let state = self.volume_view().await?.state;
+        let latest = state.services.transfers.latest(subject);
+        Ok(describe(&state, latest.ok_or_else(unexpected)?))
+    }
+}
+
+/// Never falls back to an older snapshot by itself while the agent of a newer one can return.
+fn choose_snapshot(
+    state: &State,
+    subject: &Subject,
+    wanted: &RestoreVolumes,
+) -> Result<SnapshotRecord, Box<Reply>> {
+    let name = full_name(&wanted.name);
+    let hint =
+        format!("`shoal volumes snapshots {name}` lists the snapshots, and --snapshot selects one");
+    let is_wanted = |it: &SnapshotRecord| match &wanted.snapshot {
+        Some(id) => it.id == *id,
+        None => {
+            select::known_agent(state, it.agent()).is_some()
+                && state.services.agent_of(subject) != Some(it.agent())
+        }
+    };
+    let mut all = SnapshotRecord::all(state).into_iter();
+    let Some(found) = all.rfind(|it| it.covers(subject) && is_wanted(it)) else {
+        let which = wanted.snapshot.as_deref().unwrap_or("on another agent");
+        return Err(not_found(
+            format!("the volumes of {name} have no snapshot {which:.200}"),
+            &hint,
+        ));
+    };
+    if !state.has_session(found.agent()) {
+        let holder = agent_name(state, found.agent());
+        let why = format!(
+            "snapshot {} is on agent {holder}, which is not connected",
+            found.id
+        );
+        return Err(conflict(why, &hint));
+    }
+    let group = state.moves_with(subject);
+    let missing = Vec::from_iter(group.iter().flat_map(|it| missing(state, it, &found)));
+    if !missing.is_empty() && !wanted.allow_empty {
+        let why = format!(
+            "snapshot {} lacks these volumes: {}",
+            found.id,
+            missing.join(", ")
+        );
+        return Err(conflict(
+            why,
+            "--allow-empty restores the others, and starts these empty",
+        ));
+    }
+    Ok(found)
+}
+
+/// The volumes of a subject that a snapshot lacks.
+fn missing(state: &State, subject: &Subject, snapshot: &SnapshotRecord) -> Vec<String> {
+    match subject {
+        Subject::Named(name) => Vec::from_iter((!snapshot.covers(subject)).then(|| name.clone())),
+        Subject::Home(home) => {
+            let has = |path: &String| {
+                snapshot
+                    .parts
+                    .iter()
+                    .any(|it| it.subject == subject.key() && it.path == *path)
+            };
+            let service = state.services.service_of(*home).into_iter();
+            let volumes = service.flat_map(|(_, row)| &row.spec.holding.volumes);
+            volumes
+                .map(|it| it.path.to_string())
+                .filter(|it| !has(it))
+                .collect()
+        }
+    }
+}
+
+fn describe(state: &State, transfer: &Transfer) -> VolumeTransfer {
+    let stopped = transfer.stopped().zip(transfer.ended());
+    VolumeTransfer {
+        id: transfer.id,
+        name: transfer.name.clone(),
+        index: transfer.index,
+        from: agent_name(state, transfer.from()),
+        to: agent_name(state, transfer.to()),
+        snapshot: transfer.snapshot.clone(),
+        phase: transfer.phase().as_str().to_owned(),
+        copied_bytes: transfer.copied_bytes,
+        total_bytes: transfer.total_bytes,
+        error: transfer.error.clone(),
+        started: transfer.started().as_seconds() as u64,
+        ended: transfer.ended().map(|it| it.as_seconds() as u64),
+        stopped_ms: stopped
+            .map(|(from, to)| ((to.as_seconds() - from.as_seconds()) * 1000.0) as u64),
+    }
+}
