@@ -123,6 +123,12 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal token create prometheus --role metrics --no-expiry",
         ],
     ),
+    (
+        &["team", "set"],
+        &["shoal team set /shop --roles shop --max-priority 10 --kv-quota 8MiB"],
+    ),
+    (&["team", "list"], &["shoal team list"]),
+    (&["team", "remove"], &["shoal team remove /shop"]),
     (&["token", "list"], &["shoal token list"]),
     (&["token", "revoke"], &["shoal token revoke ci"]),
     (&["token", "whoami"], &["shoal token whoami"]),
@@ -437,7 +443,28 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["unreserve"],
         &["shoal unreserve --role web AGENT disk:1000"],
     ),
+    (
+        &["volumes", "move"],
+        &[
+            "shoal volumes move db --to agent2",
+            "shoal volumes move db --cancel",
+        ],
+    ),
+    (&["volumes", "moves"], &["shoal volumes moves db"]),
+    (&["volumes", "snapshot"], &["shoal volumes snapshot db"]),
+    (&["volumes", "snapshots"], &["shoal volumes snapshots db"]),
+    (
+        &["volumes", "delete-snapshot"],
+        &["shoal volumes delete-snapshot 5f0c1d9e77ab"],
+    ),
+    (&["volumes", "restore"], &["shoal volumes restore db"]),
+    (&["volumes", "export"], &["shoal volumes export db db.tar"]),
+    (&["volumes", "import"], &["shoal volumes import db db.tar"]),
     (&["volumes", "list"], &["shoal volumes list -o json"]),
+    (
+        &["volumes", "remove"],
+        &["shoal volumes remove shop/pgdata"],
+    ),
     (
         &["volumes", "create"],
         &["shoal volumes create --role web --size 500 AGENT VOLUME"],

@@ -62,3 +62,7 @@ pub const LANE_CACHE_BYTES: u64 = 1024 * 1024;
 pub const LISTED_SITES: usize = 10;
 /// The interval at which `--wait` polls a rollout across sites. Ours.
 pub const SITE_ROLLOUT_POLL: Duration = Duration::from_millis(250);
+/// How often `shoal volumes move` and `restore` ask for their progress. Ours.
+pub const TRANSFER_POLL: Duration = Duration::from_millis(250);
+/// How long they wait for a leader before they give up following. Ours.
+pub const TRANSFER_OUTAGE: Duration = Duration::from_secs(60);

@@ -27,6 +27,14 @@ pub enum VolumesCommand {
     Create(CreateVolumeFlags),
     /// Destroy an unused persistent volume and its data.
     Destroy(DestroyVolumeFlags),
+    /// The subcommands that copy data.
+    #[command(flatten)]
+    Data(crate::volumes::DataCommand),
+    /// Move an unused named volume to the trash.
+    Remove {
+        /// The volume's full name, such as shop/pgdata.
+        volume: String,
+    },
 }
 
 /// `shoal volumes create`.

@@ -11,9 +11,9 @@ use shoal_mesos::resources::to_json;
 use shoal_v1::agents::{self, AgentList, AgentVolume};
 
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, text_at};
+use crate::output::{ColumnOf, OutputForm, optional, printable, table, text_at};
 use crate::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
-use crate::response;
+use crate::{named_volumes, response};
 
 /// `shoal reserve`.
 ///
@@ -110,13 +110,23 @@ pub fn volumes(
     match command {
         None | Some(VolumesCommand::List) => list(client, form),
         Some(VolumesCommand::Create(flags)) => create(client, form, flags),
+        Some(VolumesCommand::Data(command)) => crate::volumes::run(client, form, command),
         Some(VolumesCommand::Destroy(flags)) => destroy(client, form, flags),
+        Some(VolumesCommand::Remove { volume }) => named_volumes::remove(client, form, volume),
     }
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let document = client.get(&format!("{}?volumes=true", agents::PATH))?;
-    let list: AgentList = response::read(&document)?;
+    let named = named_volumes::list(client)?;
+    let (document, sized) = match client.get(&format!("{}?volumes=true", agents::PATH)) {
+        // A token with a prefix cannot list agents.
+        Err(failure) if failure.error.contains(" is limited to /") => {
+            (json!({ "volumes": [] }), None)
+        }
+        answer => {
+            answer.and_then(|it| response::read(&it).map(|list: AgentList| (it, list.volumes)))?
+        }
+    };
     let column = |heading, cell| ColumnOf::<AgentVolume> { heading, cell };
     let columns = [
         column("VOLUME", |row| row.volume.clone()),
@@ -127,8 +137,12 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
         column("PATH", |row| row.path.clone()),
         column("SHARED", |row| row.shared.to_string()),
     ];
-    let document = json!({ "volumes": document["volumes"] });
-    print_rows(form, &document, &list.volumes.unwrap_or_default(), &columns)
+    let document = json!({ "volumes": document["volumes"], "named_volumes": named });
+    let sized = sized.unwrap_or_default();
+    let mut tables =
+        Vec::from_iter((!sized.is_empty() || named.is_empty()).then(|| table(&sized, &columns)));
+    tables.extend((!named.is_empty()).then(|| table(&named, &named_volumes::COLUMNS)));
+    confirm(form, &document, &tables.join("\n"))
 }
 
 fn create(client: &Client, form: OutputForm, flags: &CreateVolumeFlags) -> Result<(), Failure> {

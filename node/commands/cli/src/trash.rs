@@ -5,21 +5,18 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_trash::archive;
-use shoal_v1::responses::SlowResult;
 
 use crate::ask;
 use crate::list::confirm;
 use crate::output::{
     ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, printable, say,
 };
-use crate::response::{parse, to_json};
+use crate::response::{parse, parse_slow, to_json};
 use crate::top::size;
 
 /// `shoal trash`.
@@ -190,10 +187,12 @@ fn restore(client: &Client, form: OutputForm, flags: &RestoreFlags) -> Result<()
     let path = format!("{PATH}/{}/restore", encode(&flags.entry));
     let done: Restored = parse_slow(client.post(&path, &to_json(&target))?)?;
     let index = done.index.map(|index| format!(" instance {index}"));
+    let is_sized = done.path != shoal_api::named::PATH;
+    let volume = is_sized.then(|| format!("{} of ", printable(&done.path)));
     let mut text = format!(
-        "restored {} into volume {} of {}{} on {}\n",
+        "restored {} into volume {}{}{} on {}\n",
         done.entry,
-        printable(&done.path),
+        volume.unwrap_or_default(),
         done.service,
         index.unwrap_or_default(),
         done.agent
@@ -280,13 +279,5 @@ fn purge(client: &Client, form: OutputForm, flags: &PurgeFlags) -> Result<(), Fa
             purged: entries,
             unreachable,
         })),
-    }
-}
-
-/// A slow operation reports its error in the body of a successful response.
-fn parse_slow<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    match parse(document)? {
-        SlowResult::Done(result) => Ok(result),
-        SlowResult::Failed(body) => Err(Failure::new(Exit::Failed, body.error, body.hint)),
     }
 }

@@ -1,0 +1,226 @@
+//! `shoal volumes move`, `moves` and `restore`.
+
+use std::io::{self, IsTerminal as _};
+use std::time::Instant;
+
+use clap::Args;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_v1::volumes::{
+    MoveVolumes, RestoreVolumes, VolumeRestore, VolumeTransfer, VolumeTransferList,
+};
+
+use super::{NameFilter, Selection, bytes, route};
+use crate::ask;
+use crate::limits::{TRANSFER_OUTAGE, TRANSFER_POLL};
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say};
+use crate::response::{parse, to_json};
+use crate::status::span;
+
+/// `shoal volumes move`.
+#[derive(Clone, Debug, Args)]
+pub struct MoveFlags {
+    #[command(flatten)]
+    selection: Selection,
+    /// The target agent, by name or id. Repeat the command to follow a move in progress.
+    #[arg(long, value_name = "AGENT", required_unless_present = "cancel")]
+    to: Option<String>,
+    /// Cancel the move or restore in progress. The volumes stay where they are.
+    #[arg(long)]
+    cancel: bool,
+    #[command(flatten)]
+    options: TransferOptions,
+}
+
+/// `shoal volumes restore`.
+#[derive(Clone, Debug, Args)]
+pub struct RestoreFlags {
+    #[command(flatten)]
+    selection: Selection,
+    /// The id from `shoal volumes snapshots`; the newest by default.
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<String>,
+    /// The target agent, by name or id; by default, one that has room.
+    #[arg(long, value_name = "AGENT")]
+    to: Option<String>,
+    /// Confirm that the volumes' machine is off. Not needed after `shoal gone`.
+    #[arg(long)]
+    machine_is_off: bool,
+    /// Accept that volumes which were added after the snapshot start empty.
+    #[arg(long)]
+    allow_empty: bool,
+    #[command(flatten)]
+    options: TransferOptions,
+}
+
+#[derive(Clone, Debug, Args)]
+struct TransferOptions {
+    /// Accept a target that the service's constraints exclude, in order to change them afterwards.
+    #[arg(long)]
+    ignore_constraints: bool,
+    /// Return once the copy has started.
+    #[arg(long)]
+    detach: bool,
+}
+
+const COLUMNS: [ColumnOf<VolumeTransfer>; 6] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("INDEX", |row| optional(row.index)),
+    ColumnOf::new("KIND", |row| kind(row).to_owned()),
+    ColumnOf::new("FROM", |row| {
+        row.snapshot.as_ref().unwrap_or(&row.from).clone()
+    }),
+    ColumnOf::new("TO", |row| row.to.clone()),
+    ColumnOf::new("STATUS", progress),
+];
+
+fn kind(transfer: &VolumeTransfer) -> &'static str {
+    transfer.snapshot.as_ref().map_or("move", |_| "restore")
+}
+
+fn progress(transfer: &VolumeTransfer) -> String {
+    let mut text = transfer.phase.clone();
+    if transfer.total_bytes > 0 && transfer.ended.is_none() && text != "stopping" {
+        text += &format!(
+            ": {} of {}",
+            bytes(transfer.copied_bytes),
+            bytes(transfer.total_bytes)
+        );
+    }
+    if let Some(error) = transfer.error.as_ref().filter(|_| transfer.phase != "done") {
+        text += &format!(" (last error: {})", printable(error));
+    }
+    text
+}
+
+fn fetch(client: &Client, name: Option<&str>) -> Result<VolumeTransferList, Failure> {
+    parse(client.get(&route("transfers", &[("name", name)]))?)
+}
+
+pub(super) fn list(client: &Client, form: OutputForm, filter: &NameFilter) -> Result<(), Failure> {
+    let list = fetch(client, filter.name.as_deref())?;
+    print_rows(form, &to_json(&list), &list.transfers, &COLUMNS)
+}
+
+pub(super) fn start_move(
+    client: &Client,
+    form: OutputForm,
+    flags: &MoveFlags,
+) -> Result<(), Failure> {
+    let selector = flags.selection.selector();
+    let Some(to) = flags.to.clone().filter(|_| !flags.cancel) else {
+        let it: VolumeTransfer = parse(client.post(&route("cancel", &[]), &to_json(&selector))?)?;
+        let line = format!("cancelled the {} of {} to {}\n", kind(&it), it.name, it.to);
+        return confirm(form, &to_json(&it), &line);
+    };
+    let wanted = MoveVolumes {
+        name: selector.name,
+        index: selector.index,
+        to,
+        ignore_constraints: flags.options.ignore_constraints,
+    };
+    let started = parse(client.post(&route("move", &[]), &to_json(&wanted))?)?;
+    finish(client, form, started, &flags.options)
+}
+
+pub(super) fn restore(
+    client: &Client,
+    form: OutputForm,
+    flags: &RestoreFlags,
+) -> Result<(), Failure> {
+    let send = |wanted: &RestoreVolumes| {
+        parse::<VolumeRestore>(client.post(&route("restore", &[]), &to_json(wanted))?)
+    };
+    let mut wanted = RestoreVolumes {
+        name: flags.selection.name.clone(),
+        index: flags.selection.index,
+        snapshot: flags.snapshot.clone(),
+        to: flags.to.clone(),
+        ignore_constraints: flags.options.ignore_constraints,
+        machine_is_off: flags.machine_is_off,
+        allow_empty: flags.allow_empty,
+        dry_run: true,
+    };
+    let plan = send(&wanted)?;
+    let (id, age) = (plan.snapshot.id, span(plan.snapshot.age_seconds as f64));
+    say(format_args!(
+        "snapshot {id} is {age} old; later writes will not be restored"
+    ));
+    if let Some(agent) = plan.must_be_off.filter(|_| !flags.machine_is_off) {
+        let risk = format!("agent {agent} is disconnected, but may still run the service");
+        if !io::stdin().is_terminal() {
+            let hint = format!(
+                "switch its machine off and pass --machine-is-off, or run `shoal gone {agent}`"
+            );
+            return Err(Failure::new(Exit::Usage, risk, hint));
+        }
+        ask::ask(&format!("{risk}. If its machine is off, type off: "), "off")?;
+        wanted.machine_is_off = true;
+    }
+    (wanted.snapshot, wanted.dry_run) = (Some(id), false);
+    let started = send(&wanted)?.transfer.ok_or_else(unlisted)?;
+    finish(client, form, started, &flags.options)
+}
+
+fn finish(
+    client: &Client,
+    form: OutputForm,
+    started: VolumeTransfer,
+    options: &TransferOptions,
+) -> Result<(), Failure> {
+    let VolumeTransfer { name, from, to, .. } = &started;
+    let what = format!("the {} of {name} to {to}", kind(&started));
+    if options.detach {
+        let line = format!("started {what}; `shoal volumes moves` shows its progress\n");
+        return confirm(form, &to_json(&started), &line);
+    }
+    say(format_args!(
+        "following {what}; it continues if you interrupt this command"
+    ));
+    let ended = follow(client, started.clone())?;
+    let line = match &ended.snapshot {
+        _ if ended.phase != "done" => {
+            let why = format!("{what} did not complete: {}", progress(&ended));
+            return Err(Failure::new(
+                Exit::Failed,
+                why,
+                "the original data is unchanged",
+            ));
+        }
+        Some(id) => format!("restored {name} on {to} from snapshot {id}\n"),
+        None => {
+            let seconds = ended.stopped_ms.unwrap_or_default() as f64 / 1000.0;
+            format!(
+                "moved {name} to {to}; the switch took {seconds:.1}s, and the copy on {from} goes to the trash\n"
+            )
+        }
+    };
+    confirm(form, &to_json(&ended), &line)
+}
+
+/// Prints each change until the transfer ends. It outlasts a change of the leader.
+fn follow(client: &Client, mut transfer: VolumeTransfer) -> Result<VolumeTransfer, Failure> {
+    let (mut shown, mut answered) = (String::new(), Instant::now());
+    while transfer.ended.is_none() {
+        if std::mem::replace(&mut shown, progress(&transfer)) != shown {
+            say(&shown);
+        }
+        std::thread::sleep(TRANSFER_POLL);
+        match fetch(client, Some(&transfer.name)) {
+            Ok(list) => {
+                let own = list.transfers.into_iter().find(|it| it.id == transfer.id);
+                (transfer, answered) = (own.ok_or_else(unlisted)?, Instant::now());
+            }
+            Err(failure)
+                if failure.exit == Exit::NoMaster && answered.elapsed() < TRANSFER_OUTAGE => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(transfer)
+}
+
+fn unlisted() -> Failure {
+    let hint = "`shoal volumes` shows where the volumes are";
+    Failure::new(Exit::Failed, "the master does not list the transfer", hint)
+}
