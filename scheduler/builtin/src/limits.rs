@@ -139,3 +139,24 @@ pub const SITE_JOB_HOLDERS: usize = 3;
 pub const CLOCK_JUMP: std::time::Duration = std::time::Duration::from_secs(600);
 /// Periods without a run that are remembered for each job, to recognize a corrected clock. More: the oldest is dropped. Ours.
 pub const JOB_GAPS: usize = 8;
+/// Agents that prefetch for an update because a replacement would fit there. Others download when one starts. Ours.
+pub const PREFETCH_SPARE_AGENTS: usize = 32;
+/// Earlier versions of a secret that a rotating service can return to. A further one replaces the newest. Ours.
+pub const SECRET_FALLBACKS: usize = 8;
+
+/// Named volumes in a cluster. At the limit, a task that needs a new one waits.
+pub const NAMED_VOLUMES: usize = 10_000;
+
+/// Moves and restores of volumes that run at once; another one is refused. Ours.
+pub const TRANSFERS: usize = 32;
+/// Ended transfers retained; at the limit, the oldest is evicted. Ours.
+pub const ENDED_TRANSFERS: usize = 64;
+/// Failed passes after which a transfer fails. Ours.
+pub const TRANSFER_FAILURES: u32 = 10;
+/// How often a move may stop its service before it fails. Ours.
+pub const TRANSFER_CUTOVERS: u32 = 3;
+/// Characters of an error that a transfer stores; the rest is dropped. Ours.
+pub const TRANSFER_ERROR_CHARS: usize = 500;
+/// Old copies of volumes that wait for their agent. At the limit, those on removed agents are forgotten, and then
+/// transfers are refused. Ours.
+pub const SUPERSEDED_COPIES: usize = 256;

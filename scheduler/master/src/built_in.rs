@@ -72,6 +72,7 @@ impl Join<'_> {
             for key in launched {
                 self.place_claimed(claims, &key.task, agent);
             }
+            self.bind_volumes(launched);
         }
     }
 
@@ -124,6 +125,12 @@ impl Join<'_> {
     }
 
     pub(crate) fn apply_services(&mut self, command: ServicesCommand) -> Outcome {
+        if let ServicesCommand::Transfer(command) = command {
+            return self.apply_transfer(command.0);
+        }
+        if let ServicesCommand::RemoveVolume(name) = command {
+            return Outcome::Deployed(self.remove_named_volume(name));
+        }
         if level1::counts_instances(self.header.level()) && brings_any(&command) {
             return self.apply_and_resize(command);
         }
@@ -236,11 +243,13 @@ impl Join<'_> {
                 if let Effect::AgentChanged { agent } | Effect::AgentGone { agent, .. } = effect {
                     let agent = *agent;
                     self.follow_homes(agent);
+                    self.follow_lost_machine(agent);
                     self.forget_drain(agent);
                     self.forget_removed(agent);
                 } else if let Effect::SessionChanged { agent } = effect {
                     let agent = *agent;
                     self.follow_address(agent);
+                    self.follow_returned_machine(agent);
                     quiet.extend(self.take_report(agent));
                 } else if let Effect::Notice {
                     framework, notice, ..
@@ -263,6 +272,7 @@ impl Join<'_> {
                 }
             }
             self.finish_reports(std::mem::take(&mut quiet), &mut touched);
+            self.follow_transfers();
             if at < self.applied.effects.len() {
                 continue;
             }
@@ -272,6 +282,9 @@ impl Join<'_> {
             }
             // Once for all that was heard of a service, as it looks at each of its instances.
             let Some(service) = touched.pop_first() else {
+                if self.run_gate_jobs() {
+                    continue;
+                }
                 return;
             };
             self.change_services(|services, now, out| services.settle(service, now, out));

@@ -67,6 +67,9 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::MakeRoom(_)
         | ServicesCommand::SyncAgents(_)
         | ServicesCommand::SetDark(_)
+        | ServicesCommand::Transfer(_)
+        | ServicesCommand::RemoveVolume(_)
+        | ServicesCommand::Prefetched(_)
         | ServicesCommand::ChangeIndexes { .. }
         | ServicesCommand::VolumeTrashed { .. }
         | ServicesCommand::Tick => false,

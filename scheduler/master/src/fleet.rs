@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::call::FrameworkUpdate;
 use shoal_api::constraint::OfferConstraints;
 use shoal_api::{AgentId, AgentInfo, Capability, FormatLevel, InstanceId, Resources, TaskKey};
-use shoal_builtin::services::{Consequence, Context};
+use shoal_builtin::services::{Consequence, Context, NamedVolumes};
 use shoal_builtin::{Fleet, Services};
 use shoal_offers::{Offers, OffersCommand};
 
@@ -23,6 +23,7 @@ use crate::{level1, level2};
 #[derive(Clone, Copy, Debug)]
 pub struct Agents<'a> {
     offers: &'a Offers,
+    volumes: &'a NamedVolumes,
     home_region: Option<&'a str>,
     level: FormatLevel,
 }
@@ -85,6 +86,10 @@ impl Fleet for Agents<'_> {
             && (self.offers.agents()).all(|(_, row)| *row.info.http.host != *value)
     }
 
+    fn volumes(&self) -> Option<&NamedVolumes> {
+        Some(self.volumes)
+    }
+
     fn home_region(&self) -> Option<&str> {
         self.home_region
     }
@@ -95,6 +100,7 @@ impl State {
     pub fn fleet(&self) -> Agents<'_> {
         Agents {
             offers: &self.offers,
+            volumes: &self.services.named,
             home_region: self.charter.region(),
             level: self.level(),
         }
@@ -108,7 +114,9 @@ impl Join<'_> {
         change: impl FnOnce(&mut Services, Context<'_>, &mut Vec<Consequence>) -> R,
     ) -> R {
         let (now, mut consequences) = (self.moment(), Vec::new());
+        let volumes = &self.state.services.named.clone();
         let fleet = Agents {
+            volumes,
             offers: &self.state.offers,
             home_region: self.state.charter.region(),
             level: self.header.level(),
@@ -120,6 +128,22 @@ impl Join<'_> {
         );
         self.follow_up(consequences);
         result
+    }
+
+    /// Runs the jobs that deployments wait for. Returns whether a deployment has continued or failed.
+    pub(crate) fn run_gate_jobs(&mut self) -> bool {
+        let (now, mut consequences) = (self.moment(), Vec::new());
+        let volumes = &self.state.services.named.clone();
+        let fleet = Agents {
+            volumes,
+            offers: &self.state.offers,
+            home_region: self.state.charter.region(),
+            level: self.header.level(),
+        };
+        let (services, jobs) = (&mut self.state.services, &mut self.state.jobs);
+        let has_acted = services.run_gate_jobs(jobs, now.with(&fleet), &mut consequences);
+        self.follow_up(consequences);
+        has_acted
     }
 
     /// Updates the address of the instances on an agent whose session changed.

@@ -34,6 +34,9 @@ impl LedgerCommand {
                 .map(batch::Step::required_level)
                 .fold(FormatLevel(3), Ord::max),
             LedgerCommand::LevelRaised(level) => *level,
+            LedgerCommand::Drains(crate::drains::DrainCommand::Start(_, it)) if it.move_volumes => {
+                FormatLevel(3)
+            }
             LedgerCommand::Drains(_)
             | LedgerCommand::Kv(_)
             | LedgerCommand::Records(_)
@@ -153,6 +156,8 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::Measured(..)
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
         ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
+        ServicesCommand::Prefetched(_) => FormatLevel(3),
+        ServicesCommand::Transfer(_) | ServicesCommand::RemoveVolume(_) => FormatLevel(3),
         ServicesCommand::VolumeTrashed { .. } | ServicesCommand::SetDark(_) => FormatLevel(2),
     }
 }

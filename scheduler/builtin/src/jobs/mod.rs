@@ -22,7 +22,7 @@ mod rewind;
 mod row;
 pub mod site;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod waves;
 mod write;
 

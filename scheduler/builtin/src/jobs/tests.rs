@@ -29,11 +29,11 @@ fn at(text: &str) -> Timestamp {
     text.parse().unwrap()
 }
 
-fn name(text: &str) -> JobName {
+pub(crate) fn name(text: &str) -> JobName {
     JobName::new(text).unwrap()
 }
 
-fn every(seconds: u64, times: Option<u32>) -> Trigger {
+pub(crate) fn every(seconds: u64, times: Option<u32>) -> Trigger {
     Trigger::Schedule(Schedule {
         first: at("2026-01-01T00:00:00Z"),
         times,
@@ -47,7 +47,7 @@ fn every(seconds: u64, times: Option<u32>) -> Trigger {
     })
 }
 
-fn spec(trigger: Trigger) -> JobSpec {
+pub(crate) fn spec(trigger: Trigger) -> JobSpec {
     JobSpec {
         task: TaskTemplate {
             command: Command::Shell(Arc::from("true")),

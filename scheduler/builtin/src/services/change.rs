@@ -12,7 +12,7 @@ use super::partial::Reach;
 use super::row::{Action, ActionKind, Due, Named, RootRow};
 use super::{
     Consequence, Context, Counter, Delay, DeploymentRow, Done, Goal, GroupChange, Others, Pace,
-    Scale, ServiceChange, ServiceRow, Services, Story, Turn, VersionRow, Wanted, homes, level2,
+    Scale, ServiceChange, ServiceRow, Services, Story, Turn, VersionRow, Wanted, level2, resize,
 };
 use crate::limits::{
     DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICE_VERSIONS,
@@ -73,6 +73,10 @@ impl Services {
         self.count(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
         self.check_site_sizes(&changes)?;
+        if undoes.is_none() {
+            self.check_volumes(&changes, now)?;
+            (changes.iter()).try_for_each(|it| self.check_constraints(it, now))?;
+        }
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
@@ -172,7 +176,7 @@ impl Services {
             }
             if let (Some(row), Some(spec)) = (row, change.wanted.spec())
                 && (row.spec.is_resident() || spec.is_resident())
-                && !homes::can_follow(&row.spec, spec, level)
+                && !resize::can_follow(&row.spec, spec, level)
             {
                 return Err(ServiceRefusal::Resident(change.service.clone()));
             }
@@ -234,6 +238,7 @@ impl Services {
             if let (Wanted::Nothing, Some(row)) = (&change.wanted, self.service(&change.service)) {
                 self.label_for_trash(row.number, now.level);
             }
+            self.release_homes(&change, now.level, out);
             self.write_change((version, now.level), change, layer, &mut actions, out);
             self.update_history(&id, *now);
         }
@@ -421,6 +426,7 @@ impl Services {
             (told, std::mem::take(&mut row.before))
         });
         let Some((told, touched)) = told else { return };
+        self.drop_gates(deployment);
         for (service, _) in &touched {
             self.services
                 .update(service, |row| row.goal.pace = Pace::Held);
@@ -531,6 +537,7 @@ impl Services {
         });
         let Some((began, told)) = told else { return };
         out.push(told);
+        self.drop_gates(DeploymentId(number));
         let until = began + DEPLOYMENT_SHOWN;
         match until <= now.time {
             true => self.forget_done(number),

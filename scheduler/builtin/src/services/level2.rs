@@ -42,3 +42,13 @@ pub(super) fn fixes_containers(level: FormatLevel) -> bool {
 pub(super) fn ignores_shutdowns(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether a deployment waits neither for downloads nor for jobs.
+pub(super) fn has_no_gates(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
+
+/// Whether volumes never move, so that an update may have constraints that exclude their agent.
+pub(super) fn lacks_transfers(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

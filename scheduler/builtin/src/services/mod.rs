@@ -15,6 +15,7 @@ mod disks;
 mod eligible;
 mod events;
 mod forecast;
+mod gates;
 mod groups;
 mod health;
 mod history;
@@ -23,6 +24,7 @@ mod index;
 mod level1;
 pub mod level2;
 mod migrate;
+mod named;
 mod networks;
 mod observe;
 mod orphans;
@@ -34,16 +36,19 @@ mod preemption;
 mod rebalance;
 mod recovery;
 mod reserved;
+mod resize;
 mod rolling;
 mod rollout;
 mod row;
 mod scale;
+mod secret_fallback;
 mod settle;
 mod site;
 mod steps;
 mod system;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod transfers;
 mod trash;
 mod trial;
 mod unknown;
@@ -70,12 +75,14 @@ pub use eligible::obstacles;
 pub(crate) use eligible::supports_level;
 pub use events::{Heard, News, Part, Story, Turn};
 pub use forecast::{Forecast, NoPlacement};
+pub use gates::{Download, Prefetch, Prefetched, Recipient, downloads, job_named};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
 pub use history::Revision;
 pub(crate) use homes::needs as needs_with_volumes;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
 pub use migrate::MigrationEvent;
+pub use named::NamedVolumes;
 pub use observe::Seen;
 pub use orphans::Orphan;
 use partial::Reach;
@@ -93,6 +100,7 @@ pub use row::{
 };
 use row::{Count, Due, Mark, Named, RootRow};
 pub use scale::{Leaning, Measurement, Resized, ScaleRow};
+pub use secret_fallback::{SecretFallback, secrets_of};
 pub use site::Standby;
 pub use trash::TrashMoves;
 pub use unknown::Unmanaged;
@@ -160,6 +168,12 @@ pub enum ServicesCommand {
     },
     /// For each of these services, by its number, whether its site is dark.
     SetDark(Vec<(u64, bool)>),
+    /// Agents have downloaded what an update needs, or one has failed to.
+    Prefetched(shoal_ledger::Proto<Prefetched>),
+    /// Move an unused named volume to the trash.
+    RemoveVolume(String),
+    /// Starts or advances a move or a restore of volumes.
+    Transfer(shoal_ledger::Proto<transfers::TransferCommand>),
 }
 
 /// What somebody wants of one service.
@@ -314,9 +328,15 @@ pub struct Services {
     indexes: IndexTables,
     /// The volumes of removed services that are on their way to a trash.
     pub trash: TrashMoves,
+    /// The moves and restores of volumes.
+    pub transfers: transfers::Transfers,
+    /// The named volumes.
+    pub named: NamedVolumes,
     recovery: Recovery,
     /// The services that are paused because their site is dark.
     dark: Table<u64, Mark>,
+    gates: gates::Gates,
+    gate_runs: gates::GateRuns,
 }
 
 impl Default for Services {
@@ -338,7 +358,11 @@ impl Default for Services {
             homes: Table::new(section(13)),
             indexes: IndexTables::default(),
             trash: TrashMoves::default(),
+            transfers: transfers::Transfers::default(),
+            named: NamedVolumes::default(),
             recovery: Recovery::default(),
+            gates: Table::new(section(39)),
+            gate_runs: Table::new(section(40)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
         }
     }
@@ -547,6 +571,12 @@ impl Services {
                 self.trash.confirm(agent, volume);
                 Ok(None)
             }
+            ServicesCommand::Prefetched(result) => {
+                self.prefetched(result.0, now, out);
+                Ok(None)
+            }
+            ServicesCommand::RemoveVolume(name) => self.remove_named(&name).map(|()| None),
+            ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out).map(|()| None),
             ServicesCommand::Tick => {
                 self.tick(now, out);
                 Ok(None)
@@ -617,8 +647,12 @@ impl Module for Services {
             .with(self.homes.hash())
             .with(self.indexes.hash())
             .with(self.trash.hash())
+            .with(self.transfers.hash())
+            .with(self.named.hash())
             .with(self.recovery.hash())
             .with(self.dark.hash())
+            .with(self.gates.hash())
+            .with(self.gate_runs.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -645,6 +679,10 @@ impl Module for Services {
         }
         self.recovery.write(writer);
         self.dark.write_unless_empty(VERSION, writer);
+        self.transfers.write(writer);
+        self.named.write(writer);
+        self.gates.write_unless_empty(1, writer);
+        self.gate_runs.write_unless_empty(1, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -677,7 +715,11 @@ impl Module for Services {
             homes: Table::read(section(13), VERSION, snapshot)?,
             indexes: IndexTables::read(snapshot)?,
             trash: TrashMoves::read(snapshot)?,
+            transfers: transfers::Transfers::read(snapshot)?,
+            named: NamedVolumes::read(snapshot)?,
             recovery: Recovery::read(snapshot)?,
+            gates: Table::read_or_empty(section(39), 1, snapshot)?,
+            gate_runs: Table::read_or_empty(section(40), 1, snapshot)?,
             dark: Services::default().dark.filled(VERSION, snapshot)?,
         })
     }
@@ -729,6 +771,12 @@ impl Module for Services {
         let mut tenants = self.homes.iter().filter_map(|(_, row)| row.tenant);
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
+        }
+        if let Some(deployment) = self.stray_gate() {
+            return violation(
+                "gates belong to running deployments",
+                format!("{deployment}"),
+            );
         }
         match self.stray_index_row() {
             Some(owner) => violation("index rows have owners", owner),

@@ -93,7 +93,7 @@ impl Services {
             let goal = &row.goal;
             // An update with more working instances than failures is still making progress.
             let serving = goal.former.as_ref().map_or(0, |_| self.proved(row.number));
-            goal.failures > serving
+            goal.failures > serving || self.is_paused_at_gate(row.number)
         };
         let is_replaceable = |id: &DeploymentId| {
             self.deployment(*id).is_some_and(|row| {
@@ -134,6 +134,9 @@ impl Services {
         };
         let (version, mut before) = (deployment.version, deployment.before.clone());
         let actions = deployment.step().to_vec();
+        for (id, _) in &before {
+            self.withdraw_restart(id);
+        }
         for action in actions.iter().filter(|a| a.kind == ActionKind::Restart) {
             let row = self.services.get(&action.service);
             let row = row.filter(|row| row.goal.version == version && !row.goal.goes_back());

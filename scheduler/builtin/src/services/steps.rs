@@ -1,6 +1,6 @@
 //! In which order services are deployed, and when a step is done.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::iter::{once, successors};
 use std::sync::Arc;
@@ -160,6 +160,22 @@ impl Services {
         Services::default().layers(changes, groups).map(drop)
     }
 
+    /// The services that a service depends on, directly or through others.
+    pub fn upstream<'a>(&'a self, id: &'a ServiceId) -> Vec<&'a ServiceId> {
+        let future = Future::new(self, &[], &[]);
+        let (mut seen, mut next) = (BTreeSet::new(), future.needs(Node::Service(id)));
+        while let Some(node) = next.pop() {
+            if seen.insert(node) {
+                next.extend(future.needs(node));
+            }
+        }
+        let services = seen.into_iter().filter_map(|node| match node {
+            Node::Service(other) => (other != id).then_some(other),
+            Node::Path(_) => None,
+        });
+        services.collect()
+    }
+
     /// How many others must come before each service that is changed.
     pub(super) fn layers(
         &self,
@@ -212,28 +228,41 @@ impl Services {
     /// The services of a step are kept at what they were changed to.
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self.deployments.get(&number);
-        let is_judged = row.is_some_and(|row| row.undoes.is_none());
         for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
-            if !matches!(action.kind, ActionKind::Scale | ActionKind::Restart) {
-                continue;
+            if matches!(action.kind, ActionKind::Scale | ActionKind::Restart)
+                && !self.close_gate(number, &action, now)
+            {
+                self.begin_action(number, &action, now, out);
             }
-            self.services.update(&action.service, |row| {
-                if row.number == action.number {
-                    aim(row, action.kind, now.time);
-                }
-            });
-            if !level1::counts_instances(now.level) {
-                self.sync_agents(action.number, now, out);
-            }
-            self.services.update(&action.service, |row| {
-                let first = first_stop(row, action.kind).filter(|_| is_judged);
-                if let Some(first) = first.filter(|_| row.number == action.number) {
-                    row.goal.pace = Pace::Upto(first);
-                }
-            });
-            self.remind_of_limit(action.number);
-            self.keep(action.number, now, out);
         }
+    }
+
+    /// Makes the newest definition of a service its goal.
+    pub(super) fn begin_action(
+        &mut self,
+        number: u64,
+        action: &Action,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let row = self.deployments.get(&number);
+        let is_judged = row.is_some_and(|row| row.undoes.is_none());
+        self.services.update(&action.service, |row| {
+            if row.number == action.number {
+                aim(row, action.kind, now.time);
+            }
+        });
+        if !level1::counts_instances(now.level) {
+            self.sync_agents(action.number, now, out);
+        }
+        self.services.update(&action.service, |row| {
+            let first = first_stop(row, action.kind).filter(|_| is_judged);
+            if let Some(first) = first.filter(|_| row.number == action.number) {
+                row.goal.pace = Pace::Upto(first);
+            }
+        });
+        self.remind_of_limit(action.number);
+        self.keep(action.number, now, out);
     }
 
     /// Goes on to the next step, and to the end, as far as what is there allows.
@@ -306,7 +335,9 @@ impl Services {
             ActionKind::Scale | ActionKind::Restart => {
                 let row = self.services.get(&action.service);
                 row.filter(|row| row.number == action.number)
-                    .is_none_or(|row| self.is_reached(row, now))
+                    .is_none_or(|row| {
+                        !self.gates.contains(&row.number) && self.is_reached(row, now)
+                    })
             }
         }
     }

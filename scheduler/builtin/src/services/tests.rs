@@ -192,7 +192,7 @@ impl World {
     }
 
     /// Tasks that are killed end at once.
-    fn follow(&mut self, out: Vec<Consequence>) {
+    pub(super) fn follow(&mut self, out: Vec<Consequence>) {
         self.services.check().unwrap();
         for consequence in out {
             match consequence {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::service::{Deployed, DeploymentId};
-use shoal_api::{InstanceId, ServiceRefusal, ServiceSpec};
+use shoal_api::{InstanceId, ServiceRefusal};
 
 use super::change::Order;
 use super::row::Due;
@@ -90,7 +90,7 @@ impl Services {
     }
 
     /// A deployment stands still: what is new stays, and what is old, too.
-    fn pause(
+    pub(super) fn pause(
         &mut self,
         deployment: u64,
         why: Arc<str>,
@@ -102,6 +102,9 @@ impl Services {
             row.step().to_vec()
         });
         for action in step.unwrap_or_default() {
+            if self.gates.contains(&action.number) {
+                continue;
+            }
             let count = self.placed_newest(action.number);
             self.services.update(&action.service, |row| {
                 if row.number == action.number {
@@ -130,6 +133,9 @@ impl Services {
             row.step().to_vec()
         });
         for action in step.unwrap_or_default() {
+            if self.restart_gate_timer(action.number, now) {
+                continue;
+            }
             let proved = self.proved(action.number);
             self.services.update(&action.service, |row| {
                 if row.number == action.number {
@@ -192,6 +198,9 @@ impl Services {
 
     /// Whether the update of a service under way has failed; then it is undone, or stands still.
     pub(super) fn judge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        if self.gates.contains(&service) {
+            return self.judge_gate(service, now, out);
+        }
         let any = InstanceId { service, number: 0 };
         let Some((id, row)) = self.service_of(any) else {
             return;
@@ -245,7 +254,7 @@ impl Services {
     }
 
     /// Undoes a failed deployment. If a limit refuses the rollback, the deployment pauses.
-    fn roll_back(
+    pub(super) fn roll_back(
         &mut self,
         number: u64,
         why: Arc<str>,
@@ -339,7 +348,7 @@ impl Services {
         let changes = before.iter().filter_map(|(service, spec)| {
             let known = self.services.get(service).map(|row| row.version);
             let wanted = match spec {
-                Some(spec) => Wanted::Spec(Box::new(ServiceSpec::clone(spec))),
+                Some(spec) => Wanted::Spec(Box::new(self.rollback_target(service, spec))),
                 None if known.is_none() => return None,
                 None => Wanted::Nothing,
             };
@@ -361,6 +370,7 @@ impl Services {
 mod tests {
     use std::time::Duration;
 
+    use shoal_api::ServiceSpec;
     use shoal_api::service::{Share, Trial};
 
     use super::super::ServicesCommand;

@@ -51,6 +51,16 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
         );
     }
     let mut spec = compile(&root, &id, service);
+    super::named::of_service(&root, &id, service.site.as_deref(), &mut spec);
+    policy::check_snapshots(&root.at("snapshots"), service);
+    super::supervision::add(&root, service, &mut spec);
+    let network = NetworkMode::of(&service.network.0);
+    super::container::check_network(&root, &service.container(), network);
+    for (name, own) in &service.sidecars {
+        let key = root.at("sidecars").item(name);
+        super::container::check_network(&key, own, network);
+        extension::add_to_sidecar(&key, name, own, &mut spec);
+    }
     let additions = service.extension();
     spec.config = config(&spec, service, additions.clone());
     extension::check(&root, &service.templates, &additions);
@@ -112,8 +122,9 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
     }
     let kind = policy::kind(root, service);
     let dependencies = service.depends_on.iter().enumerate();
-    let dependencies =
-        dependencies.filter_map(|(index, name)| path(&root.at("depends_on").item(index), name));
+    let dependencies = dependencies.filter_map(|(index, name)| {
+        path(&root.at("depends_on").item(index), &name.replace('_', "/"))
+    });
     ServiceSpec {
         instances: root.within("instances", service.count(), 0..=INSTANCES as u32),
         task,
@@ -278,7 +289,6 @@ fn container(name: &str, checks: &Checks<'_>) -> pod::Container {
     if let Some(Short(image)) = &own.image {
         let why = "needs a Docker daemon, which cannot start the containers of a pod as one group";
         key.refuse_if(image.runtime == Some(Runtime::Docker), "image.runtime", why);
-        key.refuse_if(image.privileged, "image.privileged", why);
         key.refuse_if(
             !image.docker_options.is_empty(),
             "image.docker_options",

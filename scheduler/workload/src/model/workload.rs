@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use super::check::{Check, Health, Ready};
 use super::constraint::Constraint;
+use super::container::{Capabilities, Device, Tmpfs, Ulimit, Word};
 use super::forms::{OneOrMany, Short};
 use super::job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
 };
 use super::network::{Network, Port, PortMapping};
 use super::policy::{
-    Autoscale, Backoff, KillFirst, Pod, Priority, Restart, ServiceEvent, Unreachable, Update,
+    Autoscale, Backoff, KillFirst, Pod, Priority, Restart, ServiceEvent, Snapshots, Unreachable,
+    Update,
 };
 use super::scalar::{Cpus, Duration, Instances, Size};
 use super::sites::Sites;
@@ -40,6 +42,9 @@ macro_rules! task {
                 pub user: Option<String>,
                 /// Environment variables. A value is a string, or `{ secret = "NAME" }`.
                 pub env: BTreeMap<String, EnvValue>,
+                /// Files of `NAME=VALUE` lines, relative to the file that names them. A later file overrides an earlier
+                /// one, and `env` overrides them all. The values are stored in the clear.
+                pub env_file: OneOrMany<String>,
                 /// URLs to download into the sandbox before the command starts. Archives are extracted.
                 pub fetch: Vec<Short<Fetch>>,
                 /// Persistent volumes, host paths and secrets to mount.
@@ -58,6 +63,28 @@ macro_rules! task {
                 pub ipc: Option<Ipc>,
                 /// The size of `/dev/shm`. It implies `ipc = "private"`.
                 pub shm_size: Option<Size>,
+                /// Replaces the image's entrypoint, and discards the image's command. `command` and `args` follow it.
+                pub entrypoint: Option<Vec<String>>,
+                /// The working directory in the image. It is created if it is missing. Default: the image's `WORKDIR`.
+                pub working_dir: Option<String>,
+                /// The container's hostname. It needs an `image`. Default: the agent's, or an id in a container network.
+                pub hostname: Option<String>,
+                /// More entries for the image's `/etc/hosts`, such as `{ db = "10.0.0.5" }`. `"host-gateway"` is the agent.
+                pub extra_hosts: BTreeMap<String, OneOrMany<String>>,
+                /// Empty directories in memory, such as `["/tmp", { path = "/run", size = "16MiB" }]`.
+                pub tmpfs: Vec<Short<Tmpfs>>,
+                /// Whether the image's files are read-only. Volumes, `tmpfs` and the sandbox stay writable. Default: false.
+                pub read_only: bool,
+                /// The signal that stops the task, such as `"SIGQUIT"`. Default: the image's `STOPSIGNAL`, or SIGTERM.
+                pub stop_signal: Option<Word>,
+                /// Limits on each process, with Docker's names and units, such as `{ nofile = 65536 }`.
+                pub ulimits: BTreeMap<String, Ulimit>,
+                /// Kernel parameters of the task's own network or IPC namespace, such as `{ "net.core.somaxconn" = 1024 }`.
+                pub sysctls: BTreeMap<String, Word>,
+                /// The Linux capabilities to add and to drop.
+                pub capabilities: Capabilities,
+                /// Devices for the container, such as `["/dev/ttyUSB0"]`. The agent's `allowed_devices` must list them.
+                pub devices: Vec<Short<Device>>,
                 /// Free-form metadata. Changing a label of a service replaces its instances. The tasks of a job or a
                 /// lane find the label `team` in `$SHOAL_LABEL_TEAM`.
                 pub labels: BTreeMap<String, String>,
@@ -118,7 +145,10 @@ macro_rules! workload {
 container! {
     task,
     /// A sidecar: a container that runs beside each instance of a service, in the same network.
-    pub struct Container {}
+    pub struct Container {
+        /// Files that the agent renders before the command starts, by path.
+        pub templates: BTreeMap<String, Template>,
+    }
 }
 
 container! {
@@ -148,9 +178,12 @@ container! {
         pub unreachable: Unreachable,
         /// Lets the service preempt services of a lower priority, and be preempted by those of a higher one.
         pub priority: Option<Priority>,
+        /// Takes crash-consistent snapshots of its volumes, and keeps them on another agent. A change restarts nothing.
+        pub snapshots: Option<Snapshots>,
         /// Which instances are stopped first when the service is scaled down. Default: `"youngest"`.
         pub kill_first: Option<KillFirst>,
         /// Services or groups that must be healthy before this service is deployed, such as `["db", "shop/cache"]`.
+        /// A job without a schedule runs after them, once for each rollout, and must succeed.
         pub depends_on: Vec<String>,
         /// The role whose quota and reservations the service uses. Default: `"*"`, or `"marathon"` with a persistent volume.
         pub role: Option<String>,
@@ -175,7 +208,8 @@ workload! {
         pub schedule: Option<String>,
         /// The time zone of the schedule, such as `"Europe/Berlin"`. Default: UTC.
         pub timezone: Option<String>,
-        /// The job runs each time that all of these jobs have succeeded.
+        /// The job runs each time that all of these jobs have succeeded. A job that a service depends on can also name
+        /// services of the same file, which are then deployed before it runs.
         pub depends_on: Vec<String>,
         /// The role whose quota and reservations the runs use. Default: `"*"`.
         pub role: Option<String>,
@@ -248,8 +282,9 @@ task! {
 /// Copies the shared keys between a workload and its own container.
 macro_rules! own_container {
     ($name:ident $($key:ident)*) => {
-        own_container!($name: command args image cpus memory disk user env fetch volumes gpus limits kill_timeout tty
-            seccomp ipc shm_size labels $($key)*);
+        own_container!($name: command args image cpus memory disk user env env_file fetch volumes gpus limits kill_timeout tty
+            seccomp ipc shm_size entrypoint working_dir hostname extra_hosts tmpfs read_only stop_signal ulimits sysctls
+            capabilities devices labels $($key)*);
     };
     ($name:ident: $($key:ident)*) => {
         impl $name {
@@ -270,5 +305,5 @@ macro_rules! own_container {
 }
 
 own_container!(Lane);
-own_container!(Job);
-own_container!(Service ports health check);
+own_container!(Job templates);
+own_container!(Service templates ports health check);

@@ -11,6 +11,7 @@ use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
 use shoal_builtin::jobs::{LetterDelivery, OutputRow, RunOrder};
+use shoal_builtin::services::transfers;
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
@@ -21,6 +22,7 @@ use shoal_offers::{AgentOrder, QuotaChange};
 use super::{Feature, Phase, VERSION, is_of_stranger, may_run};
 use crate::cluster::builtin::steady_service;
 use crate::cluster::services::change;
+use crate::cluster::transfers::{Restores, next_command};
 use crate::cluster::{Cluster, Driver, Event, MASTERS};
 use crate::disk::Loss;
 use crate::network::{Death, Host};
@@ -70,8 +72,11 @@ impl Cluster {
         }
         self.set_clocks();
         self.apply_file();
+        self.move_volumes();
         let mut requests = self.removals();
         requests.extend(self.teardowns());
+        requests.extend(self.remove_volumes());
+        requests.extend(self.operate_gates());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());
         if self.newest.1.level() < FormatLevel::NEWEST {
@@ -106,6 +111,38 @@ impl Cluster {
             self.last_ask += 1;
             let ask = Ask(self.last_ask);
             self.step_master(leader, Input::Request { ask, request });
+        }
+    }
+
+    /// Moves and restores volumes. Every pass succeeds within a second: the world of controllers simulates the data.
+    fn move_volumes(&mut self) {
+        let Some(whole) = &mut self.whole else { return };
+        let (state, all) = (&self.newest.1, &self.newest.1.services.transfers);
+        let passes =
+            all.active().map(
+                |it| match it.is_in_doubt && whole.phase != Phase::Operating {
+                    true => transfers::cancel(it.id),
+                    false => transfers::pass_succeeded(it.id, it.attempt),
+                },
+            );
+        let mut commands: Vec<_> = passes.collect();
+        if whole.features.has(Feature::Volumes)
+            && whole.phase == Phase::Operating
+            && state.level() >= FormatLevel(3)
+        {
+            let phase = crate::cluster::services::Phase::Operating;
+            commands.extend(next_command(
+                &mut whole.dice,
+                state,
+                phase,
+                Restores::IfDisconnected,
+            ));
+        }
+        if all.superseded().next().is_some() && whole.phase == Phase::Operating {
+            self.check_snapshot();
+        }
+        for command in commands {
+            self.ask_leader(Request::ChangeServices(command));
         }
     }
 

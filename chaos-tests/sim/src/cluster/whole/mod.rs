@@ -7,8 +7,10 @@ mod admin;
 mod clock;
 mod features;
 mod files;
+mod gates;
 mod lanes;
 mod mesos;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ pub(super) use features::{Feature, Features};
 pub(super) use files::is_torn;
 pub(super) use lanes::LaneClients;
 pub(super) use mesos::{any_host, reserve_and_unreserve};
+pub(super) use volumes::{resize, with_named};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The chance per mille that the ledger is written and read back at an index.

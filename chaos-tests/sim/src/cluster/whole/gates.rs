@@ -1,0 +1,82 @@
+//! A service whose deployments wait for a download and a job. Both can fail.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::job::{Delivery, JobName, Trigger};
+use shoal_api::task::Uri;
+use shoal_api::{Amount, Dice, FormatLevel, Resources, ServiceId, Timestamp};
+use shoal_builtin::extension::WORKLOAD_PREFIX;
+use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
+use shoal_builtin::services::{Moment, Prefetched, Wanted};
+use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_ledger::Proto;
+use shoal_master::Request;
+
+use super::{Feature, Phase};
+use crate::cluster::builtin::steady_service;
+use crate::cluster::operator::DESK;
+use crate::cluster::services::change;
+use crate::cluster::{Cluster, alone};
+
+impl Cluster {
+    /// The next request of the service's owner, or of the shell that reports downloads.
+    pub(super) fn operate_gates(&mut self) -> Option<Request> {
+        let (whole, state, time) = (self.whole.as_mut()?, &self.newest.1, self.queue.now());
+        if whole.phase != Phase::Operating
+            || !whole.features.has(Feature::Services)
+            || state.level() < FormatLevel(3)
+        {
+            return None;
+        }
+        let (dice, now) = (
+            &mut whole.dice,
+            Moment::new(time, self.hosts.calendar(DESK, time)),
+        );
+        if let Some(prefetch) = state.services.prefetches(now.with(&state.fleet())).first()
+            && dice.chance(500)
+        {
+            let result = Prefetched {
+                deployment: prefetch.deployment,
+                service: prefetch.service,
+                error: dice.chance(200).then(|| "the server is down".to_owned()),
+            };
+            return Some(Request::ChangeServices(ServicesCommand::Prefetched(Proto(
+                result,
+            ))));
+        }
+        let (id, job) = (
+            ServiceId::new("/gated").ok()?,
+            JobName::new("migrate").ok()?,
+        );
+        if state.jobs.job(&job).is_none() || dice.chance(50) {
+            return Some(migration(dice, job, now.wall));
+        }
+        let mut spec = steady_service(dice, 1);
+        spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+        spec.task.uris.push(Uri {
+            value: Arc::from("http://files.test/app"),
+            file: Arc::from("app"),
+            executable: true,
+            extract: false,
+        });
+        spec.definition = format!(r#"{WORKLOAD_PREFIX}{{"service":{{}}}}}}"#).into();
+        spec.dependencies.push(Arc::from("/migrate"));
+        (spec.upgrade.minimum, spec.trial.failures) = (0, Some(0));
+        let row = state.services.service(&id);
+        let update = change(&id, row, Wanted::Spec(Box::new(spec)));
+        (row.is_none() || dice.chance(150)).then_some(Request::ChangeServices(update))
+    }
+}
+
+fn migration(dice: &mut Dice, job: JobName, now: Timestamp) -> Request {
+    let mut trigger = alone::trigger(now, Duration::from_secs(30));
+    if let Trigger::Schedule(schedule) = &mut trigger {
+        schedule.times = Some(0);
+    }
+    let mut spec = alone::spec(dice, trigger);
+    spec.delivery = Delivery::Once;
+    spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+    let write = JobWrite::new(job, spec, Past::default(), WriteMode::Apply, now);
+    Request::ChangeJobs(JobsCommand::Write(Box::new(write)))
+}
