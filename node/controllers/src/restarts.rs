@@ -2,16 +2,19 @@
 //!
 //! The transaction that sets the secret also writes a record for each such service. The leader turns each record into
 //! a deployment once no other one locks the service, so neither a leader change nor an update loses the restart.
+//!
+//! A service restarts after those that it depends on. If its restart is rolled back, its [`SecretFallback`] pins the
+//! earlier version, for it and for the dependent services that have not restarted.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use prost::Message;
-use shoal_api::secret::Secret;
-use shoal_api::task::Demand;
-use shoal_api::{ServiceId, ServiceSpec, Timestamp};
-use shoal_builtin::services::{Others, ServiceChange, ServiceRow, Wanted};
+use shoal_api::{ServiceId, Timestamp};
+use shoal_builtin::services::{
+    Others, SecretFallback, ServiceChange, ServiceRow, Wanted, secrets_of,
+};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::{Answer, Request};
@@ -37,6 +40,9 @@ impl Controller for SecretRestarts {
 
     fn has_work(&self, records: &Records, _: Timestamp) -> bool {
         records.list::<Pending>().next().is_some()
+            || records
+                .list::<SecretFallback>()
+                .any(|(_, it)| it.pinned.is_none())
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
@@ -44,14 +50,16 @@ impl Controller for SecretRestarts {
         self.started
             .retain(|service, started| records.get(service).as_ref() == Some(&*started));
         let mut transaction = Transaction::new(records);
+        conclude(services, records, &mut transaction);
         for (service, pending) in records.list::<Pending>() {
             let step = match self.started.contains_key(service) {
                 true => Step::Finish,
-                false => next(services, service, &pending),
+                false => next(services, records, service, &pending),
             };
             match step {
                 Step::Wait => {}
                 Step::Confirm(pending) => transaction.put(service, &pending),
+                Step::Pin(name, fallback) => transaction.put(&name, &fallback),
                 Step::Finish => transaction.delete::<Pending>(service),
                 Step::Restart(command) => {
                     let purpose = Some((service.to_owned(), pending));
@@ -101,8 +109,10 @@ impl Record for Pending {
 /// What the leader does about a [`Pending`] restart.
 #[derive(Debug)]
 enum Step {
-    /// Wait for a deployment of the service to end.
+    /// Wait for a deployment of the service, or for the restart of a dependency.
     Wait,
+    /// Write this record, because a dependency has rejected the new version.
+    Pin(String, SecretFallback),
     /// Replace a provisional record with this one.
     Confirm(Pending),
     /// Propose this restart.
@@ -112,15 +122,37 @@ enum Step {
 }
 
 /// Adds a restart of each service that uses a secret to the transaction that sets it.
-pub fn request(services: &Services, name: &str, transaction: &mut Transaction) {
+/// `replaced` is the version that a rollback restores. It must be `None` below format level 3.
+pub fn request(
+    services: &Services,
+    records: &Records,
+    (name, replaced): (&str, Option<u64>),
+    transaction: &mut Transaction,
+) {
+    let name = name.trim_start_matches('/');
+    for (key, _) in records.list::<SecretFallback>() {
+        if key
+            .split_once('@')
+            .is_some_and(|(_, secret)| secret == name)
+        {
+            transaction.delete::<SecretFallback>(key);
+        }
+    }
     let is_affected = |row: &ServiceRow| {
         // An update can still roll back to the former definition.
         let former = row.goal.former.iter().map(|former| &former.spec);
         let mut specs = former.chain([&row.spec, &row.goal.spec]);
-        specs.any(|spec| uses(spec, name))
+        specs.any(|spec| secrets_of(spec).contains(name))
             && shoal_workload::extension_of(&row.spec.definition).is_some()
     };
     for (id, row) in services.services().filter(|(_, row)| is_affected(row)) {
+        if let Some(replaced) = replaced {
+            let fallback = SecretFallback::of(records, (id, row), name).unwrap_or_default();
+            transaction.put(
+                &SecretFallback::name(id, name),
+                &fallback.rotated(row, replaced),
+            );
+        }
         let version = row.version.as_nanos();
         transaction.put(
             id.as_str(),
@@ -132,17 +164,55 @@ pub fn request(services: &Services, name: &str, transaction: &mut Transaction) {
     }
 }
 
-/// Registry credentials do not count, because a running task no longer needs them.
-fn uses(spec: &ServiceSpec, name: &str) -> bool {
-    let name = name.trim_start_matches('/');
-    let is_it = |it: &Secret| !it.is_pull_config() && it.name.trim_start_matches('/') == name;
-    let containers = spec.containers().iter().flat_map(|one| &one.demands);
-    let mut demands = spec.demands.iter().chain(containers);
-    demands.any(|demand| matches!(demand, Demand::Secrets(all) if all.iter().any(is_it)))
+/// Pins the fallbacks of the restarts that were rolled back, and deletes those of the others.
+fn conclude(services: &Services, records: &Records, transaction: &mut Transaction) {
+    for (name, mut fallback) in records.list::<SecretFallback>() {
+        let (service, secret) = name.split_once('@').unwrap_or_default();
+        let id = ServiceId::new(service).ok();
+        let Some(id) = id.filter(|_| services.numbered(fallback.service).is_some()) else {
+            transaction.delete::<SecretFallback>(name);
+            continue;
+        };
+        if fallback.pinned.is_some() || records.get::<Pending>(service).is_some() {
+            continue;
+        }
+        fallback.pinned = services.restored_secret(records, &id, secret);
+        if fallback.pinned.is_some() {
+            transaction.put(name, &fallback);
+        } else if locking(services, &id).is_none() {
+            transaction.delete::<SecretFallback>(name);
+        }
+    }
+}
+
+/// The step that the dependencies of a service require in place of its restart.
+fn follow_upstream(
+    services: &Services,
+    records: &Records,
+    (id, row): (&ServiceId, &ServiceRow),
+) -> Option<Step> {
+    let (upstream, own) = (services.upstream(id), secrets_of(&row.spec));
+    let is_rotating = |other: &&ServiceId| {
+        let shares = |it: &ServiceRow| !secrets_of(&it.spec).is_disjoint(&own);
+        records.get::<Pending>(other.as_str()).is_some()
+            || services.service(other).is_some_and(shares) && locking(services, other).is_some()
+    };
+    if upstream.iter().any(is_rotating) {
+        return Some(Step::Wait);
+    }
+    own.iter().find_map(|secret| {
+        let fallback = SecretFallback::of(records, (id, row), secret);
+        let mut fallback = fallback.filter(|it| it.pinned.is_none())?;
+        let version = upstream
+            .iter()
+            .find_map(|other| services.restored_secret(records, other, secret))?;
+        fallback.pinned = Some(version);
+        Some(Step::Pin(SecretFallback::name(id, secret), fallback))
+    })
 }
 
 /// The next step for the record of a service.
-fn next(services: &Services, service: &str, pending: &Pending) -> Step {
+fn next(services: &Services, records: &Records, service: &str, pending: &Pending) -> Step {
     let id = ServiceId::new(service).ok();
     let Some((row, id)) = id.and_then(|id| Some((services.service(&id)?, id))) else {
         return Step::Finish;
@@ -160,6 +230,22 @@ fn next(services: &Services, service: &str, pending: &Pending) -> Step {
     if !instances.any(|(_, one)| one.configured <= Timestamp::from_nanos(pending.version)) {
         return Step::Finish;
     }
+    if let Some(step) = follow_upstream(services, records, (&id, row)) {
+        return step;
+    }
+    let secrets = secrets_of(&row.spec);
+    let keeps = |secret: &&str| {
+        SecretFallback::of(records, (&id, row), secret)
+            .map(|it| it.pinned.is_some() && it.pinned == it.in_use(row))
+    };
+    if secrets
+        .iter()
+        .filter_map(keeps)
+        .reduce(|all, one| all && one)
+        == Some(true)
+    {
+        return Step::Finish;
+    }
     Step::Restart(ServicesCommand::Change {
         changes: vec![ServiceChange {
             service: id,
@@ -170,6 +256,9 @@ fn next(services: &Services, service: &str, pending: &Pending) -> Step {
         others: Others::Respect,
     })
 }
+
+#[cfg(test)]
+mod rollback_tests;
 
 #[cfg(test)]
 mod tests {
@@ -208,13 +297,13 @@ mod tests {
 
     fn set(services: &Services, records: &mut Records) -> Pending {
         let mut transaction = Transaction::new(records);
-        request(services, "/db", &mut transaction);
+        request(services, records, ("/db", None), &mut transaction);
         assert!(records.apply(transaction));
         records.get("/web").unwrap()
     }
 
     fn confirm(services: &Services, pending: &Pending) -> Pending {
-        let Step::Confirm(confirmed) = next(services, "/web", pending) else {
+        let Step::Confirm(confirmed) = next(services, &Records::default(), "/web", pending) else {
             panic!("a new record is provisional");
         };
         confirmed
@@ -236,10 +325,13 @@ mod tests {
         let (mut services, mut records) = (Services::default(), Records::default());
         let deployment = deploy(&mut services, "/web", "db", &json!({}));
         let first = confirm(&services, &set(&services, &mut records));
-        assert!(matches!(next(&services, "/web", &first), Step::Wait));
+        assert!(matches!(
+            next(&services, &records, "/web", &first),
+            Step::Wait
+        ));
         let how = Cancel::Stop;
         apply(&mut services, ServicesCommand::Cancel { deployment, how });
-        let Step::Restart(restart) = next(&services, "/web", &first) else {
+        let Step::Restart(restart) = next(&services, &records, "/web", &first) else {
             panic!("an instance has the old value");
         };
         // The API reads the service, the restart begins, and only then is the second value committed.
@@ -248,7 +340,13 @@ mod tests {
         let second = confirm(&services, &set(&stale, &mut records));
         assert_ne!(first, second);
         apply(&mut services, ServicesCommand::Cancel { deployment, how });
-        assert!(matches!(next(&services, "/web", &second), Step::Restart(_)));
-        assert!(matches!(next(&services, "/gone", &second), Step::Finish));
+        assert!(matches!(
+            next(&services, &records, "/web", &second),
+            Step::Restart(_)
+        ));
+        assert!(matches!(
+            next(&services, &records, "/gone", &second),
+            Step::Finish
+        ));
     }
 }

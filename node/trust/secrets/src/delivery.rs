@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{AgentId, NodeId};
+use shoal_api::task::Assignment;
+use shoal_api::{AgentId, InstanceId, NodeId, ServiceId};
+use shoal_client::secrets::SecretName;
 use shoal_kv::{Caller, Kv, Scope, path};
 use shoal_ledger::records::Records;
-use shoal_master::State;
+use shoal_master::{State, services_framework};
 use shoal_offers::{Standing, TaskRow};
 use shoal_pki::ClusterKey;
 
@@ -17,12 +19,31 @@ use crate::store::{self, StoreError};
 /// every launch that the agent has received.
 pub fn answer(state: &State, key: &ClusterKey, node: NodeId, request: &Request) -> Outcome {
     let task = request.task().and_then(|task| state.offers.task(&task));
+    let service = task.and_then(|task| service_of(state, &task.assignment));
     deliver(
         &state.records,
         &state.kv,
         key,
         state.offers.agent_of(node),
         task,
+        |secret| {
+            state
+                .services
+                .restored_secret(&state.records, service?, secret)
+        },
+    )
+}
+
+/// The service of an instance or a standby.
+fn service_of<'a>(state: &'a State, task: &'a Assignment) -> Option<&'a ServiceId> {
+    if task.key.framework != services_framework() {
+        return task.spec.site_task().map(|it| &it.service);
+    }
+    Some(
+        state
+            .services
+            .service_of(InstanceId::parse(task.key.task.as_str())?)?
+            .0,
     )
 }
 
@@ -32,6 +53,7 @@ fn deliver(
     key: &ClusterKey,
     agent: Option<AgentId>,
     task: Option<&TaskRow>,
+    restored: impl Fn(&str) -> Option<u64>,
 ) -> Outcome {
     // The definition of an orphan comes from its agent, so it could name any secret.
     let is_entitled = |task: &&TaskRow| {
@@ -44,9 +66,15 @@ fn deliver(
     let names = task.assignment.spec.secrets();
     let names: BTreeSet<Name> = names.filter_map(Name::of).collect();
     let (mut values, mut bytes) = (Values::default(), 0);
+    let get =
+        |secret: &SecretName| match store::get(records, key, secret, restored(secret.as_str())) {
+            // Newer versions have displaced the restored one.
+            Err(StoreError::NoVersion { .. }) => store::get(records, key, secret, None),
+            found => found,
+        };
     for name in names {
         match &name {
-            Name::Secret(secret) => match store::get(records, key, secret, None) {
+            Name::Secret(secret) => match get(secret) {
                 Ok(revealed) => values.insert(&name, revealed.value.expose()),
                 // The agent may have it in `secrets_dir`.
                 Err(StoreError::NotFound(_)) => {}
@@ -85,7 +113,7 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use shoal_api::secret::{Secret, SecretPlace};
-    use shoal_api::task::{Assignment, Demand};
+    use shoal_api::task::Demand;
     use shoal_api::{
         FrameworkId, LaunchIndex, Origin, Resources, Role, TaskId, TaskKey, TaskSpec, TaskState,
         Timestamp,
@@ -148,11 +176,19 @@ pub(crate) mod tests {
     fn only_the_agent_of_a_live_launched_task_receives_its_secrets() {
         let (mut records, key) = (Records::default(), ClusterKey::generate());
         store(&mut records, &key, "shop/db", b"one").unwrap();
+        store(&mut records, &key, "shop/db", b"rolled back").unwrap();
         store(&mut records, &key, "bank/db", b"two").unwrap();
         let task = row(&["shop/db", "shop/../bank/db", "shop/missing"]);
         let mut expected = Values::default();
         expected.insert(&Name::Secret("/shop/db".parse().unwrap()), b"one");
-        let outcome = deliver(&records, &Kv::default(), &key, Some(agent(1)), Some(&task));
+        let outcome = deliver(
+            &records,
+            &Kv::default(),
+            &key,
+            Some(agent(1)),
+            Some(&task),
+            |_| Some(1),
+        );
         assert_eq!(format!("{outcome:?}"), r#"Delivered({"/shop/db"})"#);
         assert_eq!(outcome, Outcome::Delivered(expected));
 
@@ -166,7 +202,7 @@ pub(crate) mod tests {
             (Some(agent(1)), Some(&orphan)),
             (Some(agent(1)), None),
         ] {
-            let outcome = deliver(&records, &Kv::default(), &key, agent, task);
+            let outcome = deliver(&records, &Kv::default(), &key, agent, task, |_| None);
             assert!(matches!(outcome, Outcome::Refused(_)), "{agent:?} {task:?}");
         }
     }

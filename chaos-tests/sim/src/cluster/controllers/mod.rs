@@ -4,6 +4,7 @@
 //! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
 
 mod operator;
+mod passes;
 pub(crate) mod records;
 mod shell;
 
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::{Attribute, AttributeValue, Dice, Instant};
+use shoal_builtin::services::SecretFallback;
 use shoal_controllers::restarts::Pending;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_master::{Answer, Ask};
@@ -20,6 +22,7 @@ use shoal_spec::site_rollouts::RolloutState;
 use super::builtin::any;
 use super::operator::{DESK, Order};
 use super::services::Phase;
+use super::transfers::{Restores, next_command};
 use super::{AGENTS, Cluster, Driver, Event, MASTERS, Packet};
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, Watch};
@@ -40,6 +43,7 @@ const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
 pub(super) struct Controllers {
     dice: Dice,
     operator: Operator,
+    passes: passes::Passes,
     /// By master. Absent while it is being stepped.
     shells: [Option<Shell>; MASTERS],
     /// The outstanding requests of controllers.
@@ -107,6 +111,7 @@ impl Cluster {
             operator: Operator::new(dice.child("operator")),
             dice,
             shells: Default::default(),
+            passes: passes::Passes::default(),
             answers: BTreeMap::new(),
             counts: BTreeMap::new(),
         });
@@ -124,7 +129,11 @@ impl Cluster {
         self.run_until(calm);
         self.network.set_weather(Weather::FAIR);
         self.controllers().operator.phase = Phase::Converging;
-        self.expect_within(CONVERGES_WITHIN, Cluster::unfinished_work);
+        self.expect_within(CONVERGES_WITHIN, |world| {
+            world
+                .unfinished_transfer()
+                .or_else(|| world.unfinished_work())
+        });
         self.converged();
         self.controllers().operator.phase = Phase::Removing;
         self.expect_within(CONVERGES_WITHIN, |world| {
@@ -145,6 +154,21 @@ impl Cluster {
         self.queue
             .push(now + TICK, Event::Operate(Driver::Controllers));
         self.tell(&Fact::Time(now));
+        self.write_volumes();
+        if let Some(own) = &mut self.controllers
+            && own.dice.chance(50)
+            && self.newest.1.level() == shoal_api::FormatLevel::NEWEST
+            && let Some(command) = next_command(
+                &mut own.dice,
+                &self.newest.1,
+                own.operator.phase,
+                Restores::IfGone,
+            )
+        {
+            let to = Host(own.dice.below(MASTERS as u64) as usize);
+            let request = Box::new(shoal_master::Request::ChangeServices(command));
+            self.send_datagram(DESK, to, Packet::Order(Order::Drains(request)));
+        }
         for host in (0..MASTERS).map(Host) {
             let state = self.hosts.get(host);
             if state.up && state.paused_until <= now {
@@ -169,6 +193,13 @@ impl Cluster {
         }
         if let Some((service, _)) = state.records.list::<Pending>().next() {
             return Some(format!("{service} is not restarted"));
+        }
+        if let Some((name, _)) = state
+            .records
+            .list::<SecretFallback>()
+            .find(|(_, it)| it.pinned.is_none())
+        {
+            return Some(format!("the rotation {name} does not end"));
         }
         if let Some((id, _)) = state.services.deployments().find(|(_, row)| row.runs()) {
             return Some(format!("deployment {id} does not end"));

@@ -46,7 +46,13 @@ impl Operator {
         }
         if let Some(services) = self.setting_secret.take() {
             let mut transaction = Keys::change(records, |keys| keys.secret += 1);
-            restarts::request(&services, &secret().name, &mut transaction);
+            let replaced = Some(u64::from(Keys::of(records).secret));
+            restarts::request(
+                &services,
+                records,
+                (&secret().name, replaced),
+                &mut transaction,
+            );
             return Some(Request::ChangeRecords(transaction));
         }
         Some(Request::ChangeRecords(

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde::Serialize;
+use shoal_api::FormatLevel;
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
 use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName};
@@ -80,9 +81,13 @@ impl Call<'_> {
                 let error = "this master has the wrong cluster key, and is stopping";
                 return Err(Box::new(reply::unchanged(error, "try another master")));
             }
-            restarts::request(&view.state.services, name.as_str(), transaction);
             let now = clock::calendar();
-            store::set(records, transaction, key, name, &value, now).map_err(rejection)
+            let stored =
+                store::set(records, transaction, key, name, &value, now).map_err(rejection)?;
+            let has_fallback = stored.version > 1 && view.state.level() >= FormatLevel(3);
+            let secret = (name.as_str(), has_fallback.then(|| stored.version - 1));
+            restarts::request(&view.state.services, records, secret, transaction);
+            Ok(stored)
         });
         Ok(document(&stored.await?))
     }

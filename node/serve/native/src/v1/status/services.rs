@@ -7,7 +7,9 @@ use shoal_api::service::{DeploymentId, ServiceKind};
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
 use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
 use shoal_builtin::placement::Needs;
-use shoal_builtin::services::{DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow};
+use shoal_builtin::services::{
+    DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, secrets_of,
+};
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
 use shoal_offers::Presence;
@@ -141,7 +143,19 @@ impl<'a> Inspector<'a> {
         deployment: Option<Deployment<'_>>,
         problems: &mut Vec<Problem>,
     ) -> (ServiceSummary, Option<Placement>) {
+        problems.extend(self.restored_secrets(id, row));
         self.assess((id, row), deployment, self.placement(row), problems)
+    }
+
+    fn restored_secrets(&self, id: &ServiceId, row: &ServiceRow) -> Vec<Problem> {
+        let state = &self.view.state;
+        let restored = secrets_of(&row.spec).into_iter().filter_map(|secret| {
+            let version = state.services.restored_secret(&state.records, id, secret)?;
+            let message = format!("service {id} uses version {version} of secret /{secret}, because its rotation was rolled back");
+            let fix = format!("shoal secret set /{secret}");
+            Some(problem(Severity::Warning, conditions::ROLLOUT_FAILED, message, fix).about(id))
+        });
+        restored.collect()
     }
 
     /// The summary of [`Inspector::examine`]. It analyses placement only while that can change the state.
@@ -184,7 +198,8 @@ impl<'a> Inspector<'a> {
         });
         let is_deploying = rollout.as_ref().is_some_and(|it| it.state == "running");
         // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
-        let wanted = match is_deploying && row.spec.kind != ServiceKind::Everywhere {
+        let is_gated = services.gate(row.number).is_some();
+        let wanted = match (is_deploying || is_gated) && row.spec.kind != ServiceKind::Everywhere {
             true => row.spec.instances,
             false => row.goal.instances,
         };
@@ -278,7 +293,11 @@ impl<'a> Inspector<'a> {
         let is_lost = |(_, one): (_, &InstanceRow)| {
             one.placed().is_some_and(|placed| self.is_lost(row, placed))
         };
-        let (cause, verb) = match (blocked, crash) {
+        let check = self.any_check_failure(id, row);
+        let gate = services
+            .gate(row.number)
+            .filter(|_| row.goal.instances == 0);
+        let (cause, verb) = match (blocked.or(gate.as_deref()), crash) {
             _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
             (Some(reason), _) => (reason, "why"),
             _ if services.instances_of(row.number).any(is_lost) => {
@@ -286,7 +305,12 @@ impl<'a> Inspector<'a> {
             }
             (None, Some(crash)) => (crash, "logs"),
             (None, None) if summary.pending > 0 => ("instances are pending", "why"),
-            (None, None) => ("instances are starting or fail their health checks", "logs"),
+            (None, None) => (
+                check
+                    .as_deref()
+                    .unwrap_or("instances are starting or fail their health checks"),
+                "logs",
+            ),
         };
         let message = format!("service {id} is {state} ({healthy}/{wanted} healthy): {cause}");
         Some(problem(
@@ -304,12 +328,12 @@ impl<'a> Inspector<'a> {
         (number, deployment): Deployment<'_>,
     ) -> RolloutStatus {
         let services = &self.view.state.services;
-        let undone = deployment.undoes.as_deref();
+        let (undone, gate) = (deployment.undoes.as_deref(), services.gate(row.number));
         let (state, reason) = match &deployment.done {
             Done::Not if deployment.paused.is_some() => ("paused", deployment.paused.as_deref()),
             Done::Not if services.waits_for_word(number) => ("canary", None),
             Done::Not if undone.is_some() => ("rolling_back", undone),
-            Done::Not => ("running", None),
+            Done::Not => ("running", gate.as_deref()),
             Done::Now | Done::All if services.is_rolled_back(id, row) => ("rolled_back", undone),
             Done::Now | Done::All => ("succeeded", None),
             Done::Failed(why) => ("failed", Some(&**why)),
@@ -343,10 +367,8 @@ impl<'a> Inspector<'a> {
             let host = own.map_or_else(|| placed.host.to_string(), |ip| ip.to_string());
             Some(HostPort::new(&host, port?).to_string())
         });
-        let health = state
-            .services
-            .health(id)
-            .filter(|health| health.failures > 0 && !placed.serves());
+        let check_failure = self.check_failure(service, id, placed);
+        let is_unready = !placed.ready && spec.supervision().readiness.is_some();
         let word = match () {
             () if self.is_lost(row, placed) || placed.state == TaskState::Unreachable => {
                 "unreachable"
@@ -354,6 +376,7 @@ impl<'a> Inspector<'a> {
             () if placed.fate == Fate::Ends => "stopping",
             () if placed.serves() => "healthy",
             () if placed.healthy == Some(false) => "unhealthy",
+            () if is_unready && check_failure.is_some() => "unready",
             () => "starting",
         };
         let agent = state.offers.agent(placed.agent);
@@ -370,7 +393,7 @@ impl<'a> Inspector<'a> {
             addresses: addresses.collect(),
             outdated: one.configured != row.configured,
             started: placed.started.map(Timestamp::as_seconds),
-            check_failure: health.map(|health| health.cause.to_string()),
+            check_failure,
         })
     }
 
