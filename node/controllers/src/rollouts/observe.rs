@@ -193,7 +193,9 @@ fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
         return Health::Failed(format!("its deployment is paused: {why}"));
     }
     let is_update = deployment.is_some() && goal.former.is_some();
-    if is_update && goal.tolerated_failures(ActionKind::Restart).is_some() {
+    if services.gate(row.number).is_some()
+        || is_update && goal.tolerated_failures(ActionKind::Restart).is_some()
+    {
         return Health::Unproven;
     }
     let watch = if goal.failures == 0 {

@@ -6,9 +6,10 @@ use shoal_api::ServiceId;
 use shoal_api::job::Trigger;
 use shoal_api::service::{Deployed, DeploymentId};
 use shoal_auth::authorize::{Caller, Denied, Policy};
+use shoal_builtin::Services;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceChange};
-use shoal_builtin::{Jobs, Services};
+use shoal_master::state::State;
 
 use crate::authorization;
 
@@ -23,15 +24,18 @@ pub const LOCKED_HINT: &str =
 pub fn may_change_service(
     policy: &Policy,
     caller: &Caller,
-    services: &Services,
+    state: &State,
     change: &ServiceChange,
 ) -> Result<(), Denied> {
-    let old = services.service(&change.service).map(|row| &*row.spec);
+    let old = state
+        .services
+        .service(&change.service)
+        .map(|row| &*row.spec);
     let new = change.wanted.spec();
     for spec in old.into_iter().chain(new) {
         authorization::serve(policy, caller, &change.service, spec)?;
     }
-    new.map_or(Ok(()), |new| authorization::define(caller, new, old))
+    new.map_or(Ok(()), |new| authorization::define(caller, state, new, old))
 }
 
 /// Checks that the caller may write a job, depend on its new parents, and replace the job of that name.
@@ -41,11 +45,13 @@ pub fn may_change_service(
 pub fn may_write_job(
     policy: &Policy,
     caller: &Caller,
-    jobs: &Jobs,
+    state: &State,
     job: &shoal_chronos::Job,
 ) -> Result<(), Denied> {
+    let jobs = &state.jobs;
     let may = |spec, demands| authorization::job(policy, caller, (&job.name, spec), demands);
     may(&job.spec, &job.demands[..])?;
+    crate::teams::may_demand(caller, state, &job.demands)?;
     let old = jobs.job(&job.name);
     if let Trigger::Parents(parents) = &job.spec.trigger {
         let known = old.map_or(&[][..], JobRow::parents);
@@ -121,6 +127,7 @@ pub fn is_in_progress(
         let (old, range) = (&row.spec, services.update_range(row.number));
         (old.config, &old.definition, old.instances) == (new.config, &new.definition, new.instances)
             && range.as_deref() == indexes
+            && !services.is_paused_at_gate(row.number)
             && locking(services, &change.service).next().is_some()
     })
 }

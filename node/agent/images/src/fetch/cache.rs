@@ -13,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use ring::digest::{Context, SHA256};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Budget;
@@ -55,6 +56,8 @@ impl Drop for Place<'_> {
 
 /// The end of the name of what is known of a file.
 const ABOUT: &str = "json";
+/// The extension of a file that is being staged.
+const PARTIAL: &str = "partial";
 
 impl Cache {
     /// One in this folder, with what is there, and room for so many bytes.
@@ -85,6 +88,15 @@ impl Cache {
         }
     }
 
+    /// Its directory, which is created if it is missing.
+    pub(super) fn directory(&self) -> io::Result<&Path> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)?;
+        Ok(&self.folder)
+    }
+
     /// Removes what was used longest ago, until so many bytes more fit.
     fn make_room(&self, bytes: u64) -> io::Result<()> {
         let mut files = Vec::new();
@@ -93,6 +105,14 @@ impl Cache {
             let about = entry.metadata()?;
             if entry.path().extension().is_none() {
                 files.push((about.modified()?, about.len(), entry.path()));
+            } else if entry.path().extension().is_some_and(|it| it == PARTIAL)
+                && about
+                    .modified()?
+                    .elapsed()
+                    .is_ok_and(|age| age > limits::FETCH_TIME)
+            {
+                // The agent stopped during this download.
+                fs::remove_file(entry.path())?;
             }
         }
         files.sort_unstable();
@@ -115,7 +135,7 @@ impl Place<'_> {
     }
 
     /// What is known of the file, if it is kept.
-    pub fn known(&self) -> Option<Version> {
+    pub fn known<T: DeserializeOwned>(&self) -> Option<T> {
         let about = fs::read(self.path().with_extension(ABOUT)).ok()?;
         let there = self.path().is_file();
         serde_json::from_slice(&about).ok().filter(|_| there)
@@ -143,6 +163,18 @@ impl Place<'_> {
         Ok(false)
     }
 
+    /// Where the file is downloaded if no task has a sandbox for it.
+    pub(super) fn partial(&self) -> PathBuf {
+        self.path().with_extension(PARTIAL)
+    }
+
+    pub(super) fn describe(&self, version: &impl Serialize) -> io::Result<()> {
+        fs::write(
+            self.path().with_extension(ABOUT),
+            serde_json::to_vec(version)?,
+        )
+    }
+
     /// Removes the file.
     pub fn forget(&self) {
         let _none = fs::remove_file(self.path());
@@ -150,26 +182,23 @@ impl Place<'_> {
     }
 
     /// Keeps a file that was fetched. One that does not fit is not kept.
-    pub fn keep(&self, file: &Path, version: &Version) {
+    pub fn keep(&self, file: &Path, version: &impl Serialize) {
         if let Err(error) = self.try_keep(file, version) {
             tracing::warn!(%error, "cannot cache a fetched file for later tasks");
             self.forget();
         }
     }
 
-    fn try_keep(&self, file: &Path, version: &Version) -> io::Result<()> {
+    fn try_keep(&self, file: &Path, version: &impl Serialize) -> io::Result<()> {
         let length = fs::metadata(file)?.len();
         self.forget();
         if length > self.cache.most {
             return Ok(());
         }
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700);
-        builder.create(&self.cache.folder)?;
+        self.cache.directory()?;
         self.cache.make_room(length)?;
         // The file last: without it nothing is known.
-        let about = serde_json::to_vec(version)?;
-        fs::write(self.path().with_extension(ABOUT), about)?;
+        self.describe(version)?;
         fs::copy(file, self.path()).map(drop)
     }
 }

@@ -11,6 +11,7 @@ mod format;
 mod interruptible;
 pub mod limits;
 mod source;
+mod staged;
 mod times;
 mod tree;
 
@@ -30,6 +31,7 @@ use self::source::Fetched;
 use self::tree::Tree;
 
 pub use self::cache::Cache;
+pub use self::staged::stage;
 
 /// The directory in a sandbox that the agent reserves for its own files. Nothing is fetched into it.
 pub const PRIVATE_DIRECTORY: &str = ".private";
@@ -122,6 +124,8 @@ pub struct Order<'a> {
     pub kept: &'a [Arc<str>],
     /// Bytes that the task may take of the disk, if it is held to that.
     pub quota: Option<u64>,
+    /// The version of the task's service, for which files may be [staged](stage).
+    pub version: Option<&'a str>,
 }
 
 /// Fetches one URI after the other into a folder that nobody else may write to, and gives everything
@@ -199,7 +203,9 @@ fn bring(
     let place = cache
         .map(|cache| cache.place(user, from, budget))
         .transpose()?;
-    let mut known = place.as_ref().and_then(cache::Place::known);
+    let mut known = place
+        .as_ref()
+        .and_then(cache::Place::known::<cache::Version>);
     if let (Some(place), Some(version)) = (&place, &known)
         && digest == Some(version.sum.as_str())
     {
@@ -209,7 +215,10 @@ fn bring(
         known = None;
     }
     let reader = order.reader.or(order.owner);
-    let mut fetched = source::copy(from, reader, known.as_ref(), file, budget)?;
+    let mut fetched = match staged::take(from, order, file, budget)? {
+        Some(version) => Fetched::Whole(version),
+        None => source::copy(from, reader, known.as_ref(), file, budget)?,
+    };
     if let (Fetched::Unchanged, Some(place), Some(version)) = (&fetched, &place, &known) {
         if place.copy(version, file, budget)? {
             return check(digest, &version.sum);

@@ -20,6 +20,7 @@ const PLAIN: Order<'_> = Order {
     cache: None,
     kept: &[],
     quota: None,
+    version: Some("1"),
 };
 
 fn uri(value: &str) -> Uri {
@@ -447,6 +448,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
             reader: None,
             cache: Some(&cache),
             quota: None,
+            version: Some("1"),
             kept: &[Arc::clone(&uri.value)],
         };
         fetch(&[uri], sandbox.path(), order, Cancel::default())?;
@@ -685,4 +687,32 @@ async fn a_kill_interrupts_a_local_source_that_blocks() {
     kill.cancel();
     let error = killed.await.unwrap().unwrap_err();
     assert!(error.contains("cancelled"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_staged_file_serves_only_the_launches_of_its_version() {
+    let folder = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(folder.path().join("kept"), 1000));
+    let (to, _asked) = versions(
+        ["other", "staged", "later"]
+            .map(|body| ("200 OK", body))
+            .to_vec(),
+    );
+    let url = format!("http://{to}/f");
+    for version in ["2", "1", "1"] {
+        let (cache, url) = (Arc::clone(&cache), url.clone());
+        let staged = tokio::task::spawn_blocking(move || stage(&cache, version, &url, 2));
+        assert_eq!(staged.await.unwrap(), Ok(()));
+    }
+    for expected in ["staged", "staged", "later"] {
+        assert_eq!(
+            kept(&cache, url.clone(), None).await.as_deref(),
+            Ok(expected)
+        );
+    }
+    assert!(
+        stage(&cache, "1", folder.path().to_str().unwrap(), 1)
+            .unwrap_err()
+            .contains("not an HTTP URL")
+    );
 }

@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::docker::{self, Docker};
+use super::file_access::FileAccess;
 use super::file_capabilities;
 use super::gpus::Gpus;
 use super::ipc::IpcSpaces;
@@ -36,8 +37,8 @@ use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
 use super::turns::Turns;
 use super::{
-    ExecutorConfig, ExecutorError, command, controllers, durability, entry, folder, image, init,
-    name_files, weigh,
+    ExecutorConfig, ExecutorError, command, controllers, durability, entry, folder, host_access,
+    image, image_user, init, name_files, weigh,
 };
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -101,7 +102,7 @@ pub struct Surroundings {
     /// Whether a task fails that takes more of the disk than it has.
     enforces_quota: bool,
     /// What was fetched for earlier tasks.
-    cache: Arc<Cache>,
+    pub(super) cache: Arc<Cache>,
     /// The images of tasks.
     pub images: Arc<Images>,
     /// Those that tasks have for themselves.
@@ -116,6 +117,7 @@ pub struct Surroundings {
     pub(super) log_handles: Arc<LogHandles>,
     /// The cluster's secrets, if the agent uses TLS.
     pub(super) secrets: Option<Arc<TaskSecrets>>,
+    pub(super) launch_secrets: Arc<super::launch_secrets::LaunchSecrets>,
 }
 
 impl Surroundings {
@@ -145,6 +147,7 @@ impl Surroundings {
             ipc: Arc::new(IpcSpaces::of(config.info.node)),
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
+            launch_secrets: Arc::default(),
         })
     }
 }
@@ -153,6 +156,7 @@ impl Surroundings {
     /// A task is over: others may have the GPUs and processors that were its.
     pub fn free(&self, task: &TaskKey) {
         self.gpus.leave(task);
+        self.launch_secrets.lock().remove(task);
         self.ipc.leave(task.launch);
         if let Some(pins) = &self.isolation.pins {
             pins.leave(task.launch);
@@ -165,6 +169,7 @@ impl Surroundings {
     /// All tasks but these are over.
     pub fn free_others(&self, living: &BTreeSet<&TaskKey>) {
         self.gpus.keep(living);
+        (self.launch_secrets.lock()).retain(|task, _| living.contains(task));
         self.ipc
             .retain(|launch| living.iter().any(|task| task.launch == launch));
         if let Some(pins) = &self.isolation.pins {
@@ -218,6 +223,7 @@ impl Preparer {
             !spec.uris().is_empty()
                 || spawn.assignment.needs_network_namespace()
                 || spec.image().is_some()
+                || !spec.named_volumes().is_empty()
                 || (spawn.start == Start::First && durability::restarts_at_boot(spec))
                 || (has_cluster_secrets && spec.secrets().next().is_some())
         };
@@ -394,6 +400,7 @@ impl Workshop {
         let volumes = [&spec.resources, &spawn.host_volumes].map(|all| self.sandboxes.volumes(all));
         !has_devices
             && volumes.iter().all(Vec::is_empty)
+            && spec.named_volumes().is_empty()
             && !spawn.assignment.needs_network_namespace()
             && spec.uris().is_empty()
             && docker::of(&self.around, &spawn.assignment).is_none()
@@ -440,13 +447,16 @@ impl Workshop {
         let assignment = &spawn.assignment;
         let means = self.around.isolation.means(&assignment.spec)?;
         self.around.isolation.run_as.check(assignment)?;
+        (self.around.isolation).check_host_access(&assignment.spec, &means)?;
         let root = image::provide(self, spawn, &means, cancel)?;
         if cancel.is_cancelled() {
             return Err("cancelled because the task was killed".to_owned());
         }
         let own = self.around.isolation.run_as.identity(assignment)?;
         let own = image::identity(own, assignment, &self.around, root.as_ref())?;
+        image_user::advise(self, assignment, root.as_ref(), own.as_ref());
         let identity = means.owner(own)?;
+        self.provide_named(spawn, identity.as_ref(), root.as_ref(), cancel)?;
         let with = (&means, root.as_ref(), cancel);
         // Other processes of its user may run, or what its last one left behind: the sandbox is the agent's until all is
         // in place.
@@ -486,8 +496,9 @@ impl Workshop {
             .link_host_volumes(assignment, &spawn.host_volumes, identity.as_ref())
             .map_err(|error| format!("cannot set up a volume of the executor: {error}"))?;
         let shared = self.sandboxes.shared(assignment);
-        let shared =
+        let mut shared =
             shared.map_err(|error| format!("cannot set up the shared directory: {error}"))?;
+        shared.extend(self.sandboxes.linked(&assignment.spec));
         let link = |sandbox: &Path| {
             if assignment.spec.image().is_some() {
                 // They are mounted: no link of the machine leads anywhere in an image.
@@ -531,7 +542,7 @@ impl Workshop {
         self.request(spawn, identity, &view, means, places, cancel)
     }
 
-    /// Creates the task's volumes, and returns them followed by `shared`.
+    /// Creates the task's volumes, and returns them followed by `shared` and its named volumes.
     fn make_volumes(
         &self,
         spawn: &Spawn,
@@ -544,6 +555,8 @@ impl Workshop {
             made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
         }
         volumes.extend(shared);
+        let named = spawn.assignment.spec.named_volumes().iter();
+        volumes.extend(named.map(|it| self.sandboxes.named(it)));
         Ok(volumes)
     }
 
@@ -560,7 +573,11 @@ impl Workshop {
         let (quota, _) = weigh::quotas(&self.sandboxes, resources);
         // An image chooses its user freely, so that user must not decide which files of the host can be read.
         let run_as = &self.around.isolation.run_as;
-        let reader = match run_as.default_for(&spawn.assignment).and(spec.image()) {
+        let default = run_as.default_for(&spawn.assignment);
+        let reader = match default
+            .or(run_as.image_user(&spawn.assignment))
+            .and(spec.image())
+        {
             Some(_) => run_as.identity(&spawn.assignment)?,
             None => None,
         };
@@ -569,6 +586,7 @@ impl Workshop {
             reader: reader.as_ref(),
             cache: Some(&self.around.cache),
             kept: spec.kept_uris(),
+            version: spec.environment.first("MARATHON_APP_VERSION"),
             quota: quota
                 .filter(|_| self.around.enforces_quota)
                 .map(weigh::bytes_of),
@@ -607,7 +625,9 @@ impl Workshop {
         let (key, isolation) = (keeper::key_text(&spawn.task), &around.isolation);
         let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
         let (task, secrets) = around.reveal(assignment, view.sandbox, identity.as_ref(), cancel)?;
-        let mut mounts = isolation.mounts(&task, view, identity.as_ref())?;
+        let access = FileAccess::of(assignment, around)?;
+        let mut mounts = isolation.mounts(&task, view, identity.as_ref(), &access)?;
+        mounts.fixtures.splice(..0, host_access::sysctls(&task));
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
         }
@@ -619,13 +639,10 @@ impl Workshop {
         mounts.fixtures.extend(gpus.fixtures);
         mounts.writes.extend(gpus.writes);
         if let Some(place) = place {
-            let names = name_files::fixtures(&place.files, view.sandbox);
-            let names = names.map_err(|error| {
-                format!("cannot set up name resolution for the task's network: {error}")
-            })?;
-            mounts.fixtures.extend(names);
+            (mounts.fixtures).extend(name_files::of_network(place, &task, view.sandbox)?);
         }
         let mut seclusion = isolation.seclusion(&task, view, mounts, means)?;
+        isolation.grant(&task, identity.as_ref(), &mut seclusion)?;
         seclusion.network = place.map(|place| place.network.clone());
         seclusion.no_network &= place.is_none();
         let mut spec = command::spec(assignment, view.sandbox, &around.http, identity);
@@ -651,7 +668,7 @@ impl Workshop {
         }
         let runtime = Runtime {
             output: output(assignment, &mut spec),
-            stop_signal: root.and_then(image::stop_signal),
+            stop_signal: image::stop_signal(&task, root),
             ipc,
         };
         Ok(oldest_request(key, spec, confinement, seclusion, runtime))
@@ -733,6 +750,7 @@ mod tests {
             ipc: Arc::new(IpcSpaces::of(node)),
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
+            launch_secrets: Arc::default(),
             isolation,
         };
         Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop

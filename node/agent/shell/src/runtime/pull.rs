@@ -1,4 +1,4 @@
-//! Pulls an image before any task needs it, for a rollout across sites.
+//! Pulls an image before any task needs it, for a rollout.
 
 use shoal_api::Image;
 use shoal_api::image::Rules;

@@ -202,6 +202,23 @@ impl Window {
         pulled.await.map_err(|error| error.to_string())?
     }
 
+    /// Downloads a file for the next `launches` tasks of a `version` of a service.
+    ///
+    /// # Errors
+    /// Why it cannot be downloaded.
+    pub async fn stage_file(
+        &self,
+        version: String,
+        url: String,
+        launches: u32,
+    ) -> Result<(), String> {
+        let cache = Arc::clone(&self.around.cache);
+        let stage = move || shoal_images::fetch::stage(&cache, &version, &url, launches);
+        tokio::task::spawn_blocking(stage)
+            .await
+            .map_err(|error| error.to_string())?
+    }
+
     /// Removes all images that no task uses, except those with these names and those in the site plan.
     ///
     /// # Errors
@@ -224,5 +241,18 @@ impl Window {
         let sandbox = PathBuf::from(self.directory(task));
         let (sandboxes, around) = (&self.sandboxes, &self.around);
         entry::entry(&task.assignment, pid, &sandbox, sandboxes, around, wanted)
+    }
+
+    /// Like [`Self::entry`], with the task's secret variables. A missing secret does not lock an operator out.
+    ///
+    /// # Errors
+    /// As [`Self::entry`].
+    pub fn exec_entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
+        let mut entry = self.entry(task, pid, wanted)?;
+        match self.around.given_secrets(&task.assignment) {
+            Ok(given) => entry.environment.extend_from_slice(&given.variables),
+            Err(error) => tracing::warn!(error, "exec runs without the task's secret variables"),
+        }
+        Ok(entry)
     }
 }

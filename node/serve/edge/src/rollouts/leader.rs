@@ -14,7 +14,7 @@ use shoal_serve_core::publishing;
 use shoal_serve_core::state::Api;
 use shoal_spec::site_rollouts::{RolloutState, SiteRollout, SiteState};
 
-use super::pull;
+use super::{prefetch, pull};
 
 /// Runs on every master until it stops, and acts while that master leads.
 pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
@@ -44,6 +44,7 @@ pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
     });
     tokio::select! {
         () = driving => {}
+        () = prefetch::run(&api, &master) => {}
         () = stop.wanted() => {}
     }
 }

@@ -1,39 +1,30 @@
-//! Asks the agents of a site to pull an image, through their tunnels.
+//! Has agents download what a rollout needs, with retries and a time limit.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
-use shoal_api::AgentId;
+use shoal_api::{AgentId, Timestamp};
+use shoal_builtin::services::Download;
 use shoal_controllers::rollouts::{Outcome, Pull};
-use shoal_http::limits::HTTP_BODY_BYTES;
-use shoal_http::query::encode;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::downloads::{self, DownloadError};
 use shoal_serve_core::state::Api;
-use shoal_v1::responses::ErrorBody;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{PULL_ATTEMPTS, PULL_RETRY, PULL_TIME};
 
-/// Returns when all agents have the image, or one has failed.
+/// Returns when all agents of a site have the image, or one has failed.
+///
+/// An agent that disconnects is skipped: the site either turns dark, or that agent pulls when it starts a task.
 pub(super) async fn run(pull: Pull, api: Arc<Api>, master: Mailbox) -> Outcome {
-    let secret = pull.secret.map(|name| format!("?secret={}", encode(&name)));
-    let uri = format!("/pull{}", secret.unwrap_or_default());
-    let body = Bytes::from(serde_json::to_vec(&pull.image).expect("an image is plain data"));
-    let mut pulls = JoinSet::new();
+    let (image, mut pulls) = ([Download::Image(pull.image, pull.secret)], JoinSet::new());
     for (agent, name) in pull.agents {
-        let request = Request::post(&uri).header(http::header::HOST, "agent");
-        let request = request
-            .body(Full::new(body.clone()))
-            .expect("it is well-formed");
-        let (api, master) = (Arc::clone(&api), master.clone());
+        let (api, master, image) = (Arc::clone(&api), master.clone(), image.clone());
         pulls.spawn(async move {
-            let pulled = timeout(PULL_TIME, ask(&api, &master, agent, request)).await;
-            let pulled =
-                pulled.unwrap_or_else(|_| Err("the pull of the image timed out".to_owned()));
-            pulled.map_err(|why| format!("agent {name}: {why}"))
+            let pulled = ask(&api, &master, agent, &image, (Timestamp::from_nanos(0), 0)).await;
+            pulled
+                .transpose()
+                .map_err(|why| format!("agent {name}: {why}"))
         });
     }
     while let Some(pulled) = pulls.join_next().await {
@@ -42,18 +33,25 @@ pub(super) async fn run(pull: Pull, api: Arc<Api>, master: Mailbox) -> Outcome {
     Ok(0)
 }
 
-/// An agent that disconnects is skipped: the site either turns dark, or that agent pulls when it starts a task.
-async fn ask(
+/// Repeats [`downloads::request`] until the agent answers. `None` if it has disconnected.
+pub(super) async fn ask(
     api: &Api,
     master: &Mailbox,
     agent: AgentId,
-    request: Request<Full<Bytes>>,
-) -> Result<(), String> {
+    wanted: &[Download],
+    instances: (Timestamp, u32),
+) -> Option<Result<(), String>> {
     let mut attempts = 0;
-    let response = loop {
-        let error = match api.tunnels.ask(master, agent, request.clone()).await {
-            Ok(response) => break response,
-            Err(error) => error,
+    loop {
+        let error = match timeout(
+            PULL_TIME,
+            downloads::request(api, master, agent, wanted, instances),
+        )
+        .await
+        {
+            Ok(Err(error @ DownloadError::Unreachable(_))) => error,
+            Ok(answer) => return Some(answer.map_err(|error| error.to_string())),
+            Err(_) => return Some(Err("the download timed out".to_owned())),
         };
         attempts += 1;
         sleep(PULL_RETRY).await;
@@ -63,20 +61,10 @@ async fn ask(
                 .agent(agent)
                 .is_some_and(|row| row.is_connected())
         {
-            return Ok(());
+            return None;
         }
         if attempts == PULL_ATTEMPTS {
-            return Err(format!("cannot ask it to pull the image: {error}"));
+            return Some(Err(error.to_string()));
         }
-    };
-    // An agent of release 0.1 lacks the route.
-    if response.status().is_success() || response.status() == StatusCode::NOT_FOUND {
-        return Ok(());
     }
-    let body = Limited::new(response.into_body(), HTTP_BODY_BYTES)
-        .collect()
-        .await;
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    let problem = serde_json::from_slice::<ErrorBody>(&body);
-    Err(problem.map_or_else(|_| "cannot pull the image".to_owned(), |it| it.error))
 }
