@@ -30,7 +30,7 @@ fn a_file_is_saved_completely_or_not_at_all() {
 
     // Chronos' format has no `kill_timeout`.
     let rest = "job.report = { command = 'true', kill_timeout = '7s' }\nlane.quick.slots = 1";
-    fs::write(&path, file("exit 1", "32MiB", rest)).unwrap();
+    fs::write(&path, file("exit 1", "500000GiB", rest)).unwrap();
     for command in ["plan", "apply"] {
         fails(&[command, name], "'/zdb' has persistent volumes");
     }
@@ -79,5 +79,30 @@ fn a_viewer_plans_within_its_prefix_and_cannot_apply() {
     assert!(!viewer("apply").status.success());
     fs::write(&path, "service.other.command = 'true'").unwrap();
     assert!(!viewer("plan").status.success());
+    cluster.end();
+}
+
+#[test]
+fn a_rollout_waits_for_its_job_and_its_downloads() {
+    let cluster = Cluster::start(1, 1);
+    let path = cluster.scratch("shop.toml");
+    let apply = |exit: u8, keys: &str, error: &str| {
+        let file = format!(
+            "job.migrate.command = 'exit {exit}'\n\
+             [service.web]\ncommand = 'exec sleep 1000'\nupdate.min_healthy = '0%'\n{keys}"
+        );
+        fs::write(&path, file).unwrap();
+        let output = cluster.output(&["apply", "--strict", "--wait", path.to_str().unwrap()]);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), error.is_empty(), "{text}");
+        assert!(text.contains(error), "{text}");
+    };
+    apply(0, "depends_on = ['migrat']", "`migrat` is not a service");
+    apply(1, "depends_on = ['migrate']", "the job migrate failed");
+    apply(0, "depends_on = ['migrate']", "");
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let fetch = format!("fetch = ['http://{}/app']", server.local_addr().unwrap());
+    std::thread::spawn(move || server.incoming().for_each(drop));
+    apply(0, &fetch, "/web was not deployed: agent");
     cluster.end();
 }

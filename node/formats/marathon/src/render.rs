@@ -67,7 +67,7 @@ fn app(service: &Service, main: &Container, mode: NetworkMode) -> Value {
             "instances": service.count(),
             "readinessChecks": service.ready.as_ref().map(|it| [container::readiness(main, it)]),
             "constraints": Value::from_iter(service.constraints.iter().map(Constraint::words)),
-            "dependencies": Value::from_iter(service.depends_on.iter().map(|it| absolute(it))),
+            "dependencies": Value::from_iter(service.depends_on.iter().map(|it| absolute(&it.replace('_', "/")))),
             "acceptedResourceRoles": service.resource_roles,
             "upgradeStrategy": policy::upgrade(service),
             "backoffSeconds": service.backoff.delay.map(policy::seconds),

@@ -108,14 +108,20 @@ pub fn differing_keys(old: &Value, new: &Value) -> Vec<String> {
 }
 
 /// Groups the services that depend on each other, because only one deployment can order them. Every other definition is
-/// alone. `service` returns the absolute id and the definition of a service.
+/// alone. `service` returns the absolute id and the definition of a service. Services that name the same job are
+/// grouped too, so that it runs once: `is_job` says whether a path means a job.
 pub fn batches<T>(
     definitions: &[T],
     service: impl Fn(&T) -> Option<(&str, &Service)>,
+    is_job: impl Fn(&str) -> bool,
 ) -> Vec<Vec<&T>> {
     let needs = |one: &T, other: &T| {
         let both = service(one).zip(service(other));
-        both.is_some_and(|((_, definition), (other, _))| depends_on(definition, other))
+        both.is_some_and(|((_, definition), (id, other))| {
+            depends_on(definition, id)
+                || dependencies(definition)
+                    .any(|path| dependencies(other).any(|it| it == path) && is_job(&path))
+        })
     };
     let mut batches: Vec<Vec<&T>> = Vec::new();
     for one in definitions {
@@ -128,10 +134,20 @@ pub fn batches<T>(
     batches
 }
 
+/// The absolute path of a name in `depends_on`. The name of a job has an underscore for each slash.
+pub fn dependency_path(name: &str) -> String {
+    absolute("", &name.replace('_', "/"))
+}
+
+/// The absolute paths in the `depends_on` of a service.
+pub fn dependencies(service: &Service) -> impl Iterator<Item = String> {
+    service.depends_on.iter().map(|name| dependency_path(name))
+}
+
 /// Whether a service depends on `other`, or on a group that contains it.
 fn depends_on(service: &Service, other: &str) -> bool {
-    service.depends_on.iter().any(|need| {
-        let rest = other.strip_prefix(&absolute("", need));
+    dependencies(service).any(|need| {
+        let rest = other.strip_prefix(&need);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     })
 }

@@ -4,8 +4,10 @@
 //! only on what the earlier ones accepted, so one mistake gives one error.
 
 mod deserializer;
+pub mod env_file;
 mod hints;
 mod path;
+mod prerequisites;
 mod sites;
 #[cfg(test)]
 mod tests;
@@ -72,7 +74,9 @@ pub fn read(
     entries.sort_by_key(|(_, _, node)| node.position);
     let objects = entries.into_iter();
     let objects = objects.filter_map(|(table, name, node)| file.object(table, &name, node));
-    objects.collect()
+    let mut objects = Vec::from_iter(objects);
+    prerequisites::hoist(&mut objects);
+    objects
 }
 
 /// Reads another kind of document as strictly as a service, and reports each problem with its position.
@@ -176,6 +180,10 @@ impl File<'_> {
         let name = self.scope.name(name);
         let name = name.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
         self.scope.expand(&mut node, self.errors);
+        if self.errors.len() == before {
+            self.errors
+                .extend(env_file::inline(&mut node, self.source).err());
+        }
         let name = name.ok().filter(|_| self.errors.len() == before)?;
         let kind = [Kind::Service, Kind::Job]
             .into_iter()
@@ -194,8 +202,8 @@ impl File<'_> {
             Table::Lane => Workload::Lane(typed.read(&node, self.errors)?),
         };
         let inlined = match &mut spec {
-            Workload::Service(service) => self.inline(&mut service.templates),
-            Workload::Job(job) => self.inline(&mut job.templates),
+            Workload::Service(service) => self.inline_service(service),
+            Workload::Job(job) => self.inline(&[], &mut job.templates),
             Workload::Lane(_) => Ok(()),
         };
         let checked = inlined
@@ -231,6 +239,12 @@ impl File<'_> {
 
     /// Does to a tree what [`File::inline`] does, so that the text of a `source` can refer to site variables.
     fn inline_tree(&mut self, node: &mut Node) -> Option<()> {
+        let found = path::find_mut(node, &[Step::Key("sidecars".to_owned())]);
+        if let Some(Content::Object(sidecars)) = found.map(|node| &mut node.content) {
+            sidecars
+                .values_mut()
+                .try_for_each(|it| self.inline_tree(it))?;
+        }
         let found = path::find_mut(node, &[Step::Key("templates".to_owned())]);
         let Some(Content::Object(templates)) = found.map(|node| &mut node.content) else {
             return Some(());
@@ -241,7 +255,13 @@ impl File<'_> {
                 && let Some(Node { position, .. }) = keys.get("source").cloned()
                 && let Some(path) = keys["source"].text()
             {
-                let text = (self.source)(path).and_then(|text| self.scope.text(&text));
+                let is_verbatim = keys
+                    .get("verbatim")
+                    .is_some_and(|it| it.to_value().as_bool() == Some(true));
+                let text = (self.source)(path).and_then(|text| match is_verbatim {
+                    true => Ok(text.replace("${site.", "$${site.")),
+                    false => self.scope.text(&text),
+                });
                 let text = text.map_err(|why| self.errors.push(Diagnostic::new(position, why)));
                 let content = Content::String(text.ok()?);
                 keys.remove("source");
@@ -251,17 +271,33 @@ impl File<'_> {
         Some(())
     }
 
+    fn inline_service(&mut self, service: &mut crate::model::Service) -> Result<(), Vec<KeyError>> {
+        for (name, sidecar) in &mut service.sidecars {
+            self.inline(&["sidecars", name], &mut sidecar.templates)?;
+        }
+        self.inline(&[], &mut service.templates)
+    }
+
     /// Replaces the `source` of each template with its content. Validation refuses a template that has both.
-    fn inline(&mut self, templates: &mut BTreeMap<String, Template>) -> Result<(), Vec<KeyError>> {
+    fn inline(
+        &mut self,
+        parent: &[&str],
+        templates: &mut BTreeMap<String, Template>,
+    ) -> Result<(), Vec<KeyError>> {
         let mut errors = Vec::new();
         for (name, template) in templates {
             let Some(source) = template.source.take_if(|_| template.content.is_none()) else {
                 continue;
             };
-            match (self.source)(&source).and_then(|text| self.scope.text(&text)) {
+            let text = (self.source)(&source).and_then(|text| match template.verbatim {
+                true => Ok(text),
+                false => self.scope.text(&text),
+            });
+            match text {
                 Ok(text) => template.content = Some(text),
                 Err(message) => {
-                    let path = ["templates", name, "source"].map(str::to_owned).into();
+                    let path = parent.iter().copied().chain(["templates", name, "source"]);
+                    let path = path.map(str::to_owned).collect();
                     errors.push(KeyError { path, message });
                 }
             }

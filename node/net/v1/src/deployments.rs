@@ -25,7 +25,7 @@ pub struct Deployment {
     pub version: String,
     /// `running`, `paused`, `stopped` (at a canary step), `succeeded` or `failed`.
     pub state: String,
-    /// Why it is paused or has failed.
+    /// Why it is paused or has failed, or the job or downloads that it waits for.
     pub why: Option<String>,
     /// For an automatic rollback, the failure that caused it.
     pub undoes: Option<String>,

@@ -116,7 +116,7 @@ pub struct RolloutStatus {
     pub deployment: String,
     /// `running`, `paused`, `canary`, `rolling_back`, `rolled_back`, `failed` or `succeeded`.
     pub state: String,
-    /// Why it is paused, failed or was rolled back.
+    /// Why it is paused, failed or was rolled back, or the job or downloads that it waits for.
     pub reason: Option<String>,
     /// Healthy instances of the newest definition.
     pub updated: u32,
@@ -154,7 +154,7 @@ pub struct InstanceStatus {
     pub tasks: Vec<String>,
     /// Its index; absent at format level 1.
     pub index: Option<u32>,
-    /// `healthy`, `unhealthy`, `starting`, `stopping` or `unreachable`.
+    /// `healthy`, `unhealthy`, `unready`, `starting`, `stopping` or `unreachable`.
     pub state: String,
     /// The agent's name.
     pub agent: String,
@@ -164,7 +164,7 @@ pub struct InstanceStatus {
     pub outdated: bool,
     /// When it began to run.
     pub started: Option<f64>,
-    /// Why its health check fails.
+    /// Why its health or readiness check fails, with the output, or why a sidecar is restarting.
     pub check_failure: Option<String>,
 }
 

@@ -20,6 +20,7 @@ use crate::site_rollouts;
 
 pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
     let mut definitions = flags.input.load()?;
+    super::depends_on::check(client, &definitions, &flags.input)?;
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;

@@ -4,6 +4,7 @@ mod addresses;
 mod apply;
 mod crash_loop;
 pub mod dependencies;
+mod depends_on;
 pub mod deployments;
 pub mod diff;
 mod fit;

@@ -15,17 +15,25 @@ use crate::response::{parse, to_json};
 
 /// Groups the native services that depend on each other.
 pub(super) fn batches(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
-    shoal_spec::apply::batches(definitions, |one| Some((&one.name, one.service()?)))
+    shoal_spec::apply::batches(
+        definitions,
+        |one| Some((&one.name, one.service()?)),
+        |_| false,
+    )
 }
 
 /// Splits a request into parts with at most one deployment each.
 pub(super) fn separate<'a>(flags: &ApplyFlags, all: &[&'a Definition]) -> Vec<Vec<&'a Definition>> {
-    let parts = shoal_spec::apply::batches(all, |one| {
-        Some((
-            &one.name,
-            one.service().filter(|_| flags.indexes.is_none())?,
-        ))
-    });
+    let parts = shoal_spec::apply::batches(
+        all,
+        |one| {
+            Some((
+                &one.name,
+                one.service().filter(|_| flags.indexes.is_none())?,
+            ))
+        },
+        |_| false,
+    );
     Vec::from_iter(
         parts
             .into_iter()

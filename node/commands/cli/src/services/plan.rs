@@ -154,6 +154,7 @@ fn effect(replaced: u64, (had, count): (u64, u64)) -> String {
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
     let mut definitions = flags.input.load()?;
+    super::depends_on::check(client, &definitions, &flags.input)?;
     let (many, lines) = super::many_sites::plan(client, &mut definitions, flags.force)?;
     check_together(client, &definitions)?;
     let (all, forecast) = Rows::of(client, &definitions, flags)?;

@@ -92,7 +92,9 @@ impl Page {
     fn state(&self, word: &str) -> String {
         let tone = match word {
             "healthy" | "succeeded" | "scheduled" | "connected" | "up" => Tone::Good,
-            "down" | "unhealthy" | "unreachable" | "failing" | "failed" | "lost" => Tone::Bad,
+            "down" | "unhealthy" | "unready" | "unreachable" | "failing" | "failed" | "lost" => {
+                Tone::Bad
+            }
             "degraded" | "deploying" | "starting" | "pending" | "paused" | "retrying"
             | "missed" | "dark" | "disconnected" | "serving" => Tone::Warning,
             _ => return word.to_owned(),
@@ -132,7 +134,11 @@ pub(crate) fn span(seconds: f64) -> String {
 
 /// The state of a rollout, with its progress while old instances remain.
 pub(super) fn rollout(rollout: &RolloutStatus, wanted: u32) -> String {
-    let state = rollout.state.replace('_', " ");
+    let awaited = rollout
+        .reason
+        .clone()
+        .filter(|_| rollout.state == "running");
+    let state = awaited.unwrap_or_else(|| rollout.state.replace('_', " "));
     match rollout.old {
         0 => state,
         old => format!(

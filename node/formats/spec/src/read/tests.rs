@@ -14,6 +14,8 @@ fn outcome(text: &str, given: &[(&str, &str)]) -> (Vec<Value>, Vec<String>) {
     assert!(documents.iter().all(is_native), "{text}");
     let source = |path: &str| match path {
         "a.tpl" => Ok("n={{ index }} v=${var.v}".to_owned()),
+        "a.env" => Ok("A=a\nB=a\nC=a".to_owned()),
+        "b.env" => Ok("B=022".to_owned()),
         _ => Err(format!("cannot read {path}")),
     };
     let objects = read(documents, &mut variables, &source, &mut errors);
@@ -184,4 +186,43 @@ fn the_example_is_valid_with_and_without_its_comments() {
     });
     let uncommented = uncommented.collect::<Vec<_>>().join("\n");
     assert_eq!(objects(&uncommented, &[]).len(), 2);
+}
+
+#[test]
+fn env_overrides_environment_files_and_a_later_file_an_earlier_one() {
+    let read = |keys: &str| {
+        outcome(
+            &format!("[service.a]\ncommand = 'x'\nsidecars.b.command = 'y'\n{keys}"),
+            &[],
+        )
+    };
+    let files = read("env_file = ['a.env', 'b.env']\nenv.C = 'c'\nsidecars.b.env_file = 'b.env'");
+    assert_eq!(files.0.len(), 1, "{files:?}");
+    assert_eq!(
+        files,
+        read("env = { A = 'a', B = '022', C = 'c' }\nsidecars.b.env.B = '022'")
+    );
+    assert_eq!(read("env_file = 'c'").1, ["4:1: `env_file`: cannot read c"]);
+}
+
+#[test]
+fn a_verbatim_source_keeps_its_references() {
+    let text = "[service.a]\nimage = 'a'\nsidecars.b = { image = 'b', templates.c = { source = 'a.tpl', verbatim = true } }";
+    let sidecar = &objects(text, &[])[0]["a"]["sidecars"]["b"];
+    assert_eq!(
+        sidecar["templates"]["c"]["content"],
+        "n={{ index }} v=${var.v}"
+    );
+}
+
+#[test]
+fn a_service_inherits_the_services_that_its_jobs_depend_on() {
+    let text = "service.'shop/db' = { command = 'x' }\n\
+                job.shop_migrate = { command = 'x', depends_on = ['shop_db'] }\n\
+                job.seed = { command = 'x', depends_on = ['shop_migrate'] }\n\
+                service.web = { command = 'x', depends_on = ['seed'] }";
+    let all = objects(text, &[]);
+    assert_eq!(all[1]["shop_migrate"], json!({ "command": "x" }));
+    assert_eq!(all[2]["seed"]["depends_on"], json!(["shop_migrate"]));
+    assert_eq!(all[3]["web"]["depends_on"], json!(["seed", "shop/db"]));
 }

@@ -81,10 +81,11 @@ fn service_ids(row: &DeploymentRow) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn describe(services: &Services, id: DeploymentId, row: &DeploymentRow) -> Deployment {
+    let gate = row.step().iter().find_map(|it| services.gate(it.number));
     let (state, why) = match &row.done {
         Done::Not if row.paused.is_some() => ("paused", row.paused.as_deref()),
         Done::Not if services.waits_for_word(id) => ("stopped", None),
-        Done::Not => ("running", None),
+        Done::Not => ("running", gate.as_deref()),
         Done::Now | Done::All => ("succeeded", None),
         Done::Failed(why) => ("failed", Some(&**why)),
     };
@@ -108,7 +109,7 @@ fn progress(services: &Services, action: &Action) -> StepProgress {
     let row = services.service(&action.service);
     let row = row.filter(|row| row.number == action.number);
     let (mut new, mut old, mut ending) = (0, 0, 0);
-    let configured = row.map(|row: &ServiceRow| row.goal.configured);
+    let configured = row.map(|row: &ServiceRow| row.configured);
     for (_, one) in services.instances_of(action.number) {
         let serves = one.placed().is_some_and(|placed| placed.serves());
         let ends = |placed: &Placed| placed.fate == Fate::Ends;
@@ -128,7 +129,10 @@ fn progress(services: &Services, action: &Action) -> StepProgress {
     StepProgress {
         service: action.service.to_string(),
         action: kind.to_owned(),
-        instances: row.map_or(0, |row| row.goal.instances),
+        instances: row.map_or(0, |row| match services.gate(row.number) {
+            Some(_) => row.spec.instances,
+            None => row.goal.instances,
+        }),
         serving: new,
         old,
         ending,

@@ -8,7 +8,7 @@ use shoal_api::FormatLevel;
 use shoal_api::service::DeploymentId;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::DEPLOYMENTS;
-use shoal_builtin::services::{Others, ServiceChange, Wanted};
+use shoal_builtin::services::{Others, ServiceChange, Wanted, job_named};
 use shoal_marathon::{App, Subscription, parse_indexes};
 use shoal_master::Refused;
 use shoal_master::batch::Step;
@@ -71,6 +71,21 @@ impl Planner {
         if let Some(old) = old {
             export::keep_equivalent(&id, &old.spec, &mut spec);
         }
+        let (services, jobs) = (&self.view.state.services, &self.view.state.jobs);
+        // Naming a job needs the permission to run it.
+        let known = old
+            .map(|old| services.job_dependencies(&old.spec))
+            .unwrap_or_default();
+        for name in services.job_dependencies(&spec) {
+            if let Some(row) = jobs.job(&name).filter(|_| !known.contains(&name)) {
+                authorization::job(
+                    &self.api.policy,
+                    &self.caller,
+                    (&name, &row.spec),
+                    jobs.demands_of(row.number),
+                )?;
+            }
+        }
         let is_pod = spec.is_pod();
         let change = self.authorized(App { id, spec })?;
         if let Some(old) = old.filter(|_| self.view.state.level() < FormatLevel(3)) {
@@ -96,7 +111,7 @@ impl Planner {
             known: old.map(|old| old.version),
             wanted: Wanted::Kept(Box::new(spec)),
         };
-        changes::may_change_service(&self.api.policy, &self.caller, &state.services, &change)?;
+        changes::may_change_service(&self.api.policy, &self.caller, state, &change)?;
         Ok(change)
     }
 
@@ -110,10 +125,15 @@ impl Planner {
         let services = &self.view.state.services;
         let superseded = self.superseded(request, draft)?;
         let all = Vec::from_iter(draft.services.iter().zip(request.service.values()));
+        let is_job = |path: &str| self.names_job(request, path);
         let mut groups = match request.separate_deployments {
-            true => batches(&all, |(change, service)| {
-                Some((change.service.as_str(), *service)).filter(|_| request.indexes.is_none())
-            }),
+            true => batches(
+                &all,
+                |(change, service)| {
+                    Some((change.service.as_str(), *service)).filter(|_| request.indexes.is_none())
+                },
+                is_job,
+            ),
             false => vec![all.iter().collect()],
         };
         // Dependencies are dropped before others are added, so that the old and the new ones form no cycle.
@@ -146,6 +166,12 @@ impl Planner {
             draft.deployments.extend(each);
         }
         Ok(started)
+    }
+
+    fn names_job(&self, request: &Apply, path: &str) -> bool {
+        let jobs = &self.view.state.jobs;
+        job_named(path)
+            .is_some_and(|it| request.job.contains_key(it.as_str()) || jobs.job(&it).is_some())
     }
 
     /// The deployments that lock the changed services. A refusal names all that need `force`.

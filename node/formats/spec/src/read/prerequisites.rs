@@ -1,0 +1,53 @@
+//! Lets a job that a service depends on name services in its own `depends_on`, as in db, migrate, web.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_workload::Workload;
+
+use super::Object;
+use crate::apply::{dependencies, dependency_path};
+
+/// Moves those services to the `depends_on` of each service that needs the job. The ledger runs a job after the other
+/// dependencies of such a service. A name that is both a job and a service keeps its usual meaning.
+pub(super) fn hoist(objects: &mut [Object]) {
+    let (mut services, mut jobs) = (BTreeSet::new(), BTreeMap::new());
+    for object in objects.iter().filter(|it| it.sites.is_none()) {
+        let path = dependency_path(&object.name);
+        match &object.spec {
+            Workload::Service(_) => _ = services.insert(path),
+            Workload::Job(job) => _ = jobs.insert(path, job.depends_on.clone()),
+            Workload::Lane(_) => {}
+        }
+    }
+    let is_service = |path: &String| services.contains(path) && !jobs.contains_key(path);
+    let mut needed = BTreeSet::new();
+    for object in objects.iter_mut().filter(|it| it.sites.is_none()) {
+        let Workload::Service(service) = &mut object.spec else {
+            continue;
+        };
+        let mut seen = BTreeSet::from_iter(dependencies(service));
+        let mut next = Vec::from_iter(seen.difference(&services).cloned());
+        while let Some(job) = next.pop() {
+            let parents = jobs
+                .get(&job)
+                .into_iter()
+                .flatten()
+                .map(|it| dependency_path(it));
+            for path in parents.filter(|it| seen.insert(it.clone())) {
+                match is_service(&path) {
+                    true => service.depends_on.push(path[1..].to_owned()),
+                    false => next.push(path),
+                }
+            }
+            needed.insert(job);
+        }
+    }
+    for object in objects {
+        if let Workload::Job(job) = &mut object.spec
+            && needed.contains(&dependency_path(&object.name))
+        {
+            job.depends_on
+                .retain(|it| !is_service(&dependency_path(it)));
+        }
+    }
+}
