@@ -89,7 +89,11 @@ impl Demand {
             | Demand::SiteTask(_)
             | Demand::Lane(_)
             | Demand::LaneTask(_) => FormatLevel(2),
-            Demand::Role(_) | Demand::Constraints(_) => FormatLevel(3),
+            Demand::Container(_)
+            | Demand::Role(_)
+            | Demand::Constraints(_)
+            | Demand::NamedVolumes(_)
+            | Demand::Supervision(_) => FormatLevel(3),
             Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)

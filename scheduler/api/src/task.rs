@@ -142,6 +142,13 @@ pub enum Demand {
     Role(crate::id::Role),
     /// Place it on an agent that satisfies these constraints. Only masters read it.
     Constraints(Vec<crate::service::Constraint>),
+    /// Supervise its checks or its sidecars by this rule.
+    Supervision(Arc<crate::supervision::Rule>),
+    /// Apply these container settings. Even an empty list keeps the task from agents below level 3, which ignore a
+    /// hostname on the host's network.
+    Container(Vec<crate::container::Setting>),
+    /// Mount these named volumes.
+    NamedVolumes(Vec<crate::named::NamedMount>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

@@ -3,14 +3,17 @@
 //! Each function checks the keys that it reads, and continues after an error so that one pass reports all of them.
 
 mod checks;
+mod container;
 pub mod context;
 pub mod extension;
 mod job;
 mod key;
 mod lane;
+mod named;
 mod network;
 mod policy;
 mod service;
+mod supervision;
 mod task;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Finds what a task definition requests that equals root on its agent, and the secrets that it references.
 
+use shoal_api::container::Settings;
 use shoal_api::isolation::{Mount, SystemCalls};
 use shoal_api::secret::Secret;
 use shoal_api::service::TaskTemplate;
@@ -65,6 +66,7 @@ impl<'a> Workload<'a> {
             .or_else(|| of_uris(self.uris))
             .or_else(|| of_image(self.image?))
             .or_else(|| self.demands.iter().find_map(of_demand))
+            .or_else(|| of_settings(&Settings::among(self.demands)))
     }
 
     /// The names of its secrets: variables, files and registry credentials.
@@ -120,6 +122,26 @@ fn of_image(image: &Image) -> Option<String> {
     }
 }
 
+fn of_settings(settings: &Settings<'_>) -> Option<String> {
+    let Settings {
+        sysctls,
+        capabilities,
+        devices,
+        raises_priority,
+        working_dir: _,
+        extra_hosts: _,
+        read_only: _,
+        stop_signal: _,
+        access: _,
+    } = settings;
+    let added = capabilities.map(|it| it.add).filter(|set| set.0 != 0);
+    let sysctl = sysctls.iter().find(|it| !it.is_safe());
+    (added.map(|set| format!("the capabilities {set}")))
+        .or_else(|| sysctl.map(|it| format!("the sysctl {}", it.name)))
+        .or_else(|| devices.first().map(|it| format!("the device {}", it.host)))
+        .or_else(|| raises_priority.then(|| "the ulimit nice or rtprio".to_owned()))
+}
+
 fn of_demand(demand: &Demand) -> Option<String> {
     match demand {
         Demand::Uris(uris) => of_uris(uris),
@@ -137,6 +159,8 @@ fn of_demand(demand: &Demand) -> Option<String> {
         // The operator of the agent provides the profiles.
         Demand::SeccompProfile(_)
         | Demand::SystemCalls(SystemCalls::Ordinary)
+        // See `of_settings`.
+        | Demand::Container(_)
         // Checks and hooks run as the task's user.
         | Demand::HealthCheck(_)
         | Demand::Check(_)
@@ -147,6 +171,8 @@ fn of_demand(demand: &Demand) -> Option<String> {
         | Demand::LaneTask(_)
         | Demand::Role(_)
         | Demand::Constraints(_)
+        | Demand::NamedVolumes(_)
+        | Demand::Supervision(_)
         | Demand::CompletionTime(_)
         | Demand::Limits(_)
         | Demand::Host(_)
@@ -169,7 +195,9 @@ fn of_demand(demand: &Demand) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use shoal_api::container::{CapabilityChange, Device, Setting, Sysctl};
     use shoal_api::isolation::{Capabilities, CapabilitySet, Mounted};
+    use shoal_api::task::{Limited, ProcessLimit};
 
     use super::*;
 
@@ -183,6 +211,52 @@ mod tests {
         for user in "|www|rooter|101|www:|www:www|1000:1000|nobody:nogroup".split('|') {
             assert_eq!(Workload::of_user(user).privilege(), None, "{user:?}");
         }
+    }
+
+    #[test]
+    fn container_settings_that_reach_the_host_are_privileged() {
+        let is_privileged = |demands: &[Demand]| {
+            Workload {
+                demands,
+                ..Workload::default()
+            }
+            .privilege()
+            .is_some()
+        };
+        let sysctl = |name: &str| {
+            Setting::Sysctl(Sysctl {
+                name: name.into(),
+                value: "1".into(),
+            })
+        };
+        let adding = |bits| {
+            Setting::Capabilities(CapabilityChange {
+                drop: CapabilitySet(2),
+                add: CapabilitySet(bits),
+            })
+        };
+        let device = Device {
+            host: "/dev/zero".into(),
+            path: "/dev/a".into(),
+            read_only: true,
+        };
+        for (setting, expected) in [
+            (sysctl("net.core.somaxconn"), false),
+            (sysctl("net.ipv4.ip_forward"), true),
+            (adding(0), false),
+            (adding(1), true),
+            (Setting::Device(device), true),
+        ] {
+            let demands = [Demand::Container(vec![setting])];
+            assert_eq!(is_privileged(&demands), expected, "{demands:?}");
+        }
+        let limit = ProcessLimit {
+            of: Limited::RealtimePriority,
+            soft: None,
+            hard: None,
+        };
+        let demands = [Demand::Limits(vec![limit]), Demand::Container(Vec::new())];
+        assert!(is_privileged(&demands) && !is_privileged(&demands[..1]));
     }
 
     #[test]

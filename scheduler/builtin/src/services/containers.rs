@@ -129,6 +129,20 @@ impl Placed {
         (at, state)
     }
 
+    /// A sidecar that waits for its restart is reported as unhealthy, even if it has no health check.
+    fn health_with_restarts(&self) -> Option<bool> {
+        if self.containers.iter().any(|one| one.healthy == Some(false)) {
+            Some(false)
+        } else if self.containers.iter().any(|one| one.health.is_some()) {
+            self.all_healthy()
+        } else {
+            self.containers
+                .iter()
+                .all(|one| one.started.is_some())
+                .then_some(true)
+        }
+    }
+
     /// Whether all containers with health checks are healthy; who is done needs to be no more.
     fn all_healthy(&self) -> Option<bool> {
         let checked = self.containers.iter().filter(|one| one.health.is_some());
@@ -165,12 +179,29 @@ impl Services {
             let what = (Heard::State(seen.state), seen.message);
             self.tell_of_part((id, part), placed, what, service, out);
         }
-        let ((cause, state), healthy) = (placed.whole(), placed.all_healthy());
-        let cause = placed.containers[cause].clone();
+        let ((mut cause, mut state), mut healthy) = (placed.whole(), placed.all_healthy());
         // The readiness check runs in the main container. An orphan may list its containers in another order.
         let spec = self.definition_of(id);
         let main = spec.as_ref().and_then(|spec| spec.containers().first());
         let is_main = main.is_none_or(|main| main.name == placed.containers[at].name);
+        let rules = spec.as_ref().map(|it| it.supervision()).unwrap_or_default();
+        if rules.restart_sidecars.is_some() {
+            (placed.checked, healthy) = (true, placed.health_with_restarts());
+        }
+        // The agent killed the sidecars because the main process finished, so their end does not count.
+        let is_finished_main = |one: &ContainerRow| {
+            one.state == TaskState::Finished && main.is_some_and(|main| main.name == one.name)
+        };
+        if rules.ends_with_main()
+            && let Some(main) = placed.containers.iter().position(is_finished_main)
+        {
+            if state.is_terminal() {
+                (cause, state) = (main, TaskState::Finished);
+            } else if state == TaskState::Running {
+                state = TaskState::Killing;
+            }
+        }
+        let cause = placed.containers[cause].clone();
         let placed = Placed::clone(placed);
         self.instances
             .update(&id, |own| own.stage = row.stage.clone());

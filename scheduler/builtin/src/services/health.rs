@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use shoal_api::service::ServiceProbe;
+use shoal_api::task::Command;
 use shoal_api::{InstanceId, TaskState};
 
 use super::{Consequence, Fate, HealthRow, Heard, InstanceRow, Moment, Seen, Services, Stage};
@@ -72,7 +74,15 @@ impl Services {
         };
         // Somebody else may have ended what was only ill.
         let checks = spec.health_of(container).iter();
-        let mut limits = checks.map(|check| check.failures);
+        let mut limits = checks.map(|check| {
+            // Only the agent knows the limit of an image's check.
+            let is_of_image = matches!(check.probe, ServiceProbe::Command(Command::Image { .. }));
+            if is_of_image {
+                check.failures.min(1)
+            } else {
+                check.failures
+            }
+        });
         let is_over = limits.any(|most| most > 0 && row.failures >= most);
         if placed.fate == Fate::Ends || !is_over {
             return None;

@@ -205,7 +205,9 @@ impl Services {
             placed.started = Some(now.wall);
         }
         if let Some(spec) = &spec {
-            placed.ready |= is_ready(spec, seen.findings.check);
+            // An update without a result, such as a sidecar's, says nothing about readiness.
+            let is_final = spec.supervision().readiness.is_none() || seen.findings.check.is_none();
+            placed.ready = (placed.ready && is_final) || is_ready(spec, seen.findings.check);
             placed.found = seen.findings.check.filter(|_| spec.check.is_some());
         }
         placed.steady = match placed.serves() {

@@ -33,7 +33,10 @@ impl Checks<'_> {
                 } else {
                     list.item(index)
                 };
-                let ServiceCheck { probe, pace } = self.compile(&key, &Check::from(health))?;
+                let ServiceCheck { probe, pace } = match health.image {
+                    true => self.of_image(&key, &Check::from(health)),
+                    false => self.compile(&key, &Check::from(health))?,
+                };
                 Some(ServiceHealth {
                     probe,
                     host: if health.ipv6 {
@@ -109,12 +112,23 @@ impl Checks<'_> {
             }
             _ => return key.accept("", Err("set exactly one of `http`, `tcp` and `command`")),
         };
-        let pace = Pace {
-            delay: key.time("delay", check.delay()),
-            interval: key.time("interval", check.interval()),
-            timeout: key.time("timeout", check.timeout()),
-        };
+        let pace = pace(key, check);
         Some(ServiceCheck { probe, pace })
+    }
+
+    fn of_image(&self, key: &Key, check: &Check) -> ServiceCheck {
+        let why = "the container has no image; set `image`, or check with `command`";
+        key.refuse_if(self.own.image.is_none(), "image", why);
+        let connects = check.http.is_some() || check.tcp || check.tls || check.port.is_some();
+        let why = "cannot be combined with `http`, `tcp`, `tls`, `port` or `command`";
+        key.refuse_if(connects || check.command.is_some(), "image", why);
+        let count = self.own.health.0.iter().filter(|it| it.image).count();
+        key.refuse_if(count > 1, "image", "can be set in only one health check");
+        let arguments = Vec::new();
+        ServiceCheck {
+            probe: ServiceProbe::Command(shoal_api::Command::Image { arguments }),
+            pace: pace(key, check),
+        }
     }
 
     fn port(&self, key: &Key, check: &Check) -> Option<ProbePort> {
@@ -131,5 +145,13 @@ impl Checks<'_> {
             None => format!("is required with several ports; choose one of: {all}"),
         };
         key.accept("port", Err(why))
+    }
+}
+
+fn pace(key: &Key, check: &Check) -> Pace {
+    Pace {
+        delay: key.time("delay", check.delay()),
+        interval: key.time("interval", check.interval()),
+        timeout: key.time("timeout", check.timeout()),
     }
 }

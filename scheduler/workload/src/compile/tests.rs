@@ -181,3 +181,78 @@ fn an_error_about_a_site_names_its_key() {
         assert!(error.starts_with(expected), "{error}");
     }
 }
+
+#[test]
+fn supervision_keys_need_new_agents_and_refuse_contradictions() {
+    let with = |keys| of_service(&format!("command = 'a'\nports.http = {{}}\n{keys}"));
+    for keys in [
+        "ready = { http = '/', continuous = true }",
+        "sidecars.b = { image = 'b', health.image = true }",
+        "sidecars.b.command = 'b'\npod.restart_sidecars = true",
+        "sidecars.b.command = 'b'\npod.stop_sidecars_last = true",
+    ] {
+        assert_eq!(with(keys).unwrap().task_level().0, 3, "{keys}");
+    }
+    for (keys, why) in [
+        (
+            "ready = { http = '/', failures = 2 }",
+            "without `continuous",
+        ),
+        (
+            "ready = { http = '/', continuous = true, failures = 0 }",
+            "at least 1",
+        ),
+        ("health.image = true", "has no image"),
+        (
+            "image = 'a'\nhealth = { image = true, tcp = true }",
+            "cannot be combined",
+        ),
+    ] {
+        let error = KeyError::join(&with(keys).unwrap_err());
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn an_entrypoint_precedes_the_command_and_discards_that_of_the_image() {
+    for keys in [
+        "entrypoint = ['a', 'b']",
+        "entrypoint = ['a']\nargs = ['b']",
+        "entrypoint = ['a']\ncommand = ['b']",
+        "entrypoint = []\ncommand = ['a', 'b']",
+    ] {
+        let (program, arguments) = ("a".into(), words(&["a", "b"]));
+        let task = of_service(&format!("image = 'i'\n{keys}")).unwrap().task;
+        assert_eq!(task.command, Command::Exec { program, arguments }, "{keys}");
+    }
+}
+
+#[test]
+fn invalid_container_keys_are_refused_with_a_fix() {
+    for (keys, expected) in [
+        ("entrypoint = []", "name the program"),
+        ("entrypoint = ['a']\ncommand = 'b'", "must be a list"),
+        ("working_dir = 'srv'", "absolute"),
+        ("hostname = 'a b'", "letters"),
+        ("extra_hosts.db = 'other'", "IP address"),
+        ("tmpfs = ['/a', '/a/']", "another mount"),
+        ("tmpfs = ['a']\ntemplates.'a/b'.content = ''", "would hide"),
+        ("stop_signal = 'SIGNAL'", "unknown signal"),
+        ("ulimits.files = 1", "nofile"),
+        ("ulimits.core = { soft = 2, hard = 1 }", "exceed"),
+        ("sysctls.'vm.swappiness' = 1", "on the host"),
+        ("sysctls.'net.core.somaxconn' = 1", "bridge"),
+        ("sysctls.'kernel.sem' = 1\nipc = 'shared'", "private"),
+        ("capabilities.add = ['NET']", "unknown capability"),
+        ("devices = ['/dev/../etc']", "below /dev"),
+        ("devices = ['/dev/a:/dev/b']", "to rename"),
+        ("volumes = [{ path = 'a', owner = 1 }]", "needs `secret`"),
+        (
+            "sidecars.a = { command = 'a', read_only = true }",
+            "needs `image`",
+        ),
+    ] {
+        let error = KeyError::join(&of_service(&format!("image = 'i'\n{keys}")).unwrap_err());
+        assert!(error.contains(expected), "{keys}: {error}");
+    }
+}

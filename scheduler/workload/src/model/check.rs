@@ -32,12 +32,15 @@ macro_rules! check {
 }
 
 check! {
-    /// A health check. Set one of `http`, `tcp` and `command`.
+    /// A health check. Set one of `http`, `tcp`, `command` and `image`.
     pub struct Health {
         /// Opens a TCP connection.
         pub tcp: bool,
-        /// Runs a command in the task, and passes if it exits with 0. Outside a pod, a list also needs a shell.
+        /// Runs a command in the task, and passes if it exits with 0. A string runs in a shell, and a list needs none.
         pub command: Option<Command>,
+        /// Runs the image's `HEALTHCHECK`, which also gives the defaults of `interval`, `timeout`, `grace` and `failures`.
+        /// If the image has none, the check passes.
+        pub image: bool,
         /// Failures are ignored for this long after the start, or until the first success. Default: `"1m"`.
         pub grace: Option<Duration>,
         /// The instance is replaced after this many consecutive failures. With 0 it is never replaced. Default: 3.
@@ -63,6 +66,11 @@ check! {
     pub struct Ready {
         /// The HTTP status codes that mean ready. Default: `[200]`.
         pub statuses: Vec<u16>,
+        /// Whether an instance that stops passing the check leaves the routes and DNS until it passes again. It is not
+        /// restarted. Default: false, so only the first success counts.
+        pub continuous: bool,
+        /// With `continuous`, an instance is unready after this many consecutive failures. Default: 3.
+        pub failures: Option<u32>,
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) fn of_app(own: &Container, mode: NetworkMode) -> Value {
     let mut app = json!({
         "container": { "linuxInfo": linux(own) },
         "taskKillGracePeriodSeconds": own.kill_timeout.map(seconds),
-        "healthChecks": Value::from_iter(own.health.0.iter().map(|it| app_health(own, it))),
+        "healthChecks": Value::from_iter(own.health.0.iter().filter(|it| !it.image).map(|it| app_health(own, it))),
         "check": own.check.as_ref().map(|it| nested(it, app_port(own, it))),
     });
     match own.command_line() {
@@ -82,7 +82,7 @@ pub(super) fn of_pod(name: &str, own: &Container, mode: NetworkMode) -> Value {
         "labels": own.labels,
         "lifecycle": { "killGracePeriodSeconds": own.kill_timeout.map(seconds) },
         "endpoints": Value::from_iter(endpoints),
-        "healthCheck": own.health.0.first().map(|it| merged(check(&it.into()), tolerance(it))),
+        "healthCheck": own.health.0.iter().find(|it| !it.image).map(|it| merged(check(&it.into()), tolerance(it))),
         "check": own.check.as_ref().map(check),
     });
     merged(container, shared(own, "environment", "artifacts"))

@@ -161,7 +161,6 @@ fn pod(
     }
     let mut service = Service::from(containers.remove(main).unwrap_or_default());
     service.sidecars = containers;
-
     let overhead = |name: &str| unless(parsed.overhead.scalar(name).as_f64(), 0.0);
     let (ipc, shm_size) = container::ipc(source, "");
     let pod = Pod {
@@ -171,6 +170,7 @@ fn pod(
         disk: overhead("disk").map(Size),
         ipc,
         shm_size,
+        ..Pod::default()
     };
     service.pod = Some(pod).filter(|pod| *pod != Pod::default() || service.sidecars.is_empty());
     let roles = source.take("/scheduling/placement", "acceptedResourceRoles");

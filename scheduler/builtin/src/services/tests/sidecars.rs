@@ -6,6 +6,7 @@ use shoal_api::holding::KeptVolume;
 use shoal_api::pod::{Container, Pod};
 use shoal_api::service::Readiness;
 use shoal_api::site::SitePolicy;
+use shoal_api::supervision::{ContinuousReadiness, Rule};
 use shoal_api::task::Demand;
 
 use super::*;
@@ -178,6 +179,68 @@ fn the_reservation_beside_a_volume_follows_the_sidecars() {
         .resources
         .add(&more)
         .unwrap();
-    world.deploy(with_sidecar(larger));
-    assert_eq!((world.homes(), world.services.queued()), (vec![], 1));
+    let refused = world.set(&[("/web", with_sidecar(larger))]);
+    assert!(
+        matches!(refused, Err(ServiceRefusal::Volume(_))),
+        "{refused:?}"
+    );
+    assert_eq!(world.homes(), homes);
+}
+
+/// A ready pod with a rule, and its tasks.
+fn supervised(rule: Rule) -> (World, Vec<Arc<str>>) {
+    let (mut world, mut pod) = (World::new(1), with_sidecar(spec(1, 1)));
+    pod.readiness = Some(readiness());
+    pod.restarts.finished = shoal_api::standing::Finished::Done;
+    pod.pod.as_mut().unwrap().containers[0].demands = vec![rule.into()];
+    world.set(&[("/web", pod)]).unwrap();
+    let tasks = world.place();
+    world.answer(&tasks[0], 200);
+    world.hear_findings(&tasks[1], TaskState::Running, Findings::default());
+    assert!(serves(&world, &tasks[0]));
+    (world, tasks)
+}
+
+fn serves(world: &World, task: &str) -> bool {
+    let row = world
+        .services
+        .instances
+        .get(&InstanceId::parse(task).unwrap());
+    row.unwrap().placed().unwrap().serves()
+}
+
+#[test]
+fn only_continuous_readiness_takes_an_instance_out_of_service() {
+    let (statuses, failures) = (vec![200], 1);
+    let continuous = Rule::Readiness(ContinuousReadiness { statuses, failures });
+    for (rule, stays) in [(continuous, false), (Rule::StopSidecarsLast, true)] {
+        let (mut world, tasks) = supervised(rule);
+        world.answer(&tasks[0], 503);
+        assert_eq!(serves(&world, &tasks[0]), stays);
+        world.answer(&tasks[0], 200);
+        assert!(serves(&world, &tasks[0]));
+    }
+}
+
+#[test]
+fn a_pod_does_not_serve_while_a_sidecar_restarts_and_finishes_with_its_main_process() {
+    let (mut world, tasks) = supervised(Rule::RestartSidecars(spec(1, 1).backoff));
+    for healthy in [Some(false), None] {
+        world.hear_findings(
+            &tasks[1],
+            TaskState::Running,
+            Findings {
+                healthy,
+                check: None,
+            },
+        );
+        assert_eq!(serves(&world, &tasks[0]), healthy.is_none());
+    }
+    world.hear_findings(&tasks[0], TaskState::Finished, Findings::default());
+    assert!(!serves(&world, &tasks[0]));
+    world.hear_findings(&tasks[1], TaskState::Killed, Findings::default());
+    assert!(
+        world.place().is_empty(),
+        "a finished instance is not replaced"
+    );
 }

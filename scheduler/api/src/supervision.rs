@@ -1,0 +1,122 @@
+//! How an agent supervises the containers of a service: continuous readiness, the image's health check, and sidecars.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::check::{Found, Probe};
+use crate::service::{Backoff, ServiceSpec};
+use crate::task::{Command, Demand, TaskSpec};
+
+/// One rule. Variants are only ever appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rule {
+    /// The readiness check keeps deciding whether the instance gets traffic.
+    Readiness(ContinuousReadiness),
+    /// One health check is the image's `HEALTHCHECK`, with these overrides.
+    ImageHealth(HealthOverrides),
+    /// A sidecar that exits restarts within its task. Every container of the pod has this rule.
+    RestartSidecars(Backoff),
+    /// Sidecars receive TERM after the main process has exited. Every container of the pod has this rule.
+    StopSidecarsLast,
+}
+
+/// When a ready instance becomes unready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContinuousReadiness {
+    /// The HTTP statuses that mean ready.
+    pub statuses: Vec<u16>,
+    /// The number of consecutive failures. At least 1.
+    pub failures: u32,
+}
+
+/// The settings that replace those of an image's `HEALTHCHECK`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthOverrides {
+    /// The time between two checks.
+    pub interval: Option<Duration>,
+    /// How long one check may take.
+    pub timeout: Option<Duration>,
+    /// How long a starting task may fail the check.
+    pub grace: Option<Duration>,
+    /// The number of consecutive failures that kills the task. With 0 it is never killed.
+    pub failures: Option<u32>,
+}
+
+/// All rules of one container.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Supervision<'a> {
+    /// See [`Rule::Readiness`].
+    pub readiness: Option<&'a ContinuousReadiness>,
+    /// See [`Rule::ImageHealth`].
+    pub image_health: HealthOverrides,
+    /// See [`Rule::RestartSidecars`].
+    pub restart_sidecars: Option<Backoff>,
+    /// See [`Rule::StopSidecarsLast`].
+    pub stop_sidecars_last: bool,
+}
+
+impl Supervision<'_> {
+    fn of(demands: &[Demand]) -> Supervision<'_> {
+        let mut all = Supervision::default();
+        for demand in demands {
+            let Demand::Supervision(rule) = demand else {
+                continue;
+            };
+            match &**rule {
+                Rule::Readiness(readiness) => all.readiness = Some(readiness),
+                Rule::ImageHealth(overrides) => all.image_health = *overrides,
+                Rule::RestartSidecars(backoff) => all.restart_sidecars = Some(*backoff),
+                Rule::StopSidecarsLast => all.stop_sidecars_last = true,
+            }
+        }
+        all
+    }
+
+    /// Whether the pod ends with its main process, even if that exits with 0.
+    pub fn ends_with_main(&self) -> bool {
+        self.restart_sidecars.is_some() || self.stop_sidecars_last
+    }
+}
+
+impl From<Rule> for Demand {
+    fn from(rule: Rule) -> Demand {
+        Demand::Supervision(Arc::new(rule))
+    }
+}
+
+impl ContinuousReadiness {
+    /// Whether a result means ready.
+    pub fn accepts(&self, found: Found) -> bool {
+        matches!(found, Found::Http(Some(status)) if self.statuses.contains(&status))
+    }
+}
+
+impl Probe {
+    /// Whether it stands for the `HEALTHCHECK` of the task's image.
+    pub fn is_of_image(&self) -> bool {
+        matches!(
+            self,
+            Probe::Command {
+                command: Command::Image { .. },
+                ..
+            }
+        )
+    }
+}
+
+impl TaskSpec {
+    /// Its rules.
+    pub fn supervision(&self) -> Supervision<'_> {
+        Supervision::of(&self.demands)
+    }
+}
+
+impl ServiceSpec {
+    /// The rules of its main container.
+    pub fn supervision(&self) -> Supervision<'_> {
+        let main = self.containers().first();
+        Supervision::of(main.map_or(&self.demands, |main| &main.demands))
+    }
+}
