@@ -151,7 +151,7 @@ impl Agent {
     pub(crate) fn left_stand_in(&mut self, task: &TaskKey, executor: &TaskKey) {
         let standing = &self.book.tasks[task];
         let group = standing.assignment.spec.host().and_then(|host| host.group);
-        if standing.state() != TaskState::Finished {
+        if standing.state() != TaskState::Finished || self.ends_its_pod(task) {
             self.break_group(executor, group);
             for other in self.members(executor, group) {
                 if self.book.tasks[&other].kill.is_none() {

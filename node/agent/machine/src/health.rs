@@ -8,6 +8,7 @@ use std::time::Duration;
 use shoal_api::check::{CheckKind, Findings, Found, Pace, Probe};
 use shoal_api::{Instant, Reason, Source, TaskKey, TaskState, Timestamp};
 
+use crate::image::HealthTiming;
 use crate::limits;
 use crate::machine::Agent;
 use crate::port::Output;
@@ -21,6 +22,10 @@ use crate::updates::Minted;
 pub(crate) struct Watch {
     /// Its health checks, in order.
     health: Vec<Look>,
+    /// When the checks began, and how long the process had run by then.
+    began: (Instant, Duration),
+    /// Consecutive failures of a continuous readiness check.
+    unready: u32,
 }
 
 /// What a health check is at.
@@ -32,6 +37,10 @@ struct Look {
     failures: u32,
     /// What it found last, once that counts.
     good: Option<bool>,
+    /// Failures in the grace period.
+    early_failures: u32,
+    /// The settings of the image's check, which replace the task's.
+    timing: Option<HealthTiming>,
 }
 
 impl Agent {
@@ -50,6 +59,8 @@ impl Agent {
                 failures: 0,
                 // Which of several was bad is not known after a restart: each has to be good again.
                 good: healthy,
+                early_failures: 0,
+                timing: None,
             }
         });
         let health = health.collect();
@@ -58,7 +69,11 @@ impl Agent {
         if runtime.watch.is_some() || runtime.kill.is_some() {
             return;
         }
-        runtime.watch = Some(Watch { health });
+        runtime.watch = Some(Watch {
+            health,
+            began: (self.now, ran),
+            unready: 0,
+        });
         for (kind, delay) in delays {
             let at = self.now + delay.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
             self.timers.set(Timer::Check(task.clone(), kind), at);
@@ -115,10 +130,22 @@ impl Agent {
         let Some((_, pace)) = self.watched(task, kind) else {
             return;
         };
+        let interval = match kind {
+            CheckKind::State => pace.interval,
+            CheckKind::Health(place) => {
+                let (now, look) = (self.now, self.look(task, place));
+                let is_starting = look.good.is_none() && now < look.grace && !found.is_good();
+                let own = look.timing.map_or(pace.interval, |it| it.interval);
+                // An image's long interval must not delay the first success.
+                if is_starting {
+                    own.min(pace.interval)
+                } else {
+                    own
+                }
+            }
+        };
         // A check without a pause would do nothing else.
-        let wait = pace
-            .interval
-            .clamp(limits::CHECK_WAIT_MIN, limits::CHECK_WAIT_MAX);
+        let wait = interval.clamp(limits::CHECK_WAIT_MIN, limits::CHECK_WAIT_MAX);
         self.timers
             .set(Timer::Check(task.clone(), kind), self.now + wait);
         match kind {
@@ -137,16 +164,51 @@ impl Agent {
         }
     }
 
+    /// Replaces the settings of a health check with those of the task's image.
+    pub(crate) fn adopt_timing(&mut self, task: &TaskKey, kind: CheckKind, timing: HealthTiming) {
+        if let CheckKind::Health(place) = kind
+            && self.watched(task, kind).is_some()
+        {
+            let (began, ran) = self.watch(task).began;
+            let look = self.look(task, place);
+            look.grace = began + timing.grace.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
+            look.timing = Some(timing);
+        }
+    }
+
     fn state_found(&mut self, task: &TaskKey, found: Found, why: &str) {
         let findings = self.findings(task);
-        if findings.check != Some(found) {
+        if self.stays_ready(task, findings.check, found) {
+            return;
+        }
+        let explains = explains_checks(task) && !found.is_good();
+        // The ledger keeps only a task's last message, so another update hides the cause.
+        let is_hidden = explains && !why.is_empty() && self.last_message(task) == Some("");
+        if findings.check != Some(found) || is_hidden {
             let findings = Findings {
                 check: Some(found),
                 ..findings
             };
-            let warning = if found.is_good() { why } else { "" };
-            self.say_found(task, findings, Reason::CheckStatusUpdated, warning);
+            let message = if found.is_good() || explains { why } else { "" };
+            self.say_found(task, findings, Reason::CheckStatusUpdated, message);
         }
+    }
+
+    /// Counts the failures of a continuous readiness check. Returns whether there are too few to report this one.
+    fn stays_ready(&mut self, task: &TaskKey, reported: Option<Found>, found: Found) -> bool {
+        let Some(rule) = self.book.tasks[task]
+            .assignment
+            .spec
+            .supervision()
+            .readiness
+        else {
+            return false;
+        };
+        let counts = reported.is_some_and(|it| rule.accepts(it)) && !rule.accepts(found);
+        let limit = rule.failures;
+        let watch = self.watch(task);
+        watch.unready = if counts { watch.unready + 1 } else { 0 };
+        counts && watch.unready < limit
     }
 
     /// Told once, and again after failures.
@@ -173,8 +235,15 @@ impl Agent {
         let now = self.now;
         let look = self.look(task, place);
         if look.good.is_none() && now < look.grace {
+            look.early_failures = look.early_failures.saturating_add(1);
+            let is_due = look.early_failures == limits::REPORTED_EARLY_FAILURE;
+            if is_due && findings.healthy.is_none() && explains_checks(task) {
+                let message = format!("the health check has not passed yet: {why}");
+                self.say_found(task, findings, Reason::HealthCheckStatusUpdated, &message);
+            }
             return;
         }
+        let most = look.timing.map_or(most, |it| it.failures);
         look.good = Some(false);
         look.failures += 1;
         let failures = look.failures;
@@ -186,7 +255,10 @@ impl Agent {
             1 => String::new(),
             _ => format!(" {}", place + 1),
         };
-        let message = format!("the health check{which} failed, {failures} of {most} times: {why}");
+        let message = match most {
+            u32::MAX => format!("the health check{which} failed: {why}"),
+            _ => format!("the health check{which} failed, {failures} of {most} times: {why}"),
+        };
         self.say_found(task, findings, Reason::HealthCheckStatusUpdated, &message);
         if failures >= most {
             self.kill_or_hold(task);
@@ -203,11 +275,16 @@ impl Agent {
         all.try_fold(true, |healthy, look| Some(healthy && look.good?))
     }
 
+    fn watch(&mut self, task: &TaskKey) -> &mut Watch {
+        let watch = self
+            .runtime
+            .get_mut(task)
+            .and_then(|runtime| runtime.watch.as_mut());
+        watch.expect("the caller found it watched")
+    }
+
     fn look(&mut self, task: &TaskKey, place: u8) -> &mut Look {
-        let runtime = self.runtime.get_mut(task);
-        let watch = runtime.and_then(|runtime| runtime.watch.as_mut());
-        let look = watch.and_then(|watch| watch.health.get_mut(usize::from(place)));
-        look.expect("the caller found it watched")
+        &mut self.watch(task).health[usize::from(place)]
     }
 
     /// What the checks of a task found last.
@@ -237,4 +314,9 @@ impl Agent {
             self.kill(self.book.fence, task, grace, Saying::Nothing);
         }
     }
+}
+
+/// Whether a task's updates carry the output of failing checks. An external framework gets the updates that Mesos sends.
+pub fn explains_checks(task: &TaskKey) -> bool {
+    task.framework.as_str() == "shoal-services"
 }

@@ -13,6 +13,7 @@
 //! - a command with a fence below the highest one obeyed changes nothing;
 //! - absence never ends a task: only an explicit kill does.
 
+mod advice;
 mod book;
 mod callers;
 mod clock;
@@ -37,6 +38,7 @@ mod restart;
 mod session;
 mod shrink;
 mod shutdown;
+mod sidecars;
 mod site;
 mod site_jobs;
 mod standby;
@@ -49,6 +51,7 @@ mod view;
 
 pub use callers::{ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, RequestNumber};
 pub use config::{Config, Recovered, Share};
+pub use health::explains_checks;
 pub use machine::{Agent, Counters};
 pub use port::{
     ConnectionId, End, Failure, Input, KeeperEvent, KeeperTask, Output, Process, SessionChange,

@@ -143,3 +143,10 @@ const _: () = assert!(REDIAL_FIRST.as_nanos() < REDIAL_MAX.as_nanos());
 const _: () = assert!(RESEND_FIRST.as_nanos() < RESEND_MAX.as_nanos());
 const _: () = assert!(UPDATES_PER_TASK >= 4);
 const _: () = assert!(KILL_GRACE.as_nanos() < KILL_GRACE_MAX.as_nanos());
+
+/// The shortest time between a sidecar's exit and its restart, whatever its backoff. Ours.
+pub const SIDECAR_RESTART: Duration = Duration::from_secs(1);
+
+/// The failure of a health check, counted from the start, whose cause is reported during the grace period. The first
+/// one is normal. Ours.
+pub const REPORTED_EARLY_FAILURE: u32 = 2;

@@ -54,7 +54,7 @@ pub struct Counters {
     pub preempted: u64,
     /// Messages between frameworks and executors that were passed on.
     pub words: u64,
-    /// Processes that were started again, as no master heard of their end.
+    /// Processes that were restarted within their task.
     pub restarted: u64,
 }
 
@@ -99,6 +99,8 @@ pub struct Agent {
     pub(crate) written: Ticket,
     pub(crate) site: shoal_site::Site,
     pub(crate) site_tasks: SiteTasks,
+    /// Sidecars whose TERM waits for their main process. A subset of the book's tasks.
+    pub(crate) waiting_sidecars: std::collections::BTreeSet<TaskKey>,
     last: Ticket,
     waiting: BTreeMap<Ticket, TaskKey>,
     stopping: bool,
@@ -162,6 +164,7 @@ impl Agent {
             lending: Lending::default(),
             pins,
             written: Ticket(0),
+            waiting_sidecars: Default::default(),
             last: Ticket(0),
             waiting: BTreeMap::new(),
             stopping: false,
@@ -207,6 +210,7 @@ impl Agent {
                 self.exceeded(&task, Excess::Disk(quota), why);
             }
             Input::PortTaken { task, port, why } => self.exceeded(&task, Excess::Port(port), why),
+            Input::Advice { task, text } => self.advise(&task, text),
             Input::Joined { task, networks } => self.joined(&task, networks),
             Input::Used { task, used } => self.used(&task, used),
             Input::Probed {
@@ -216,6 +220,7 @@ impl Agent {
                 why,
             } => self.probed(&task, kind, found, &why),
             Input::NotProbed { task, kind } => self.not_probed(&task, kind),
+            Input::ImageHealth { task, kind, timing } => self.adopt_timing(&task, kind, timing),
             Input::PreStopped { task } => self.pre_stopped(&task),
             Input::Prepared { task, result } => self.standby_prepared(&task, result),
             Input::Note { from, bytes } => self.step_site(shoal_site::Input::Note { from, bytes }),
@@ -233,6 +238,7 @@ impl Agent {
         }
         self.leave_if_evicted();
         self.advance_shutdown();
+        self.stop_waiting_sidecars();
         self.settle_lanes();
         self.report_to_site();
         self.end_if_over();

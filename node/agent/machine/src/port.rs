@@ -96,6 +96,13 @@ pub enum Input {
         /// For people.
         why: Arc<str>,
     },
+    /// The likely cause if the process of a task exits with an error. It is added to the message of that exit.
+    Advice {
+        /// The task, before its process starts.
+        task: TaskKey,
+        /// The cause and its fix.
+        text: Arc<str>,
+    },
     /// A task is in networks of its own; said before the keeper says that it runs.
     Joined {
         /// Which.
@@ -127,6 +134,15 @@ pub enum Input {
         task: TaskKey,
         /// The check.
         kind: CheckKind,
+    },
+    /// The settings of the `HEALTHCHECK` of a task's image. It precedes each result of that check.
+    ImageHealth {
+        /// The task.
+        task: TaskKey,
+        /// The check.
+        kind: CheckKind,
+        /// The settings.
+        timing: crate::image::HealthTiming,
     },
     /// The answer to [`Output::PreStop`], whether or not the hook succeeded.
     PreStopped {

@@ -41,6 +41,7 @@ pub(crate) struct Runtime {
     pub hosted: bool,
     /// Those that it has for itself.
     pub networks: Vec<Joined>,
+    pub advice: Option<Arc<str>>,
     /// What its last process has used, if that has ended and was measured.
     pub used: Option<Box<Used>>,
     /// What becomes of it if a master hears of it.
@@ -144,6 +145,7 @@ impl Runtime {
             flight: None,
             hosted: false,
             networks: Vec::new(),
+            advice: None,
             used: None,
             held: None,
             tries: None,
@@ -431,7 +433,7 @@ impl Agent {
             let minted = Minted::of(TaskState::Killing, Source::Executor, self.timestamp());
             self.mint(task, minted);
         }
-        if !self.advance_pre_stop(task) {
+        if !self.advance_pre_stop(task) || self.awaits_main(task) {
             return;
         }
         let kill = self.kill_mut(task);
@@ -637,7 +639,7 @@ impl Agent {
             runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
         }
         let is_again = runtime.tries.is_some() && before != Stage::Running;
-        if is_again {
+        if is_again || (before == Stage::Recovered && self.is_reported_down(task)) {
             self.release(task);
             self.say_restarted(task, since);
         }
@@ -697,7 +699,7 @@ impl Agent {
                     Exit::Code(_) | Exit::Signal(_) => TaskState::Failed,
                 };
                 Minted::of(state, Source::Executor, at)
-                    .saying(&text::describe(*exit))
+                    .saying(&self.describe_exit(task, state, *exit))
                     .exiting(*exit)
             }
             // Whoever is killed ends as he was told to, however that came about.

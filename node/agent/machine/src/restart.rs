@@ -20,6 +20,8 @@ use crate::process::{Kill, Saying, Stage};
 use crate::timer::Timer;
 use crate::updates::Minted;
 
+const SIDECAR_DOWN: &str = "the sidecar is restarting";
+
 /// What waits until the ledger has an update of its task.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
@@ -89,8 +91,12 @@ impl Agent {
         if self.standby_exited(task) {
             return;
         }
+        if let Some(policy) = self.sidecar_policy(task).filter(|_| !end.is_interruption()) {
+            return self.hold_sidecar(task, end, &policy);
+        }
         // A task of a group that finishes well has done its part. A standby needs all its tasks for the next takeover.
-        let is_of_group = self.book.tasks[task].assignment.spec.host().is_some();
+        let is_of_group = self.book.tasks[task].assignment.spec.host().is_some()
+            && (self.is_standby(task) || !self.ends_its_pod(task));
         let is_done = |policy: &RestartPolicy| {
             end.state() == TaskState::Finished
                 && match is_of_group {
@@ -130,8 +136,41 @@ impl Agent {
         self.hold_until(task, Some(end), (!rests).then_some(tries.until));
     }
 
-    /// Keeps a task without a process until the machine powers off, whatever masters confirm. Only a kill ends it.
-    pub(crate) fn hold_for_boot(&mut self, task: &TaskKey, end: Minted) {
+    /// Restarts a sidecar after its backoff. Until then it is unhealthy, so that a crash loop fails a rollout.
+    fn hold_sidecar(&mut self, task: &TaskKey, end: Minted, policy: &RestartPolicy) {
+        let last = self.runtime[task].tries.as_deref().copied();
+        let tries = Tries::and_one(last, policy, self.now).expect("a sidecar has no limit");
+        let cause = match self.runtime[task].kill {
+            Some(_) => self.last_message(task).unwrap_or_default(),
+            None => end.message(),
+        };
+        let message = format!("{SIDECAR_DOWN}: {cause}");
+        let source = Source::Checked(Findings {
+            healthy: Some(false),
+            ..self.findings(task)
+        });
+        self.end_watch(task);
+        self.mint(
+            task,
+            Minted::of(TaskState::Running, source, self.timestamp()).saying(&message),
+        );
+        self.hold_down(task, end);
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        runtime.tries = Some(Box::new(tries));
+        let at = self.now + tries.wait.max(limits::SIDECAR_RESTART);
+        self.timers.set(Timer::Held(task.clone()), at);
+    }
+
+    /// Whether the last update is of a sidecar without a process. The agent may have stopped before it saw the next one.
+    pub(crate) fn is_reported_down(&self, task: &TaskKey) -> bool {
+        self.sidecar_policy(task).is_some()
+            && self
+                .last_message(task)
+                .is_some_and(|it| it.starts_with(SIDECAR_DOWN))
+    }
+
+    /// Keeps a task without a process, whatever masters confirm. Only a kill ends it.
+    pub(crate) fn hold_down(&mut self, task: &TaskKey, end: Minted) {
         self.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
@@ -145,6 +184,15 @@ impl Agent {
 
     /// A task has just been said to be too ill to go on.
     pub(crate) fn kill_or_hold(&mut self, task: &TaskKey) {
+        if self.sidecar_policy(task).is_some() {
+            self.end_watch(task);
+            let kill = Kill::quiet(self.now + self.grace_of(task, None));
+            self.runtime
+                .get_mut(task)
+                .expect("each task has a runtime")
+                .kill = Some(kill);
+            return self.advance(task);
+        }
         if self.restart_policy(task).is_none() {
             self.kill(self.book.fence, task, None, Saying::Killing);
             return;
@@ -232,6 +280,7 @@ impl Agent {
         });
         let minted = Minted::of(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
+            _ if self.sidecar_policy(task).is_some() => "the agent restarted the sidecar",
             true => "the agent restarted the standby's process",
             false => "the agent restarted the task because no master was reachable",
         };

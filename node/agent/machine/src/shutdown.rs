@@ -67,6 +67,10 @@ impl Agent {
         let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
         self.grace_of(task, standing.kill)
             .saturating_add(steps.unwrap_or_default())
+            .saturating_add(
+                self.stops_after(task)
+                    .map_or(Duration::ZERO, |main| self.stop_time(main)),
+            )
     }
 
     /// The tasks that have a process of their own, or are about to get one.
@@ -166,7 +170,7 @@ impl Agent {
         let offline = self.restart_policy(task).map(|own| own.restarts.offline);
         match offline {
             _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
-            Some(Offline::Restart) => self.hold_for_boot(task, end),
+            Some(Offline::Restart) => self.hold_down(task, end),
             Some(Offline::Wait | Offline::Keep) | None => self.end(task, end),
         }
     }

@@ -4,19 +4,19 @@
 //! of it. All that is read of an image was written by somebody who is not trusted.
 
 mod challenge;
+mod healthcheck;
 mod keep;
 mod layer;
 mod manifest;
 mod name;
 mod process;
-mod signal;
 mod user;
 
 pub use challenge::Challenge;
+pub use healthcheck::{HealthTiming, ImageHealth};
 pub use keep::{Known, Unneeded, unneeded};
 pub use layer::{Mark, mark};
 pub use manifest::{Config, Descriptor, Document, Naming, Parts, of_name, of_platform};
 pub use name::{DOCKER_HUB, Digest, ImageName, Version, is_docker_hub};
 pub use process::Process;
-pub use signal::signal_number;
 pub use user::{Owner, find_home, find_user};

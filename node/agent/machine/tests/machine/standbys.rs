@@ -1,6 +1,7 @@
 //! The life of a standby, on one member of a site of two. The tests write the other member's notes.
 
 mod pods;
+mod supervision;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -255,10 +256,8 @@ impl World {
                 return Some(Input::Checkpointed { ticket });
             }
             Output::Spawn(spawn) => {
-                assert_eq!(
-                    (spawn.start, &*self.process_of(&spawn.task)),
-                    (Start::Again, &None)
-                );
+                assert!(spawn.start == Start::Again || !spawn.assignment.spec.is_standby());
+                assert_eq!(*self.process_of(&spawn.task), None);
                 self.requests.push("spawn".to_owned());
                 let at = self.wall();
                 return Some(self.report(
@@ -297,7 +296,10 @@ impl World {
         Input::Probed {
             task,
             kind,
-            found: Found::Tcp(Some(self.passes_check)),
+            found: match kind {
+                CheckKind::Health(_) => Found::Tcp(Some(self.passes_check)),
+                CheckKind::State => Found::Http(Some(if self.passes_check { 200 } else { 503 })),
+            },
             why: Arc::from(""),
         }
     }

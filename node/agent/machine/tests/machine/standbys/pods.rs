@@ -15,7 +15,7 @@ pub(super) fn sidecar() -> TaskKey {
 }
 
 /// The executor, the main container and the sidecar.
-fn pod() -> [Arc<Assignment>; 3] {
+pub(super) fn pod() -> [Arc<Assignment>; 3] {
     let host = Host {
         executor: key().task.executor(),
         launch: LaunchIndex(0),
