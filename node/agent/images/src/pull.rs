@@ -176,8 +176,10 @@ impl Images {
             layers,
             process: config.config.unwrap_or_default(),
         };
-        let kept = self.keep(name, &record);
-        kept.map_err(|error| error.to_string())?;
-        Ok((record, pinned))
+        let health = crate::health::of_config(&draft.config);
+        let stored = crate::health::RecordWithHealth { record, health };
+        self.keep(name, &stored)
+            .map_err(|error| error.to_string())?;
+        Ok((stored.record, pinned))
     }
 }

@@ -209,3 +209,15 @@ pub const RENDERED_BYTES: usize = 1024 * 1024;
 
 /// Task names whose usage an agent's `/metrics` shows. More: they are summed in one series. Ours.
 pub const TASK_NAMES: usize = 100;
+
+/// The bytes of a failing check's output that are reported. The rest is discarded. Ours.
+pub const CHECK_OUTPUT_BYTES: usize = 512;
+
+/// How long a failed HTTP check waits for the body of the response. Ours.
+pub const CHECK_BODY_WAIT: Duration = Duration::from_millis(100);
+
+/// The shortest line of a multi-line secret that is redacted by itself. Shorter ones are punctuation. Ours.
+pub const REDACTED_LINE_BYTES: usize = 4;
+
+/// The device nodes of one container. A task that requests more fails. Ours.
+pub const TASK_DEVICES: usize = 4096;

@@ -59,7 +59,8 @@ impl Session {
             slot.map_err(|_| unavailable("too many exec sessions are open on this agent"))?;
         let size = wanted.terminal.as_ref().map(|terminal| terminal.size);
         let (window, task, pid) = (window.clone(), task.clone(), *pid);
-        let entry = tokio::task::spawn_blocking(move || window.entry(&task, pid, wanted)).await;
+        let entry =
+            tokio::task::spawn_blocking(move || window.exec_entry(&task, pid, wanted)).await;
         let entry = entry.unwrap_or_else(|error| Err(error.to_string()));
         let entry = entry.map_err(|why| refused(StatusCode::CONFLICT, why))?;
         tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "started an exec session");

@@ -132,17 +132,17 @@ pub(crate) struct Begun {
     pub control: UnixStream,
 }
 
-/// Runs a command that has nothing to read and that nobody hears, and says how it ended. Once nobody waits here any
+/// Runs a command without input and with this stdout and stderr, and says how it ended. Once nobody waits here any
 /// more, it ends. `program` is this one.
 ///
 /// # Errors
 /// It could not be started, or the task ended.
-pub async fn run(program: &Path, entry: Entry) -> io::Result<Outcome> {
-    let nothing = || {
-        let opened = File::options().read(true).write(true).open("/dev/null");
-        opened.map(OwnedFd::from)
-    };
-    let given = [nothing()?, nothing()?, nothing()?];
+pub async fn run(
+    program: &Path,
+    entry: Entry,
+    [stdout, stderr]: [OwnedFd; 2],
+) -> io::Result<Outcome> {
+    let given = [File::open("/dev/null")?.into(), stdout, stderr];
     let (mut child, mut control) = send(program, entry, given).await?;
     let mut result = Vec::new();
     control.read_to_end(&mut result).await?;

@@ -7,15 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
-use shoal_agent::Input;
-use shoal_api::check::{CheckKind, Probe};
+use shoal_agent::image::ImageHealth;
+use shoal_agent::{Input, explains_checks};
+use shoal_api::check::{CheckKind, Found, Probe};
+use shoal_api::secret::SecretPlace;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, TaskKey};
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::{AbortHandle, spawn_blocking};
 
+use super::check_output::CheckOutput;
 use super::drive::Driver;
+use super::launch_secrets::Given;
 use super::prepare::Workshop;
 use super::probe::{self, AgentFault, Report, Subject};
 use super::reach::Host;
@@ -25,7 +29,7 @@ use crate::limits;
 #[derive(Debug)]
 pub struct Checks {
     /// The latest run of each check.
-    runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<Warnings>)>,
+    runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<CheckState>)>,
     /// The pre-stop hooks, which are cancelled like checks.
     pub(super) hooks: BTreeMap<TaskKey, AbortHandle>,
     slots: Arc<Semaphore>,
@@ -33,9 +37,11 @@ pub struct Checks {
     host: Option<Arc<Host>>,
 }
 
-/// The conditions of one check that are already logged. Each is logged once until it clears.
+/// What lasts between the runs of one check.
 #[derive(Debug, Default)]
-struct Warnings {
+struct CheckState {
+    image: OnceCell<ImageHealth>,
+    /// This condition and the next are logged once until they clear.
     fallback: AtomicBool,
     skipped: AtomicBool,
 }
@@ -93,25 +99,38 @@ impl Driver {
         let pid = self.pids.get(&task).copied();
         let sandbox = (workshop.sandboxes).path(assignment.agent, &task, container);
         let key = (task.clone(), kind);
-        let warnings = self.checks.runs.remove(&key).map(|(_, warnings)| warnings);
-        let warnings = warnings.unwrap_or_default();
-        let (slots, logged) = (Arc::clone(&self.checks.slots), Arc::clone(&warnings));
+        let state = self
+            .checks
+            .runs
+            .remove(&key)
+            .map(|(_, state)| state)
+            .unwrap_or_default();
+        let (slots, own) = (Arc::clone(&self.checks.slots), Arc::clone(&state));
         let run = tokio::spawn(async move {
             let pid = workshop.around.first(&assignment, pid).await;
             let _slot = slots.acquire().await;
-            let (probe, pace) = assignment.spec.probe(kind).expect("it has such a check");
-            let result = run(
-                &workshop,
-                (&assignment, probe, pace.timeout),
-                sandbox,
-                pid,
-                &host,
-            )
-            .await;
+            let result = match own.resolve(&workshop, &assignment, kind).await {
+                Ok(Some((probe, timeout))) => {
+                    run(
+                        &workshop,
+                        (&assignment, &probe, timeout),
+                        sandbox,
+                        pid,
+                        &host,
+                    )
+                    .await
+                }
+                Ok(None) => Ok(Report {
+                    found: Found::Command(Some(0)),
+                    why: "the image has no HEALTHCHECK, so the check passes".to_owned(),
+                    fallback: None,
+                }),
+                Err(fault) => Err(fault),
+            };
             // An error means that the agent has stopped.
-            let _stopped = (workshop.events.send(logged.report(task, kind, result))).await;
+            let _stopped = (workshop.events.send(own.report(task, kind, result))).await;
         });
-        self.checks.runs.insert(key, (run.abort_handle(), warnings));
+        self.checks.runs.insert(key, (run.abort_handle(), state));
     }
 }
 
@@ -124,17 +143,25 @@ pub(super) async fn run(
     host: &Host,
 ) -> Result<Report, AgentFault> {
     let (mut identity, mut way) = (None, None);
-    if matches!(probe, Probe::Command { .. }) {
+    let (mut probe, mut lacking, output) = (probe.clone(), None, CheckOutput::default());
+    if let Probe::Command { environment, .. } = &mut probe {
+        match secrets(workshop, assignment).await {
+            Ok(given) => {
+                let variables = given.variables.iter();
+                environment.splice(
+                    ..0,
+                    variables.map(|(name, to)| (name.as_str().into(), to.as_str().into())),
+                );
+            }
+            Err(fault) => lacking = Some(fault),
+        }
         let (workshop, task, sandbox) = (workshop.clone(), Arc::clone(assignment), sandbox.clone());
-        let prepared = spawn_blocking(move || {
+        let prepared = blocking(move || {
             let identity = workshop.around.isolation.run_as.identity(&task)?;
             let way = pid.map(|pid| workshop.way(&task, pid, &sandbox));
             Ok((identity, way.transpose()?.flatten()))
         });
-        let prepared = prepared
-            .await
-            .unwrap_or_else(|error| Err(error.to_string()));
-        (identity, way) = prepared.map_err(AgentFault)?;
+        (identity, way) = prepared.await?;
     }
     let subject = Subject {
         assignment,
@@ -144,11 +171,88 @@ pub(super) async fn run(
         identity: identity.as_ref(),
         pid,
         way: way.as_ref().map(|(program, entry)| (&**program, entry)),
+        output: &output,
     };
-    probe::look(subject, probe, timeout).await
+    let mut report = probe::look(subject, &probe, timeout).await?;
+    if report.found.is_good() {
+        return Ok(report);
+    }
+    // A failure without the task's variables says nothing about the task.
+    let has_variables = assignment
+        .spec
+        .secrets()
+        .any(|it| matches!(it.place, SecretPlace::Variable(_)));
+    if let Some(fault) = lacking.filter(|_| has_variables) {
+        return Err(fault);
+    }
+    if explains_checks(&assignment.key)
+        && let Ok(given) = secrets(workshop, assignment).await
+    {
+        let text = output.text(&given.values);
+        if !text.is_empty() {
+            report.why = format!("{}: {text}", report.why);
+        }
+    }
+    Ok(report)
 }
 
-impl Warnings {
+async fn secrets(workshop: &Workshop, task: &Arc<Assignment>) -> Result<Arc<Given>, AgentFault> {
+    if task.spec.secrets().next().is_none() {
+        return Ok(Arc::default());
+    }
+    let (around, task) = (workshop.around.clone(), Arc::clone(task));
+    blocking(move || around.given_secrets(&task)).await
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, AgentFault> {
+    let result = spawn_blocking(work).await;
+    result
+        .unwrap_or_else(|error| Err(error.to_string()))
+        .map_err(AgentFault)
+}
+
+impl CheckState {
+    /// The probe of a check, and its timeout. `None` if it is the image's check and the image has none.
+    async fn resolve(
+        &self,
+        workshop: &Workshop,
+        of: &Arc<Assignment>,
+        kind: CheckKind,
+    ) -> Result<Option<(Probe, Duration)>, AgentFault> {
+        let (probe, pace) = of.spec.probe(kind).expect("it has such a check");
+        if !probe.is_of_image() {
+            return Ok(Some((probe.clone(), pace.timeout)));
+        }
+        let (around, own) = (workshop.around.clone(), Arc::clone(of));
+        let read = move || {
+            around
+                .image_health(&own)
+                .map_err(|why| format!("cannot read the image's HEALTHCHECK: {why}"))
+        };
+        let health = self.image.get_or_try_init(|| blocking(read)).await?;
+        let (task, timing) = (
+            of.key.clone(),
+            health.timing(of.spec.supervision().image_health),
+        );
+        // An error means that the agent has stopped.
+        let _stopped = workshop
+            .events
+            .send(Input::ImageHealth { task, kind, timing })
+            .await;
+        let environment = Vec::new();
+        Ok(health.command().map(|command| {
+            (
+                Probe::Command {
+                    command,
+                    environment,
+                },
+                timing.timeout,
+            )
+        }))
+    }
+
     /// Logs and counts a result, and converts it into the agent's input.
     fn report(&self, task: TaskKey, kind: CheckKind, result: Result<Report, AgentFault>) -> Input {
         let was_skipped = self.skipped.swap(result.is_err(), Ordering::Relaxed);

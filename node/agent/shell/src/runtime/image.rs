@@ -8,11 +8,11 @@ use std::fs;
 use std::path::Path;
 
 use rustix::mount::MountAttrFlags;
-use shoal_agent::image::signal_number;
 use shoal_agent::{Spawn, Start};
-use shoal_api::Image;
-use shoal_api::image::DaemonOptions;
+use shoal_api::level::FormatLevel;
+use shoal_api::signal::signal_number;
 use shoal_api::task::{Assignment, Command};
+use shoal_api::{Image, TaskSpec};
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
@@ -20,7 +20,7 @@ use super::isolators::Means;
 use super::prepare::{Surroundings, Workshop};
 use super::private::View;
 use super::volumes::inside;
-use super::{docker, image_files, mounts};
+use super::{docker, image_files, image_user, mounts};
 use crate::exec::enter::Entry;
 use crate::settings::isolation::Isolator;
 
@@ -95,13 +95,7 @@ pub fn provide(
         docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
         return Ok(None);
     }
-    if wanted.daemon != DaemonOptions::default() {
-        return Err(
-            "privileged containers and Docker parameters need an agent with a Docker daemon \
-             (docker), and are supported only for standalone tasks"
-                .to_owned(),
-        );
-    }
+    check_options(around, &spawn.assignment, wanted, means)?;
     if !means.has(Isolator::Images) {
         return Err(
             "this agent cannot run images: it must run as root, and `isolation`, if set, must \
@@ -115,8 +109,49 @@ pub fn provide(
                 .to_owned(),
         );
     }
-    let root = (around.images).provide(wanted, spawn.container, means.users(), cancel);
-    root.map(Some)
+    provide_files(around, spawn, wanted.clone(), means, cancel).map(Some)
+}
+
+fn provide_files(
+    around: &Surroundings,
+    spawn: &Spawn,
+    mut wanted: Image,
+    means: &Means,
+    cancel: &Cancel,
+) -> Result<shoal_images::Root, String> {
+    let uses_health = spawn
+        .assignment
+        .spec
+        .health_checks()
+        .any(|it| it.probe.is_of_image());
+    wanted.fresh |= uses_health && around.images.health_of_image(&wanted).is_none();
+    let root = (around.images).provide(&wanted, spawn.container, means.users(), cancel)?;
+    if uses_health {
+        around.images.pin_health(&wanted, spawn.container)?;
+    }
+    Ok(root)
+}
+
+/// Checks `privileged` and `docker_options` for a container that the agent runs itself.
+fn check_options(
+    around: &Surroundings,
+    task: &Assignment,
+    image: &Image,
+    means: &Means,
+) -> Result<(), String> {
+    if !image.daemon.parameters.is_empty() {
+        let why = "Docker parameters need an agent with a Docker daemon (docker), and are supported only for standalone tasks";
+        return Err(why.to_owned());
+    }
+    if image.daemon.is_privileged {
+        around.isolation.check_privileged(means)?;
+        if around.isolation.run_as.identity(task)?.is_some() {
+            return Err(
+                "a privileged container must run as root; set `user = \"root\"`".to_owned(),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Who a task is that would be `own` without an image. Who is root anyway, and did not ask for that, is whom the image
@@ -132,6 +167,9 @@ pub fn identity(
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
     let run_as = &around.isolation.run_as;
+    if let Some(name) = run_as.image_user(task) {
+        return image_user::find(name, around, root).map(Some);
+    }
     let is_default = own.is_some() && run_as.default_for(task).is_some();
     let may_choose = is_default || (own.is_none() && run_as.own_user(task).is_none());
     let owner = match (root, docker::of(around, task), task.spec.image()) {
@@ -140,12 +178,7 @@ pub fn identity(
         _ => None,
     };
     let owner = owner.filter(|owner| !is_default || owner.uid != 0);
-    let chosen = owner.map(|owner| Identity {
-        uid: owner.uid,
-        gid: owner.gid,
-        groups: owner.groups,
-    });
-    Ok(chosen.or(own))
+    Ok(owner.map(image_user::ids).or(own))
 }
 
 /// Has a process start in the files of its image, as that says it.
@@ -171,39 +204,26 @@ pub fn enter(
     let uid = spec.identity.as_ref().map_or(0, |own| own.uid - first);
     let around = &workshop.around;
     complete(&mut spec.environment, assignment, around, root, uid);
-    spec.directory = folder(root);
+    spec.directory = folder(&assignment.spec, root);
     // It has all of these, and its own mounts instead of what others see of the machine.
     confinement.private = Some(Vec::new());
     seclusion.writes = None;
-    let mut parts = system(first);
+    let (task, owner) = (&*assignment.spec, spec.identity.as_ref());
+    let mut parts = system(first, task.is_privileged());
+    parts.extend(around.isolation.device_parts(task, owner, first)?);
     parts.extend(super::cgroup_mounts::parts(&confinement.groups));
-    let names = image_files::name_files(view.sandbox, seclusion.network.is_some(), first);
+    let has_network = seclusion.network.is_some();
+    let names = image_files::name_files(task, &around.http, view.sandbox, has_network, first);
     let names = names.map_err(|error| format!("cannot create the task's /etc/hosts: {error}"))?;
-    parts.extend(names.iter().map(|(target, source)| Part::Bind {
-        source: source.clone(),
-        target: target.clone(),
-        is_folder: false,
-        read_only: false,
-    }));
-    parts.push(Part::Bind {
-        source: text(view.sandbox)?,
-        target: SANDBOX.to_owned(),
-        is_folder: true,
-        read_only: false,
-    });
-    parts.push(Part::Folder {
-        path: spec.directory.clone(),
-        mode: 0o755,
-    });
+    parts.extend(names.iter().map(|(to, from)| bind(from, to, false)));
+    parts.push(bind(&text(view.sandbox)?, SANDBOX, true));
+    parts.extend(working_directory(&spec.directory));
     let before_mounts = parts.len();
     // What is in the sandbox comes along with that; what is elsewhere is elsewhere in the image.
     let mut fixtures = std::mem::take(&mut seclusion.fixtures);
     // Where the machine has its names is nothing to an image.
-    fixtures.retain(|fixture| match fixture {
-        Fixture::Bind { source, .. } => !names.iter().any(|(_, own)| own == source),
-        Fixture::Memory { .. } | Fixture::File { .. } => true,
-    });
-    let owner = spec.identity.as_ref();
+    let is_name_file = |source: &String| names.iter().any(|(_, own)| own == source);
+    fixtures.retain(|it| !matches!(it, Fixture::Bind { source, .. } if is_name_file(source)));
     volumes(workshop, spawn, view, owner, |volume| fixtures.push(volume))?;
     for fixture in fixtures {
         match part(fixture, view.sandbox) {
@@ -211,8 +231,7 @@ pub fn enter(
             Err(within) => seclusion.fixtures.push(within),
         }
     }
-    let directories = image_files::volume_directories(&root.process, &parts, uid == 0);
-    parts.splice(before_mounts..before_mounts, directories);
+    finish(task, root, &mut parts, before_mounts, uid == 0);
     seclusion.root = Some(Root {
         folder: text(&around.images.folder(spawn.container))?,
         layers: root.stacked,
@@ -220,6 +239,53 @@ pub fn enter(
         parts,
     });
     Ok(())
+}
+
+fn bind(source: &str, target: &str, is_folder: bool) -> Part {
+    Part::Bind {
+        source: source.to_owned(),
+        target: target.to_owned(),
+        is_folder,
+        read_only: false,
+    }
+}
+
+/// Adds the parts around the task's own mounts, which start at index `mounts`.
+fn finish(
+    task: &TaskSpec,
+    root: &shoal_images::Root,
+    parts: &mut Vec<Part>,
+    mounts: usize,
+    is_root: bool,
+) {
+    // A task of an older release keeps the order of its mounts, and has the hostname of its network.
+    if task.demands_level() >= FormatLevel(3) {
+        // As under Docker, no mount hides one below it.
+        parts[mounts..].sort_by_key(|part| {
+            let (Part::Bind { target, .. } | Part::System { target, .. }) = part else {
+                return 0;
+            };
+            target.matches('/').count()
+        });
+        parts.extend(task.hostname().map(|it| Part::Hostname(it.to_string())));
+    }
+    let directories = image_files::volume_directories(&root.process, parts, is_root);
+    parts.splice(mounts..mounts, directories);
+    let settings = task.settings();
+    // It may be inside a mount.
+    parts.extend(settings.working_dir.and_then(working_directory));
+    if settings.read_only {
+        let except = root.process.volume_paths().map(str::to_owned).collect();
+        parts.push(Part::ReadOnly { except });
+    }
+}
+
+/// Creates the working directory, unless it is the root.
+fn working_directory(path: &str) -> Option<Part> {
+    Path::new(path).parent().map(|_| Part::Folder {
+        path: path.to_owned(),
+        mode: 0o755,
+    })
 }
 
 /// The same for a command that enters a task which runs.
@@ -241,26 +307,38 @@ pub fn visit(
     let user = identity(own, task, around, Some(&root))?;
     let uid = user.as_ref().map_or(0, |user| user.uid);
     complete(&mut entry.environment, task, around, &root, uid);
-    entry.folder = folder(&root);
+    entry.folder = folder(&task.spec, &root);
     entry.identity = means.owner(user)?;
     entry.seclusion.writes = None;
     Ok(())
 }
 
-/// The image's `STOPSIGNAL`, unless that is TERM.
-pub fn stop_signal(root: &shoal_images::Root) -> Option<u8> {
+/// The task's `stop_signal` or else the image's `STOPSIGNAL`, unless that is TERM.
+pub fn stop_signal(task: &TaskSpec, root: Option<&shoal_images::Root>) -> Option<u8> {
+    let number = task
+        .settings()
+        .stop_signal
+        .or_else(|| signal_of_image(root?));
+    number.filter(|number| i32::from(*number) != libc::SIGTERM)
+}
+
+fn signal_of_image(root: &shoal_images::Root) -> Option<u8> {
     let name = root.process.stop_signal.as_deref();
     let name = name.filter(|name| !name.is_empty())?;
     let number = signal_number(name);
     if number.is_none() {
         tracing::warn!(name, "the STOPSIGNAL of an image is unknown, using SIGTERM");
     }
-    number.filter(|number| i32::from(*number) != libc::SIGTERM)
+    number
 }
 
 /// Where it begins.
-fn folder(root: &shoal_images::Root) -> String {
-    root.process.folder().unwrap_or(SANDBOX).to_owned()
+fn folder(task: &TaskSpec, root: &shoal_images::Root) -> String {
+    task.settings()
+        .working_dir
+        .or(root.process.folder())
+        .unwrap_or(SANDBOX)
+        .to_owned()
 }
 
 /// Adds what its image says to its environment, where it finds its sandbox, and Docker's defaults for user `uid`.
@@ -274,7 +352,8 @@ fn complete(
     let own = &task.spec.environment;
     root.process.join(environment, own);
     environment.retain(|(name, value)| name != "HOME" || !value.is_empty());
-    let hostname = around.networks.hostname(&task.key);
+    let hostname = task.spec.hostname().map(ToString::to_string);
+    let hostname = hostname.or_else(|| around.networks.hostname(&task.key));
     let defaults = [
         ("HOME", around.images.home_of(root, uid)),
         ("HOSTNAME", hostname.unwrap_or_else(image_files::host_name)),
@@ -293,7 +372,7 @@ fn complete(
 }
 
 /// The file systems of the kernel's own, for a root that is this user of the machine.
-fn system(first: u32) -> Vec<Part> {
+fn system(first: u32, is_privileged: bool) -> Vec<Part> {
     let (read_only, no_owners) = (
         MountAttrFlags::MOUNT_ATTR_RDONLY,
         MountAttrFlags::MOUNT_ATTR_NOSUID,
@@ -319,22 +398,21 @@ fn system(first: u32) -> Vec<Part> {
         [("mode", mode.to_owned()), ("uid", uid), ("gid", gid)]
     };
     let mut parts = vec![mount("proc", "proc", &[], plain | no_programs)];
-    parts.extend(FIXED.map(|name| Part::Fixed {
-        path: format!("proc/{name}"),
-    }));
-    parts.push(mount("sysfs", "sys", &[], read_only | plain | no_programs));
-    parts.extend(HIDDEN.map(|path| Part::Hidden {
-        path: path.to_owned(),
-    }));
+    if is_privileged {
+        parts.push(mount("sysfs", "sys", &[], plain | no_programs));
+    } else {
+        parts.extend(FIXED.map(|name| Part::Fixed {
+            path: format!("proc/{name}"),
+        }));
+        parts.push(mount("sysfs", "sys", &[], read_only | plain | no_programs));
+        parts.extend(HIDDEN.map(|path| Part::Hidden {
+            path: path.to_owned(),
+        }));
+    }
     parts.push(mount("tmpfs", "dev", &mode("755"), no_owners | no_programs));
     let there = |name: &&str| Path::new("/dev").join(name).exists();
     let devices = DEVICES.into_iter().filter(there);
-    parts.extend(devices.map(|name| Part::Bind {
-        source: format!("/dev/{name}"),
-        target: format!("dev/{name}"),
-        is_folder: false,
-        read_only: false,
-    }));
+    parts.extend(devices.map(|name| bind(&format!("/dev/{name}"), &format!("dev/{name}"), false)));
     let terminals = [
         ("ptmxmode", "0666".to_owned()),
         ("mode", "0620".to_owned()),

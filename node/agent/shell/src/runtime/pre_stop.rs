@@ -8,9 +8,7 @@ use shoal_agent::Input;
 use shoal_api::check::Probe;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, TaskKey};
-use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use tokio::task::spawn_blocking;
 
 use super::checks;
 use super::drive::Driver;
@@ -50,16 +48,9 @@ async fn run(
     pid: Option<u32>,
 ) -> Result<(), (&'static str, String)> {
     let lifecycle = task.spec.lifecycle().expect("the task has a hook");
-    let (around, own) = (workshop.around.clone(), Arc::clone(task));
-    let secrets = spawn_blocking(move || {
-        let owner = around.isolation.run_as.identity(&own)?;
-        around.secret_variables(&own, owner.as_ref(), &Cancel::default())
-    });
-    let secrets = secrets.await.unwrap_or_else(|error| Err(error.to_string()));
-    let secrets = secrets.map_err(|why| ("failed", why))?.into_iter();
     let probe = Probe::Command {
         command: lifecycle.pre_stop.clone().expect("the task has a hook"),
-        environment: secrets.map(|(name, to)| (name.into(), to.into())).collect(),
+        environment: Vec::new(),
     };
     let (timeout, begun) = (lifecycle.pre_stop_timeout, Instant::now());
     let host = Host::at(Vec::new());

@@ -7,18 +7,20 @@ use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::header::{HOST, LOCATION, USER_AGENT};
+use http::header::{CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
 use http::{Request, Response, Uri};
-use http_body_util::Empty;
+use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use rustls::pki_types::ServerName;
@@ -34,6 +36,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::beside::Hold;
+use super::check_output::CheckOutput;
 use super::command;
 use super::reach::{self, Connection, Host};
 use crate::exec::attend;
@@ -55,6 +58,8 @@ pub struct Subject<'a> {
     pub pid: Option<u32>,
     /// How a command gets to it, and the program that takes it there; none if it can run beside it.
     pub way: Option<(&'a Path, &'a Entry)>,
+    /// Receives what a command prints, or the body of an error response.
+    pub output: &'a CheckOutput,
 }
 
 /// The result of a check that ran.
@@ -168,10 +173,22 @@ async fn ask(subject: Subject<'_>, probe: &Probe) -> Result<Answer, Miss> {
             command,
             environment,
         } => {
-            let code = match subject.way {
-                Some((program, entry)) => run_inside(program, entry, command, environment).await?,
-                None => code_of(run(subject, command, environment).await?),
-            };
+            let user = subject
+                .way
+                .map_or(subject.identity, |(_, entry)| entry.identity.as_ref());
+            let ran = subject
+                .output
+                .capture(user.map(|user| user.uid), |streams| async move {
+                    match subject.way {
+                        Some((program, entry)) => {
+                            run_inside(program, entry, command, environment, streams).await
+                        }
+                        None => run(subject, command, environment, streams)
+                            .await
+                            .map(code_of),
+                    }
+                });
+            let code = ran.await.map_err(not_run)??;
             if FORK_FAILURES.contains(&code) {
                 try_fork().await.map_err(not_run)?;
             }
@@ -196,11 +213,13 @@ async fn ask_server(
     let mut connection = open(subject, to).await?;
     let (peer, mut fallback) = (connection.to, connection.fallback.take());
     let loopback = reach::fallback_of(to).filter(|to| *to != peer || connection.name.is_some());
-    let mut found = Found::Http(Some(get(connection, path, scheme, subject.pid).await?));
+    let mut found = Found::Http(Some(get(connection, path, scheme, subject).await?));
+    let output = &CheckOutput::default();
+    let retry = Subject { output, ..subject };
     // A server may accept the check only from loopback, or only with that Host header.
     if let (Found::Http(Some(status @ 400..500)), Some(loopback)) = (found, loopback)
         && let Ok(connection) = reach::connect(loopback, subject.pid).await
-        && let Ok(second) = get(connection, path, scheme, subject.pid).await
+        && let Ok(second) = get(connection, path, scheme, retry).await
         && Found::Http(Some(second)).is_good()
     {
         found = Found::Http(Some(second));
@@ -228,11 +247,16 @@ impl Scheme {
 
 /// Asks and follows where the answer points to, as long as that is the same listener; an answer that
 /// points elsewhere counts by its own status.
-async fn get(first: Connection, path: &str, scheme: Scheme, pid: Option<u32>) -> Result<u16, Miss> {
+async fn get(
+    first: Connection,
+    path: &str,
+    scheme: Scheme,
+    subject: Subject<'_>,
+) -> Result<u16, Miss> {
     let (to, name) = (first.to, first.name.as_deref());
     let (mut path, mut stream) = (path.to_owned(), first.stream);
     for _ in 0..limits::REDIRECTS {
-        let answer = get_once((to, name), stream, &path, scheme).await;
+        let answer = get_once((to, name), stream, &path, scheme, subject.output).await;
         let answer = answer.map_err(Miss::Task)?;
         let status = answer.status();
         let next = status
@@ -242,7 +266,7 @@ async fn get(first: Connection, path: &str, scheme: Scheme, pid: Option<u32>) ->
             Some(next) => path = next,
             None => return Ok(status.as_u16()),
         }
-        stream = reach::connect(to, pid).await?.stream;
+        stream = reach::connect(to, subject.pid).await?.stream;
     }
     Err(Miss::Task(format!("{to} redirected too many times")))
 }
@@ -274,6 +298,7 @@ async fn get_once(
     stream: TcpStream,
     path: &str,
     scheme: Scheme,
+    output: &CheckOutput,
 ) -> Result<Response<Incoming>, String> {
     let host = name.map_or_else(|| to.to_string(), |name| format!("{name}:{}", to.port()));
     let request = Request::get(path)
@@ -282,13 +307,13 @@ async fn get_once(
         .body(Empty::<Bytes>::new())
         .map_err(|error| format!("cannot request the path {path}: {error}"))?;
     match scheme {
-        Scheme::Http => send(to, stream, request).await,
+        Scheme::Http => send(to, stream, request, output).await,
         Scheme::Https => {
             let connector = TlsConnector::from(tls::unverified());
             let stream = connector.connect(ServerName::from(to.ip()), stream).await;
             let stream =
                 stream.map_err(|error| format!("the TLS handshake with {to} failed: {error}"))?;
-            send(to, stream, request).await
+            send(to, stream, request, output).await
         }
     }
 }
@@ -297,18 +322,33 @@ async fn send(
     to: SocketAddr,
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
+    output: &CheckOutput,
 ) -> Result<Response<Incoming>, String> {
     let bad = |error: hyper::Error| format!("{to} did not respond: {error}");
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(bad)?;
-    let mut connection = std::pin::pin!(connection);
-    let mut answer = std::pin::pin!(sender.send_request(request));
-    tokio::select! {
-        answer = &mut answer => answer.map_err(bad),
-        ended = &mut connection => {
-            ended.map_err(bad)?;
-            answer.await.map_err(bad)
+    let exchange = async {
+        let mut response = sender.send_request(request).await?;
+        // The beginning of an HTML page says nothing.
+        let kind = response.headers().get(CONTENT_TYPE);
+        let is_page = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        if response.status().as_u16() >= 400 && !is_page {
+            let body = async {
+                while let Some(Ok(frame)) = response.body_mut().frame().await
+                    && frame.data_ref().is_some_and(|bytes| output.push(bytes))
+                {}
+            };
+            let _slow = tokio::time::timeout(limits::CHECK_BODY_WAIT, body).await;
         }
-    }
+        Ok(response)
+    };
+    let mut exchange = std::pin::pin!(exchange);
+    let ended = tokio::select! {
+        response = &mut exchange => return response.map_err(bad),
+        ended = connection => ended,
+    };
+    exchange
+        .await
+        .map_err(|error| bad(ended.err().unwrap_or(error)))
 }
 
 /// Runs a command where the task is.
@@ -317,6 +357,7 @@ async fn run_inside(
     entry: &Entry,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
+    streams: [OwnedFd; 2],
 ) -> Result<i32, Miss> {
     let (groups, mut entry) = (&entry.groups, entry.clone());
     let (name, arguments) = command::words(what);
@@ -324,14 +365,29 @@ async fn run_inside(
         .into_iter()
         .chain(arguments.into_iter().skip(1))
         .collect();
+    // Where there is a shell, it also runs a script that has no `#!` line.
+    if let Some(words) = command::quoted_words(what).filter(|_| !has_shell(entry.task)) {
+        entry.command = words;
+    }
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
-    match attend::run(program, entry).await.map_err(not_run)? {
+    match attend::run(program, entry, streams)
+        .await
+        .map_err(not_run)?
+    {
         Outcome::Code(code) => Ok(code.into()),
         Outcome::Signal(signal) => Ok(128 + i32::from(signal)),
         Outcome::Failed(why) if is_out_of_processes(groups) => Err(Miss::Task(cannot_run(why))),
         Outcome::Failed(why) => Err(not_run(why)),
     }
+}
+
+/// Whether a process finds `/bin/sh` under its root.
+fn has_shell(pid: u32) -> bool {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    fs::File::open(format!("/proc/{pid}/root")).is_ok_and(|root| {
+        shoal_keeper::openat2(&root, "bin/sh", flags, Mode::empty(), ResolveFlags::IN_ROOT).is_ok()
+    })
 }
 
 fn cannot_run(error: impl Display) -> String {
@@ -367,11 +423,12 @@ async fn try_fork() -> io::Result<()> {
 }
 
 /// Runs a command beside the task: in its sandbox, held as it is, with its environment and under its
-/// user, though without that user's further groups. What it writes is nobody's.
+/// user, though without that user's further groups.
 async fn run(
     subject: Subject<'_>,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
+    [stdout, stderr]: [OwnedFd; 2],
 ) -> Result<ExitStatus, Miss> {
     let (program, arguments) = command::words(what);
     let directory = subject.sandbox.display().to_string();
@@ -388,8 +445,8 @@ async fn run(
             subject.agent,
         ))
         .envs(more.iter().map(|(name, value)| (&**name, &**value)))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
+        .stdout(stdout)
+        .stderr(stderr)
         .process_group(0);
     let child = hold.spawn(&mut process);
     let mut child = child.map_err(|error| Miss::of(&error, cannot_run(&error)))?;
@@ -448,6 +505,7 @@ mod tests {
 
     async fn on_host(host: &str, probe: Probe, timeout: Duration) -> Report {
         let assignment = sample::assignment(None, &[("A", "3")]);
+        let output = CheckOutput::default();
         let subject = Subject {
             assignment: &assignment,
             sandbox: Path::new("/"),
@@ -456,8 +514,11 @@ mod tests {
             identity: None,
             pid: None,
             way: None,
+            output: &output,
         };
-        look(subject, &probe, timeout).await.unwrap()
+        let mut report = look(subject, &probe, timeout).await.unwrap();
+        report.why += &output.text(&[]);
+        report
     }
 
     fn shell(line: &str) -> Probe {
@@ -465,6 +526,20 @@ mod tests {
             command: Command::Shell(Arc::from(line)),
             environment: vec![(Arc::from("B"), Arc::from("4"))],
         }
+    }
+
+    #[tokio::test]
+    async fn both_streams_and_an_error_body_are_captured() {
+        let (code, why) = found(
+            shell("echo a; echo b > /dev/stderr; head -c 999999 /dev/zero"),
+            LONG,
+        )
+        .await;
+        assert_eq!((code, &*why), (Found::Command(Some(0)), "a b ..."));
+        let response = "/ 503 No\r\ncontent-length: 5\r\n\r\nno db".to_owned();
+        let (to, path) = (serve(vec![response], Scheme::Http).await, Arc::from("/"));
+        let (_, why) = found(Probe::Http { to, path }, LONG).await;
+        assert!(why.ends_with("no db"), "{why}");
     }
 
     #[tokio::test]

@@ -22,7 +22,9 @@ use shoal_secrets::limits::TASK_BYTES as BYTES;
 use shoal_secrets::protocol::Name;
 use tokio::runtime::Handle;
 
+use super::file_access::FileAccess;
 use super::isolation::Isolation;
+use super::launch_secrets::Given;
 use super::prepare::Surroundings;
 use super::volumes::inside;
 use super::{command, image, templates};
@@ -49,9 +51,10 @@ impl Surroundings {
         cancel: &Cancel,
     ) -> Result<Revealed<'a>, String> {
         let spec = &*task.spec;
-        let (mut mounted, mut variables) = (Vec::new(), Vec::new());
+        let mut mounted = Vec::new();
         let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
         let values = self.load_secrets(task, &secrets, owner, cancel)?;
+        let variables = self.remember(task, &secrets, &values)?.variables.clone();
         let (mut in_templates, mut kv) = (BTreeMap::new(), BTreeMap::new());
         for (secret, bytes) in secrets.into_iter().zip(values) {
             match &secret.place {
@@ -60,12 +63,9 @@ impl Surroundings {
                     read_only: true,
                     what: Mount::Secret(bytes.into()),
                 }),
-                SecretPlace::PullConfig => {}
+                SecretPlace::PullConfig | SecretPlace::Variable(_) => {}
                 SecretPlace::Template => drop(in_templates.insert(&*secret.name, bytes)),
                 SecretPlace::KvValue => drop(kv.insert(&*secret.name, bytes)),
-                SecretPlace::Variable(name) => {
-                    variables.push((name.to_string(), as_text(secret, &bytes)?))
-                }
             }
         }
         if let Some(lifecycle) = spec.lifecycle() {
@@ -82,6 +82,7 @@ impl Surroundings {
                 &values,
                 sandbox,
                 owner,
+                &FileAccess::of(task, self)?,
             )?);
         }
         if mounted.is_empty() {
@@ -95,31 +96,49 @@ impl Surroundings {
         Ok((Cow::Owned(with), variables))
     }
 
-    /// The environment variables of a task that are secrets.
+    /// The secrets of a running task. After a restart of the agent it loads them again, which blocks.
     ///
     /// # Errors
     /// Says which secret cannot be loaded, and why.
-    pub fn secret_variables(
+    pub(super) fn given_secrets(&self, task: &Assignment) -> Result<Arc<Given>, String> {
+        if let Some(known) = self.launch_secrets.lock().get(&task.key) {
+            return Ok(Arc::clone(known));
+        }
+        let secrets = Vec::from_iter(task.spec.secrets().filter(|one| !one.is_pull_config()));
+        if secrets.is_empty() {
+            return Ok(Arc::default());
+        }
+        let root = self.images.root(task.container());
+        let own = self.isolation.run_as.identity(task)?;
+        let own = image::identity(own, task, self, root.as_ref())?;
+        let owner = self.isolation.means(&task.spec)?.owner(own)?;
+        let values = self.load_secrets(task, &secrets, owner.as_ref(), &Cancel::default())?;
+        self.remember(task, &secrets, &values)
+    }
+
+    fn remember(
         &self,
         task: &Assignment,
-        owner: Option<&Identity>,
-        cancel: &Cancel,
-    ) -> Result<Vec<(String, String)>, String> {
-        let variables = task
-            .spec
-            .secrets()
-            .filter_map(|secret| match &secret.place {
-                SecretPlace::Variable(name) => Some((name.to_string(), secret)),
-                SecretPlace::File(_)
-                | SecretPlace::PullConfig
-                | SecretPlace::Template
-                | SecretPlace::KvValue => None,
-            });
-        let (names, secrets): (Vec<String>, Vec<&Secret>) = variables.unzip();
-        let values = self.load_secrets(task, &secrets, owner, cancel)?;
-        let all = names.into_iter().zip(secrets).zip(values);
-        all.map(|((name, secret), bytes)| Ok((name, as_text(secret, &bytes)?)))
-            .collect()
+        secrets: &[&Secret],
+        values: &[Vec<u8>],
+    ) -> Result<Arc<Given>, String> {
+        let mut given = Given::default();
+        for (secret, bytes) in secrets.iter().zip(values) {
+            if let SecretPlace::Variable(name) = &secret.place {
+                let text = as_text(secret, bytes)?;
+                given.values.push(text.clone().into_bytes());
+                given.variables.push((name.to_string(), text));
+            } else if secret.kv_path().is_none() {
+                given.values.push(bytes.clone());
+            }
+        }
+        let given = Arc::new(given);
+        if !secrets.is_empty() {
+            self.launch_secrets
+                .lock()
+                .insert(task.key.clone(), Arc::clone(&given));
+        }
+        Ok(given)
     }
 
     /// The value of each of these secrets of a task, in order.
@@ -133,6 +152,12 @@ impl Surroundings {
         owner: Option<&Identity>,
         cancel: &Cancel,
     ) -> Result<Vec<Vec<u8>>, String> {
+        let run_as = &self.isolation.run_as;
+        let reader = match secrets.first().and_then(|_| run_as.image_user(task)) {
+            Some(_) => run_as.identity(task)?,
+            None => None,
+        };
+        let owner = reader.as_ref().or(owner);
         let cluster_name = |secret: &&Secret| {
             let is_local = secret.kv_path().is_none() && self.isolation.has_secret(&secret.name);
             Name::of(secret).filter(|_| self.secrets.is_some() && !is_local)

@@ -161,6 +161,15 @@ impl Client {
         Ok(config["User"].as_str().unwrap_or_default().to_owned())
     }
 
+    /// The health check that a container has from its image.
+    ///
+    /// # Errors
+    /// The daemon's message.
+    pub fn health(&self, name: &str) -> Result<shoal_agent::image::ImageHealth, String> {
+        let config = self.ask(&["container", "inspect", "--format={{json .Config}}", name])?;
+        serde_json::from_str(&config).map_err(|error| error.to_string())
+    }
+
     /// Makes a container of that name, or finds it made.
     ///
     /// # Errors

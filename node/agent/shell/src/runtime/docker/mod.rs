@@ -35,7 +35,7 @@ use crate::settings::docker::Daemon;
 use client::{Client, Listed, Seen};
 
 pub use enter::entry;
-pub use make::{numeric_user, provide, request};
+pub use make::{copy_directory, numeric_user, provide, request};
 
 /// Turns for those who ask whether a container runs: all of them do when an agent starts again.
 static LOOKS: Semaphore = Semaphore::const_new(limits::CONTAINER_LOOKS);
@@ -115,6 +115,18 @@ fn name_of(container: ContainerId) -> String {
 }
 
 impl Surroundings {
+    /// The `HEALTHCHECK` of a running task's image, whichever runtime started it. It blocks.
+    pub(super) fn image_health(
+        &self,
+        task: &Assignment,
+    ) -> Result<shoal_agent::image::ImageHealth, String> {
+        let container = task.container();
+        match self.docker.as_ref().filter(|docker| docker.has(container)) {
+            Some(docker) => docker.client.health(&name_of(container)),
+            None => self.images.health_of_task(container),
+        }
+    }
+
     /// The first process of a task that runs. After a restart of the agent it takes a moment until that of a container
     /// is known again, which is waited for: whoever looked for it without would find the machine in its place.
     pub async fn first(&self, task: &Assignment, known: Option<u32>) -> Option<u32> {

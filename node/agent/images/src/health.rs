@@ -1,0 +1,61 @@
+//! Stores the `HEALTHCHECK` of each image, and a copy for each task that uses it, because a tag can move.
+
+use std::fs;
+
+use serde::{Deserialize, Serialize};
+use shoal_agent::image::{ImageHealth, ImageName};
+use shoal_api::{ContainerId, Image};
+
+use crate::{Images, Record};
+
+/// The copy, in the directory of a task's files.
+const FILE: &str = "health.json";
+
+/// The file of an image. Releases before 0.3 wrote only the record.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RecordWithHealth {
+    #[serde(flatten)]
+    pub record: Record,
+    pub health: ImageHealth,
+}
+
+/// The check in an image's configuration. A malformed one counts as absent, so that the image can still run.
+pub(crate) fn of_config(config: &[u8]) -> ImageHealth {
+    let config: serde_json::Value = serde_json::from_slice(config).unwrap_or_default();
+    ImageHealth::deserialize(&config["config"]).unwrap_or_default()
+}
+
+impl Images {
+    /// The check of an image. `None` if the image must be pulled to find out.
+    pub fn health_of_image(&self, image: &Image) -> Option<ImageHealth> {
+        let text = fs::read(self.record_path(&ImageName::parse(&image.name).ok()?)).ok()?;
+        Some(
+            serde_json::from_slice::<RecordWithHealth>(&text)
+                .ok()?
+                .health,
+        )
+    }
+
+    /// Copies the check of an image to a task whose files are ready.
+    ///
+    /// # Errors
+    /// The copy cannot be written.
+    pub fn pin_health(&self, image: &Image, container: ContainerId) -> Result<(), String> {
+        let health = self
+            .health_of_image(image)
+            .ok_or("the image was removed during the launch")?;
+        let text = serde_json::to_vec(&health).expect("a check is plain data");
+        fs::write(self.folder(container).join(FILE), text)
+            .map_err(|error| format!("cannot store the image's HEALTHCHECK: {error}"))
+    }
+
+    /// The copy that [`Images::pin_health`] wrote.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn health_of_task(&self, container: ContainerId) -> Result<ImageHealth, String> {
+        let text =
+            fs::read(self.folder(container).join(FILE)).map_err(|error| error.to_string())?;
+        serde_json::from_slice(&text).map_err(|error| error.to_string())
+    }
+}
