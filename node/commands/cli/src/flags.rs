@@ -201,6 +201,9 @@ pub struct LogsFlags {
     /// Keep printing new output. For a service or a job, also follow new instances and runs.
     #[arg(short, long)]
     pub follow: bool,
+    /// Print the output of the last instance or run that failed, even if another is running.
+    #[arg(short, long, conflicts_with = "follow")]
+    pub previous: bool,
     /// Print only the last N lines of each instance's stdout and stderr.
     #[arg(short = 'n', long, value_name = "N")]
     pub tail: Option<u64>,

@@ -94,7 +94,15 @@ impl<'a> Merge<'a> {
             is_incomplete: false,
         };
         let tasks = first_tasks(resolved, flags.target.container.as_deref())?;
-        if resolved.kind == Kind::Task {
+        if flags.previous {
+            let task = previous(resolved, flags.target.container.as_deref())?;
+            let label = names::label(resolved, task);
+            say(format_args!(
+                "shoal: showing the last failure, {label} ({})",
+                task.id
+            ));
+            merge.add_task(resolved, task);
+        } else if resolved.kind == Kind::Task {
             let name = &resolved.name;
             merge.add(name, name, Tone::Faint, Phase::Running);
         } else if tasks.is_empty() {
@@ -281,6 +289,27 @@ fn first_tasks<'a>(
     Ok(tasks)
 }
 
+/// The task that `--previous` selects.
+fn previous<'a>(
+    resolved: &'a Resolved,
+    container: Option<&str>,
+) -> Result<&'a ResolvedTask, Failure> {
+    if resolved.kind == Kind::Task {
+        let error = "--previous needs a service or a job, not a task id";
+        return Err(Failure::new(
+            Exit::Usage,
+            error,
+            "--stdout --stderr prints both streams of a task",
+        ));
+    }
+    let container = container.filter(|_| !resolved.containers.is_empty());
+    names::last_failed(resolved, container).ok_or_else(|| {
+        let error = format!("{} has no recent failure", names::subject(resolved));
+        let hint = "a process that restarted within its task, such as a sidecar, appends to its logs: omit --previous";
+        Failure::new(Exit::NotFound, error, hint)
+    })
+}
+
 fn has_several(resolved: &Resolved, tasks: &[&ResolvedTask]) -> bool {
     let labels = tasks.iter().map(|task| names::label(resolved, task));
     labels.collect::<BTreeSet<_>>().len() > 1
@@ -320,6 +349,17 @@ impl Lines {
 mod tests {
     use super::*;
     use crate::names::tests::service;
+
+    #[test]
+    fn previous_selects_the_last_failure_while_an_instance_runs() {
+        let tasks = [Phase::Failed, Phase::Failed, Phase::Stopped, Phase::Running]
+            .map(|phase| (0, phase, ""));
+        assert_eq!(previous(&service(&tasks), None).unwrap().id, "t1");
+        assert_eq!(
+            previous(&service(&tasks[2..]), None).unwrap_err().exit,
+            Exit::NotFound
+        );
+    }
 
     #[test]
     fn only_whole_lines_are_printed() {
