@@ -51,12 +51,45 @@ fn a_system_service_keeps_its_volumes_when_a_sidecar_comes_and_goes() {
     apply(SERVICE);
     until_started(1);
     fs::write(&file, format!("{SERVICE}{SIDECAR}sidecars.web.cpus = 900")).unwrap();
-    let plan = said(&cluster.output(&["plan", file.to_str().unwrap()]));
-    assert!(plan.contains("needs 900 CPUs"), "{plan}");
+    let plan = cluster.output(&["plan", file.to_str().unwrap()]);
+    let plan = String::from_utf8_lossy(&plan.stderr);
+    assert!(plan.contains("lacks cpus:"), "{plan}");
     // Both agents are on this host, so the two sidecars can bind the port only in separate networks.
     apply(&format!("{SERVICE}{SIDECAR}"));
     until_started(2);
     cluster.run(&["rollback", "--wait", "cache"]);
     until_started(3);
+    cluster.end();
+}
+
+/// The sidecar's first process fails. The check fails while the file `ill` exists.
+const SUPERVISED: &str = r#"
+[service.app]
+command = "echo out; echo err >&2; until [ -e crash ]; do sleep 0.1; done; exit 3"
+health = { command = "test ! -e ill || { echo no database; exit 1; }", interval = "1s", failures = 0 }
+sidecars.log.command = "mkdir ran || exec sleep 1000; exit 1"
+pod = { restart_sidecars = true, stop_sidecars_last = true }
+update.watch = "1s"
+"#;
+
+#[test]
+fn a_sidecar_restarts_and_a_failing_check_and_a_crash_are_explained() {
+    let cluster = Cluster::start(1, 1);
+    let file = cluster.scratch("app.toml");
+    fs::write(&file, SUPERVISED).unwrap();
+    cluster.run(&["apply", "--wait", file.to_str().unwrap()]);
+    let prints = |command: &[&str], expected: &'static str| {
+        until(expected, seconds(60), || {
+            let text = said(&cluster.output(command));
+            check(text.contains(expected), || text.clone())
+        });
+    };
+    prints(&["logs", "-c", "log", "app"], "mkdir:");
+    cluster.run(&["exec", "app", "--", "touch", "ill"]);
+    prints(&["status", "app"], "status 1: no database");
+    prints(&["why", "app"], "status 1: no database");
+    // The task may end before the command does.
+    cluster.output(&["exec", "app", "--", "touch", "crash"]);
+    prints(&["logs", "--previous", "app"], "out\nerr");
     cluster.end();
 }

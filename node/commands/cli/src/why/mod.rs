@@ -7,11 +7,12 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::why::{Diagnosis, PATH};
+use shoal_v1::status::Detail;
+use shoal_v1::why::{Diagnosis, PATH, ServiceDiagnosis};
 
 use crate::flags::WhyFlags;
 use crate::names::{self, Kind};
-use crate::output::{OutputForm, print_json, print_text};
+use crate::output::{OutputForm, print_json, print_text, printable};
 use crate::response::parse;
 use crate::status::{self, Page};
 use crate::style::Style;
@@ -26,7 +27,9 @@ pub fn why(client: &Client, form: OutputForm, flags: &WhyFlags) -> Result<(), Fa
         return print_json(&document);
     }
     print_text(&match parse(document)? {
-        Diagnosis::Service(service) => service::describe(&service),
+        Diagnosis::Service(service) => {
+            service::describe(&service) + &failing_checks(client, &service).unwrap_or_default()
+        }
         Diagnosis::Framework(framework) => framework::describe(&framework),
         Diagnosis::Job(job) => {
             let mut page = Page::new(Style::stdout());
@@ -34,6 +37,20 @@ pub fn why(client: &Client, form: OutputForm, flags: &WhyFlags) -> Result<(), Fa
             page.finish()
         }
     })
+}
+
+/// A line for each instance that fails a check. `None` if there is none, or the master has no status route.
+fn failing_checks(client: &Client, service: &ServiceDiagnosis) -> Option<String> {
+    if service.not_serving == 0 {
+        return None;
+    }
+    let path = format!("{}/{}", shoal_v1::status::PATH, encode(&service.service));
+    let detail: Detail = parse(client.get(&path).ok()?).ok()?;
+    let lines = detail.service?.instances.into_iter().filter_map(|one| {
+        let name = one.index.map_or(one.id, |index| index.to_string());
+        Some(printable(&format!("instance {name}: {}", one.check_failure?)) + "\n")
+    });
+    Some(lines.collect())
 }
 
 /// An exact name wins. The resolver handles `NAME:INDEX` and prefixes of task ids.
