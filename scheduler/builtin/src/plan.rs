@@ -25,7 +25,7 @@ pub struct Placement<Claim> {
     pub launches: Vec<Launch>,
     /// For what is left of the offer.
     pub filters: Filters,
-    /// What is done to the resources before; then there is one launch.
+    /// What is done to the resources before; then there is at most one launch.
     pub changes: Vec<Change>,
 }
 
@@ -103,10 +103,10 @@ impl<Claim> Default for Plan<Claim> {
 }
 
 impl<Claim> Plan<Claim> {
-    /// Accepts the offers that have tasks, and declines the others.
+    /// Accepts the offers that have tasks or changes, and declines the others.
     pub(crate) fn finish(mut self, open: Vec<Open<'_, Claim>>) -> Self {
         for Open { placement, .. } in open {
-            match placement.launches.is_empty() {
+            match placement.launches.is_empty() && placement.changes.is_empty() {
                 true => self.declines.push(placement.offer),
                 false => self.placements.push(placement),
             }

@@ -11,3 +11,8 @@ pub(crate) fn prefers_idle_reservations(level: FormatLevel) -> bool {
 pub(crate) fn ties_maintenance_to_addresses(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether a restored ledger refuses an agent whose task has a volume that was resized after the backup.
+pub(crate) fn refuses_resized_volumes(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

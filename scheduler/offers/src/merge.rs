@@ -108,6 +108,7 @@ impl Offers {
         );
         let (lasting, borrowed) = (held.lasting(), held.revocable());
         check_amounts(&borrowed)?;
+        let before = &operate::without_resized(before, &lasting, context.header.level());
         let total = match fit {
             Fit::Strict => operate::carried_over(configured, before, &lasting),
             Fit::Shrink => shrink::fitted(configured, before, &lasting, context.header.level()),

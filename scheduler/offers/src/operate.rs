@@ -141,6 +141,19 @@ pub(crate) fn carried_over(
     Ok(all)
 }
 
+/// What an agent had `before`, without the volumes that its tasks hold with another size, as after a restore.
+pub(crate) fn without_resized(
+    before: &Resources,
+    held: &Resources,
+    level: shoal_api::FormatLevel,
+) -> Resources {
+    let is_resized = |own: &Resource| {
+        terms(own).is_some_and(|it| it.volume().is_some())
+            && held.iter().any(|it| it.terms == own.terms && it != own)
+    };
+    before.filter(|own| crate::level2::refuses_resized_volumes(level) || !is_resized(own))
+}
+
 /// Whether a resource is a dynamic reservation or a volume.
 pub(crate) fn is_by_operations(resource: &Resource) -> bool {
     terms(resource).is_some_and(|terms| *terms != terms.as_configured())

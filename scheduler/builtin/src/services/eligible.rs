@@ -6,6 +6,7 @@ use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, AgentInfo, Amount, FormatLevel, Resources, ServiceId, ServiceSpec};
 
 use super::index::IdentityRow;
+use super::resize::Resize;
 use super::settle::is_inactive;
 use super::{Context, Fate, InstanceRow, ServiceRow, Services, homes};
 use crate::limits::BALANCE_WAIT;
@@ -151,7 +152,13 @@ impl Services {
             if !supports_level(target.info, filter.needs.level) {
                 return vec![(Obstacle::Outdated, Amount(0))];
             }
-            let growth = homes::growth(target.info, *home, &row.goal.spec);
+            if let Some(obstacle) = filter.volumes.obstacle(target.agent) {
+                return vec![(obstacle, Amount(0))];
+            }
+            let resize = Resize::of(*home, &row.goal.spec, &target.info.resources, &target.free);
+            let Some(Resize { growth, .. }) = resize else {
+                return vec![(Obstacle::NoDisk, Amount(0))];
+            };
             match target.free.contains(&growth) {
                 true => Vec::new(),
                 false => Needs::new(&growth, &[]).shortages(&target.info.resources, &target.free),

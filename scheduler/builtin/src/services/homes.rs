@@ -9,20 +9,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use shoal_api::holding::Holding;
 use shoal_api::operation::Change;
 use shoal_api::service::{ServiceKind, parse_uuid, uuid};
 use shoal_api::{
-    AgentId, AgentInfo, Amount, Disk, FormatLevel, InstanceId, Reservation, ReservationKind,
-    Resource, Resources, ServiceId, ServiceSpec, Terms, Value, Volume,
+    AgentId, AgentInfo, Disk, InstanceId, Reservation, ReservationKind, Resource, Resources,
+    ServiceId, ServiceSpec, Terms, Value, Volume,
 };
 use shoal_ledger::Row;
 
 use super::disks::{self, Allocation};
 use super::eligible::supports_level;
 use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
+use super::resize::{Resize, in_use, undo};
 use super::row::Due;
-use super::{Consequence, Context, Moment, ServiceRow, Services, level2};
-use crate::extension::WORKLOAD_PREFIX;
+use super::transfers::Subject;
+use super::{Consequence, Context, Moment, ServiceRow, Services};
 use crate::fleet::Fleet;
 use crate::placement::{Candidate, Search};
 use crate::plan::Plan;
@@ -83,14 +85,6 @@ pub fn volume_id(home: InstanceId, at: usize) -> String {
     format!("{}-{at}", name_of(home))
 }
 
-/// Whether the homes of `old` can serve `new`. Marathon's API keeps its rule that the resources are fixed.
-pub(super) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> bool {
-    let is_native = |spec: &ServiceSpec| spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
-    let may_resize = !level2::fixes_containers(level)
-        && (is_native(old) || is_native(new) || old.is_pod() != new.is_pod());
-    old.holding == new.holding && (may_resize || old.task.resources == new.task.resources)
-}
-
 pub(super) fn is_volume(resource: &Resource) -> bool {
     resource
         .terms
@@ -98,13 +92,13 @@ pub(super) fn is_volume(resource: &Resource) -> bool {
         .is_some_and(|terms| terms.volume().is_some())
 }
 
-/// Whether all volumes of a home are among these resources.
-fn is_whole(resources: &Resources, home: InstanceId, spec: &ServiceSpec) -> bool {
-    kept(resources, home).filter(is_volume).len() == spec.holding.volumes.len()
+/// Whether any volume of a home is among these resources.
+fn has_data(resources: &Resources, home: InstanceId) -> bool {
+    kept(resources, home).iter().any(is_volume)
 }
 
 /// The terms of what is reserved for a home.
-fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
+pub(super) fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
     let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
     Terms {
         reservations: vec![Reservation {
@@ -115,21 +109,6 @@ fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
         }],
         ..Terms::default()
     }
-}
-
-/// The amounts by which `one` exceeds `other`, without their terms. Volumes do not count.
-fn excess(one: &Resources, other: &Resources) -> Resources {
-    let [one, other] = [one, other].map(|all| all.filter(|it| !is_volume(it)));
-    let amounts = one.iter().filter_map(|Resource { name, .. }| {
-        let more = one.scalar(name).0 - other.scalar(name).0;
-        (more > 0).then(|| Resource::plain(name, Value::Scalar(Amount(more))))
-    });
-    Resources::from_list(amounts).unwrap_or_default()
-}
-
-/// The unreserved resources that an instance needs to return to a home on this agent.
-pub(super) fn growth(agent: &AgentInfo, home: InstanceId, spec: &ServiceSpec) -> Resources {
-    excess(&spec.task.resources, &kept(&agent.resources, home))
 }
 
 /// Whether `free` has room for an instance of a service in one of its homes on an agent. `None` if it has none there.
@@ -143,57 +122,61 @@ pub(super) fn can_return(
     let homes = volumes.filter_map(|it| parse_uuid(label_of(it.terms.as_deref()?)?));
     let fits = homes.filter(|(own, _)| *own == service).map(|(_, number)| {
         let home = InstanceId { service, number };
-        free.contains(&growth(agent, home, spec)) && choose_ports(free, spec, home).is_some()
+        Resize::of(home, spec, &agent.resources, free).is_some_and(|it| free.contains(&it.growth))
+            && choose_ports(free, spec, home).is_some()
     });
     fits.max()
 }
 
-/// What a new home is made of.
-struct Plot {
-    /// What is reserved, as it is afterwards.
-    reserved: Resources,
-    /// Which part of it becomes volumes.
-    volumes: Resources,
-    /// The whole with its volumes.
-    whole: Resources,
-    /// The whole as it is before.
-    plain: Resources,
-}
-
-impl Plot {
-    fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
-        let terms = terms_of(home, spec);
-        let volumes = spec.holding.volumes.iter();
-        let volumes = volumes
-            .zip(disks::allocate(&spec.holding, free)?)
-            .enumerate();
-        let volumes = volumes.map(|(at, (volume, Allocation { source, size }))| {
-            let disk = Disk {
-                source,
-                volume: Some(Volume {
-                    id: Arc::from(volume_id(home, at)),
-                    principal: None,
-                    container_path: Arc::clone(&volume.path),
-                    created: 0,
-                }),
-            };
+/// The volumes of `holding` on disks of `free`, reserved on these terms.
+pub(super) fn new_volumes(
+    holding: &Holding,
+    terms: &Terms,
+    ids: impl Iterator<Item = String>,
+    free: &Resources,
+) -> Option<Resources> {
+    let volumes = holding.volumes.iter().zip(disks::allocate(holding, free)?);
+    let volumes = volumes
+        .zip(ids)
+        .map(|((volume, Allocation { source, size }), id)| {
+            let volume = Some(Volume {
+                id: Arc::from(id),
+                principal: None,
+                container_path: Arc::clone(&volume.path),
+                created: 0,
+            });
             let terms = Terms {
-                disk: Some(disk),
+                disk: Some(Disk { source, volume }),
                 ..terms.clone()
             };
             Resource::on(Arc::from("disk"), Value::Scalar(size), terms)
         });
-        let volumes = Resources::from_list(volumes).ok()?;
+    Resources::from_list(volumes).ok()
+}
+
+/// What a new home is made of.
+pub(super) struct Plot {
+    /// What is reserved, as it is afterwards.
+    pub(super) reserved: Resources,
+    /// Which part of it becomes volumes.
+    pub(super) volumes: Resources,
+    /// The whole with its volumes.
+    whole: Resources,
+    /// The whole as it is before.
+    pub(super) plain: Resources,
+}
+
+impl Plot {
+    pub(super) fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
+        let terms = terms_of(home, spec);
+        let ids = (0..).map(|at| volume_id(home, at));
+        let volumes = new_volumes(&spec.holding, &terms, ids, free)?;
         let own = &spec.task.resources;
         let mut whole = own.on_terms(|_| terms.clone()).ok()?;
         whole.add(&volumes).ok()?;
-        let before = |all: &Resources, undo: fn(&Terms) -> Terms| {
-            all.on_terms(|one| one.terms.as_deref().map(undo).unwrap_or_default())
-                .ok()
-        };
-        let reserved = before(&whole, Terms::without_volume)?;
+        let reserved = undo(&whole, Terms::without_volume)?;
         Some(Plot {
-            plain: before(&reserved, Terms::without_top)?,
+            plain: undo(&reserved, Terms::without_top)?,
             reserved,
             volumes,
             whole,
@@ -265,6 +248,8 @@ pub(super) fn place(
         let is_placed = match home {
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
+                let own = own.filter(|_| !services.transfers.locks(home));
+                let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
                 own.and_then(|own| come_back(service, home, own)).is_some()
             }
             None => {
@@ -290,10 +275,9 @@ pub(super) fn waiting_homes(
     row: &ServiceRow,
     fleet: &dyn Fleet,
 ) -> Vec<(InstanceId, AgentId)> {
-    let spec = &row.goal.spec;
     let is_there = |(home, at): &(InstanceId, AgentId)| {
         let info = fleet.agent(*at);
-        info.is_none_or(|info| is_whole(&info.resources, *home, spec))
+        info.is_none_or(|info| has_data(&info.resources, *home))
     };
     services.vacant(row.number).filter(is_there).collect()
 }
@@ -329,13 +313,14 @@ fn offered(
     let all = open.iter().enumerate();
     for (at, one) in all.filter(|(_, one)| one.is_open_to(&spec.holding.role)) {
         let there = by_agent.get(&one.target.agent).into_iter().flatten();
-        let there = there.filter(|home| is_whole(&one.target.free, **home, spec));
+        let used = |home| in_use(&kept(&one.target.info.resources, home), spec);
+        let there = there.filter(|home| one.target.free.contains(&used(**home)));
         offered.extend(there.map(|home| (*home, at)));
     }
     offered
 }
 
-/// Returns an instance to its home, and resizes the reservation if its definition needs other amounts.
+/// Returns an instance to its home, after the [`Resize`] that its definition needs.
 fn come_back<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     home: InstanceId,
@@ -344,32 +329,22 @@ fn come_back<'a>(
     if !supports_level(open.target.info, definition.spec.task_level()) {
         return None;
     }
-    let (spec, held) = (definition.spec, kept(&open.target.info.resources, home));
+    let (spec, total) = (definition.spec, &open.target.info.resources);
     let (ports, taken) = choose_ports(&open.target.free, spec, instance)?;
-    let mut wanted = with_ports(&held, &taken)?;
-    let (mut needed, more) = (wanted.clone(), growth(open.target.info, home, spec));
-    needed.add(&more).ok()?;
-    let reserved = |plain: Resources| plain.on_terms(|_| terms_of(home, spec)).ok();
-    let (more, less) = (
-        reserved(more)?,
-        reserved(excess(&held, &spec.task.resources))?,
-    );
-    wanted
-        .add(&more)
-        .and_then(|()| wanted.subtract(&less))
-        .ok()?;
-    let mut changes = Vec::from_iter((!more.is_empty()).then_some(Change::Reserve(more)));
-    changes.extend((!less.is_empty()).then_some(Change::Unreserve(less)));
+    let resize = Resize::of(home, spec, total, &open.target.free)?;
+    let mut needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
+    needed.add(&resize.growth).ok()?;
     // An accept with changes cannot be split, so it has one launch.
     if !open.is_open_to(&spec.holding.role)
-        || (!changes.is_empty() && !open.placement.launches.is_empty())
+        || (!resize.changes.is_empty() && !open.placement.launches.is_empty())
     {
         return None;
     }
+    open.target.free.subtract(&needed).ok()?;
+    open.placement.changes = resize.changes;
+    let wanted = with_ports(&resize.launch?, &taken)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
-    open.target.free.subtract(&needed).ok()?;
-    open.placement.changes = changes;
     open.placement.launches.push(launch);
     open.placement.claims.push(Claim {
         instance,
@@ -424,7 +399,7 @@ impl Services {
         let exists = |home: InstanceId, agent: AgentId| {
             fleet
                 .agent(agent)
-                .is_none_or(|info| kept(&info.resources, home).iter().any(is_volume))
+                .is_none_or(|info| has_data(&info.resources, home))
         };
         let homes = self.homes_of(service).filter(|(home, row)| {
             !row.doomed
@@ -438,7 +413,8 @@ impl Services {
         let home = claim.home.and_then(|home| self.homes.get(&home));
         let index = claim.home.and_then(|home| self.index_of_home(home));
         let is_own = index.is_none() || index == self.index_of(claim.instance);
-        is_own && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
+        let is_locked = claim.home.is_some_and(|home| self.transfers.locks(home));
+        is_own && !is_locked && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
     }
 
     pub(super) fn move_in(&mut self, claim: &Claim, agent: AgentId) {
@@ -491,9 +467,10 @@ impl Services {
         }
     }
 
-    /// An agent never comes back, and what was kept there is gone with it.
+    /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
     pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
         let there = self.homes.iter().filter(|(_, row)| row.agent == agent);
+        let there = there.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
         let there: Vec<InstanceId> = there.map(|(home, _)| *home).collect();
         for home in there {
             self.homes.update(&home, |row| row.doomed = true);
@@ -533,6 +510,7 @@ impl Services {
         self.homes.remove(&home);
         self.indexes.homes.remove(&home);
         self.trash.unlabel(home);
+        self.transfers.forget(&Subject::Home(home));
     }
 
     /// A home could not be taken apart; it is tried again.
@@ -544,13 +522,14 @@ impl Services {
 #[cfg(test)]
 mod tests {
     use shoal_api::call::Launch;
-    use shoal_api::holding::{Accepts, Holding, KeptVolume};
+    use shoal_api::holding::{Accepts, KeptVolume};
     use shoal_api::isolation::{Mount, Mounted};
     use shoal_api::offer::Offer;
     use shoal_api::service::Unreachable;
     use shoal_api::task::Demand;
     use shoal_api::{
-        DiskKind, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, TaskState,
+        Amount, DiskKind, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role,
+        TaskState,
     };
     use shoal_ledger::Module as _;
 
