@@ -664,12 +664,15 @@ pub enum ServiceRefusal {
     /// An app would become a pod, or a pod an app.
     #[error("Applications and Pods may not share the same id: {0}")]
     OtherKind(ServiceId),
-    /// What waits for its instances would be too small for them, or of another shape.
+    /// Marathon's API, or a ledger below level 3, cannot change what is reserved for an instance.
     #[error(
-        "service '{0}' has persistent volumes, so its volumes, role and resources cannot change; remove it and its \
-         data first, or create another service"
+        "service '{0}' has persistent volumes or would get some; to change its volumes or resources, apply a native \
+         file, after `shoal upgrade finalize` if the cluster was upgraded"
     )]
     Resident(ServiceId),
+    /// A change of volumes does not fit, or would lose data.
+    #[error("{0}")]
+    Volume(Arc<str>),
 }
 
 /// The text to display for [`ServiceRefusal::NotSo`]. The stored text is part of the ledger's hash, so it is fixed.

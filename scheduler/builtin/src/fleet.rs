@@ -27,6 +27,11 @@ pub trait Fleet {
         all.all(|info| *info.http.host != *value)
     }
 
+    /// Which agents have the named volumes.
+    fn volumes(&self) -> Option<&crate::services::NamedVolumes> {
+        None
+    }
+
     /// The region of the masters, if they have one.
     fn home_region(&self) -> Option<&str>;
 }

@@ -130,6 +130,7 @@ impl Join<'_> {
         };
         let (host, image) = (Arc::clone(&row.info.http.host), self.state.clone());
         let is_first = self.state.services.stop_awaiting(agent);
+        self.adopt_volumes(agent);
         let mut quiet = Vec::new();
         for (instance, tasks) in older_instances(&image, agent) {
             self.adopt(instance, (agent, &host), &tasks);

@@ -499,6 +499,7 @@ impl Join<'_> {
             before.job_queue = None;
         }
         let mut ticks = false;
+        let links = command.as_ref().is_some_and(crate::named::names_volumes);
         let outcome = match command {
             Some(LedgerCommand::Offers(command)) => self.apply_offers_command(command),
             Some(LedgerCommand::Claim { .. }) => unreachable!("a claim is decoded as its accept"),
@@ -538,6 +539,9 @@ impl Join<'_> {
             }
             None => Outcome::Malformed,
         };
+        if links {
+            self.link_volumes();
+        }
         self.conclude(before, ticks);
         outcome
     }
@@ -582,7 +586,7 @@ impl Join<'_> {
         result
     }
 
-    fn apply_offers_command(&mut self, command: OffersCommand) -> Outcome {
+    fn apply_offers_command(&mut self, mut command: OffersCommand) -> Outcome {
         if of_built_in(self.header.level(), &command) {
             let why = "the built-in framework is the cluster's own";
             return Outcome::Offers(Err(Refusal::InvalidFramework(Arc::from(why))));
@@ -593,6 +597,7 @@ impl Join<'_> {
             return self.cancel_drain(agent);
         }
         self.note_job_kill(&command);
+        let has_volumes = self.locate_volumes(&mut command);
         let (OffersCommand::Accepted {
             claim: Some(claim),
             framework,
@@ -616,7 +621,7 @@ impl Join<'_> {
             Claims::Instances(instances) => self.can_claim_instances(instances),
             Claims::Runs(runs) => self.state.jobs.can_claim(runs),
         };
-        if !can_claim {
+        if !can_claim || !has_volumes {
             let offers = offers
                 .iter()
                 .filter_map(|offer| offer.as_ref().ok().copied())

@@ -88,7 +88,7 @@ impl Caller {
         self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
     }
 
-    /// Checks that it may start, change, stop or enter a task with these privileges and secrets.
+    /// Checks that it may start, change, stop or enter a task with these privileges, named volumes and secrets.
     ///
     /// # Errors
     /// [`Denied`].
@@ -102,6 +102,10 @@ impl Caller {
                 error: format!("token '{name}' may not run or manage a task with {privilege}"),
                 hint: "this needs an admin token, or one that was created with --allow-root".into(),
             });
+        }
+        for mount in shoal_api::named::mounts(workload.demands) {
+            let action = format_args!("use the volume {}", mount.name);
+            self.check_prefix(action, |prefix| prefix.covers(&mount.name))?;
         }
         let mut secrets = workload.secret_names();
         secrets.try_for_each(|name| self.may_use_secret(SecretUse::Mount, name))

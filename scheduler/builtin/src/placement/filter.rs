@@ -6,6 +6,7 @@ use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, AgentInfo, Amount, InstanceId};
 
 use super::search::Progress;
+use super::volumes::VolumeAffinity;
 use super::{Fit, Needs, Obstacle, Target};
 use crate::fleet::Fleet;
 use crate::services::supports_level;
@@ -27,6 +28,10 @@ pub struct Filter<'a> {
     pub needs: Needs<'a>,
     pub(crate) spread: Spread<'a>,
     pub(crate) affinities: BTreeMap<InstanceId, Affinity>,
+    pub(crate) volumes: VolumeAffinity,
+    /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
+    /// constraints that exclude that agent.
+    follows_move: bool,
     pub(crate) is_system: bool,
     /// Whether each instance has its own agent. Apply has then enforced UNIQUE and MAX_PER already.
     pub(crate) is_pinned: bool,
@@ -43,9 +48,13 @@ impl<'a> Filter<'a> {
         fleet: &dyn Fleet,
         placed: impl IntoIterator<Item = AgentId>,
     ) -> Filter<'a> {
+        let was_moved = |name| fleet.volumes().is_some_and(|all| all.was_moved(name));
         let mut filter = Filter {
             spread: Spread::new(needs.constraints).in_fleet(fleet),
             affinities: BTreeMap::new(),
+            volumes: VolumeAffinity::new(&needs, fleet),
+            follows_move: needs.service.is_some()
+                && needs.volumes.iter().any(|it| was_moved(&it.name)),
             is_system: (needs.service).is_some_and(|spec| spec.kind == ServiceKind::Everywhere),
             is_pinned: false,
             occupied: BTreeSet::new(),
@@ -118,8 +127,11 @@ impl<'a> Filter<'a> {
             (!supports_level(info, self.needs.level)).then_some(Obstacle::Outdated),
             self.occupied.contains(&agent).then_some(Obstacle::Occupied),
             is_elsewhere.then_some(Obstacle::AssignedElsewhere),
+            self.volumes.obstacle(agent),
         ];
         let constraints = self.spread.obstacles(info, is_rebalanced);
+        let constraints =
+            constraints.filter(|it| !(self.follows_move && matches!(it, Obstacle::Mismatch(_))));
         own.into_iter().flatten().chain(constraints)
     }
 

@@ -13,11 +13,12 @@ mod obstacle;
 mod search;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 pub(crate) use filter::Affinity;
 pub use filter::Filter;
 pub use needs::{Fit, Needs, role_in};
-pub use obstacle::{Cause, Obstacle, Scope, Unavailable};
+pub use obstacle::{Cause, Obstacle, Scope, Unavailable, VolumeState};
 pub use search::{Candidate, Search, Target};
 
 /// Stands for a task that is not a particular instance.

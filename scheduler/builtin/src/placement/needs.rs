@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use shoal_api::holding::{Accepts, Holding};
 use shoal_api::job::JobSpec;
+use shoal_api::named::{self, NamedMount};
 use shoal_api::network::Outside;
 use shoal_api::service::Constraint;
 use shoal_api::task::Demand;
@@ -27,6 +28,8 @@ pub struct Needs<'a> {
     pub level: FormatLevel,
     /// Its service, which adds ports and volumes.
     pub service: Option<&'a ServiceSpec>,
+    /// Its named volumes.
+    pub volumes: Vec<&'a NamedMount>,
 }
 
 /// What a task takes from an agent.
@@ -57,6 +60,7 @@ impl<'a> Needs<'a> {
             role: Role::any(),
             level: FormatLevel::FIRST,
             service: None,
+            volumes: Vec::new(),
         }
     }
 
@@ -66,6 +70,7 @@ impl<'a> Needs<'a> {
             role: spec.holding.role.clone(),
             level: spec.task_level(),
             service: Some(spec),
+            volumes: spec.named_volumes().collect(),
             ..Needs::new(&spec.task.resources, &spec.task.constraints)
         }
     }
@@ -83,6 +88,7 @@ impl<'a> Needs<'a> {
     }
 
     fn with(mut self, demands: &'a [Demand]) -> Needs<'a> {
+        self.volumes.extend(named::mounts(demands));
         for demand in demands {
             if let Demand::Role(role) = demand {
                 self.role = role.clone();

@@ -46,6 +46,19 @@ pub enum Scope {
     Free,
 }
 
+/// Why an agent cannot mount a named volume.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeState {
+    /// Another agent has it.
+    Elsewhere,
+    /// It is being moved or restored.
+    Locked,
+    /// Its agent is gone, or down for maintenance.
+    Absent,
+    /// It is new, and the cluster has reached its limit.
+    OverLimit,
+}
+
 /// One reason, in the order in which reasons are shown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -75,6 +88,8 @@ pub enum Obstacle {
     NoDisk,
     /// The instance's volumes are on another agent.
     VolumesElsewhere,
+    /// The agent cannot mount the named volume with this name.
+    NamedVolume(Arc<str>, VolumeState),
     /// The resources are offered to an external framework.
     Offered,
 }
@@ -94,6 +109,7 @@ impl Obstacle {
             | Obstacle::ValuesTaken
             | Obstacle::NoDisk
             | Obstacle::VolumesElsewhere
+            | Obstacle::NamedVolume(..)
             | Obstacle::Offered => false,
         }
     }
@@ -123,7 +139,7 @@ impl Cause {
             | Obstacle::Occupied
             | Obstacle::AssignedElsewhere
             | Obstacle::Offered => (0, Cause::Constraint),
-            Obstacle::VolumesElsewhere => (1, Cause::Scarce("volumes")),
+            Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => (1, Cause::Scarce("volumes")),
             Obstacle::NoDisk => (1, Cause::Scarce("disk")),
             Obstacle::Short(_, name, _) => {
                 let known = scalars().find(|(_, own)| **own == **name);

@@ -33,6 +33,7 @@ impl<'a> Target<'a> {
     pub fn take(&mut self, fit: &Fit, filter: &mut Filter<'_>) {
         self.free.subtract(&fit.resources).expect("a fit is free");
         filter.add(self.agent, self.info);
+        filter.volumes.create_on(self.agent);
     }
 }
 

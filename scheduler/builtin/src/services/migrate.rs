@@ -36,7 +36,7 @@ impl Services {
     pub fn migrate(&mut self, instance: InstanceId, to: Option<AgentId>) -> bool {
         let spec = self.numbered(instance.service).map(|row| &row.goal.spec);
         let can_move =
-            spec.is_some_and(|spec| !spec.is_resident() && spec.kind != ServiceKind::Everywhere);
+            spec.is_some_and(|spec| !spec.has_volumes() && spec.kind != ServiceKind::Everywhere);
         let placed = self.instance(instance).and_then(InstanceRow::placed);
         let stays = placed.is_some_and(|placed| placed.fate == Fate::Stays);
         can_move && stays && self.set_migration(instance, true, to)

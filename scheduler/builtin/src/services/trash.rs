@@ -68,6 +68,20 @@ impl TrashMoves {
         }
     }
 
+    /// Records the move of one volume.
+    pub fn discard(&mut self, agent: AgentId, volume: OwnedVolume) {
+        let OwnedVolume { terms, owner } = volume;
+        let label = Proto(TrashLabel {
+            service: owner.service,
+            index: owner.index,
+            users: owner.users,
+        });
+        if let Some(key) = terms.volume().map(VolumeKey::of) {
+            self.moves
+                .insert((agent, key), TrashMoveRow { terms, label });
+        }
+    }
+
     /// The unconfirmed moves on an agent.
     pub fn pending(&self, agent: AgentId) -> impl Iterator<Item = OwnedVolume> {
         self.on(agent).map(|(_, row)| row.volume())

@@ -101,7 +101,7 @@ impl Step {
 pub(super) fn pinned(spec: &ServiceSpec) -> Option<Step> {
     match spec.kind == ServiceKind::Everywhere {
         true => Some(Step::System),
-        false => spec.is_resident().then_some(Step::Volumes),
+        false => spec.has_volumes().then_some(Step::Volumes),
     }
 }
 

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{AgentId, InstanceId, Instant};
+use shoal_builtin::services::transfers;
 
 use super::progress::{InstanceProgress, Step, below_minimum, progress, staying, step_of};
+use super::volumes::{awaits_volumes, next_move};
 use super::{DrainCommand, DrainRow};
 use crate::limits::{MOVE_STALL, PLACEMENT_PATIENCE, REBALANCE_MOVES, UNMOVED_INSTANCES};
 use crate::master::Master;
@@ -29,6 +31,9 @@ impl Master {
         let now = lead.ledger_time(self.now);
         let mut commands = lead.migrations.drains(&self.state, now);
         commands.extend(lead.migrations.moves(&self.state, now));
+        if let Some(start) = next_move(&self.state).map(transfers::start) {
+            self.decide(LedgerCommand::Services(start), Decision::Other);
+        }
         for command in commands {
             self.decide(LedgerCommand::Drains(command), Decision::Other);
         }
@@ -80,7 +85,7 @@ impl Supervisor {
         let mut endangered = below_minimum(state, agent).into_iter();
         let may_recover = |service| is_recovering(state, service) || is_updating(state, service);
         let waits = |service| row.safe || (!is_overdue && may_recover(service));
-        if endangered.any(waits) {
+        if endangered.any(waits) || awaits_volumes(state, agent, row, now) {
             return None;
         }
         let reasons = movable.take(UNMOVED_INSTANCES).map(|one| {
@@ -149,5 +154,5 @@ fn is_recovering(state: &State, service: u64) -> bool {
 /// Whether an update of the service is unfinished. Replacements use its new definition, so a rollback may unblock them.
 fn is_updating(state: &State, service: u64) -> bool {
     let goal = state.services.numbered(service).map(|row| &row.goal);
-    goal.is_some_and(|goal| goal.former.is_some() && !goal.spec.is_resident())
+    goal.is_some_and(|goal| goal.former.is_some() && !goal.spec.has_volumes())
 }

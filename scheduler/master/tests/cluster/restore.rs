@@ -14,6 +14,8 @@ use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapsh
 use super::*;
 
 pub(super) mod duplicates;
+mod transfers;
+mod volumes;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -161,6 +163,7 @@ impl World {
         let name = Name::new(&format!("a{at}")).unwrap();
         let mut hello = shoal_offers::sample::hello(NodeId(100 + at as u128), &name);
         hello.info.resources = Resources::parse("cpus:4;mem:64;disk:999;ports:[1-999]").unwrap();
+        hello.info.version = Arc::from(env!("CARGO_PKG_VERSION"));
         (hello.number, hello.agent, agent.conn) = (conn.0, agent.id, Some(conn));
         let report = |(assignment, _): &(Arc<Assignment>, u64)| TaskReport {
             assignment: Arc::clone(assignment),

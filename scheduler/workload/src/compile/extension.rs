@@ -12,17 +12,18 @@ use shoal_api::secret::Secret;
 use shoal_api::service::{ServiceKind, ServicePort, ServiceSpec, TaskTemplate, Unreachable};
 use shoal_api::standing::Offline;
 use shoal_api::task::Demand;
+use shoal_builtin::extension::template::{Piece, parse};
 use shoal_builtin::extension::{self as shared, Invalid, Subject, parameters, site};
 use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::key::Key;
-use crate::model::{Command, Constraint, Job, Service, Template};
+use crate::model::{self, Command, Constraint, EnvValue, Job, Service, Template};
 
 /// The part of an extension that services and jobs share.
 macro_rules! hooks {
     ($own:expr) => {
         Extension {
-            templates: $own.templates.iter().map(template).collect(),
+            templates: templates(&$own.templates, &$own.env),
             init: $own.init.iter().map(step).collect(),
             pre_stop: $own.pre_stop.as_ref().map(step),
             pre_stop_timeout_ms: $own.pre_stop_timeout.map(|time| time.0),
@@ -80,12 +81,65 @@ fn step(command: &Command) -> Step {
     }
 }
 
-fn template((path, own): (&String, &Template)) -> (String, TemplateText) {
-    let (content, mode) = (
-        own.content.clone().unwrap_or_default(),
-        own.mode.map(|it| it.0),
-    );
-    (path.clone(), TemplateText { content, mode })
+fn templates(
+    all: &BTreeMap<String, Template>,
+    env: &BTreeMap<String, EnvValue>,
+) -> BTreeMap<String, TemplateText> {
+    let texts = all.iter().map(|(path, own)| {
+        let mut content = own.content.clone().unwrap_or_default();
+        if own.verbatim {
+            content = content.replace("{{", r#"{{ "{{" }}"#);
+        }
+        let mode = own.mode.filter(|_| !shares_secret(own, env)).map(|it| it.0);
+        (path.clone(), TemplateText { content, mode })
+    });
+    texts.collect()
+}
+
+/// Whether a template contains a secret and has a mode beyond 0600. An [`Extension`] cannot hold that mode, so it
+/// becomes a container setting.
+pub(super) fn shares_secret(own: &Template, env: &BTreeMap<String, EnvValue>) -> bool {
+    let is_secret = |piece: &Piece<'_>| match piece {
+        Piece::Secret(_) => true,
+        Piece::Env(name) => matches!(env.get(*name), Some(EnvValue::Secret(_))),
+        Piece::Text(_) | Piece::Port(_) | Piece::Index | Piece::Host | Piece::Kv(_) => false,
+    };
+    !own.verbatim
+        && own.mode.is_some_and(|it| it.0 & 0o177 != 0)
+        && parse(own.content.as_deref().unwrap_or_default())
+            .is_ok_and(|all| all.iter().any(|it| is_secret(&it.piece)))
+}
+
+/// Adds the templates of a sidecar to its compiled container.
+pub(super) fn add_to_sidecar(
+    key: &Key,
+    name: &str,
+    own: &model::Container,
+    spec: &mut ServiceSpec,
+) {
+    let extension = Extension {
+        templates: templates(&own.templates, &own.env),
+        ..Extension::default()
+    };
+    check(key, &own.templates, &extension);
+    let mut containers = spec.pod.iter_mut().flat_map(|pod| &mut pod.containers);
+    if let Some(one) = containers.find(|one| *one.name == *name) {
+        key.include(add(&extension, &spec.ports, &one.task, &mut one.demands));
+    }
+}
+
+/// Adds the service's shutdown delay to a sidecar, which keeps its templates.
+fn delay_sidecar(extension: &Extension, demands: &mut Vec<Demand>) {
+    let Some(Demand::Lifecycle(delayed)) = shared::sidecar_demand(extension) else {
+        return;
+    };
+    for demand in demands.iter_mut() {
+        if let Demand::Lifecycle(own) = demand {
+            Arc::make_mut(own).shutdown_delay = delayed.shutdown_delay;
+            return;
+        }
+    }
+    demands.push(Demand::Lifecycle(delayed));
 }
 
 pub(super) fn check(root: &Key, templates: &BTreeMap<String, Template>, extension: &Extension) {
@@ -200,7 +254,7 @@ pub fn add_to_service(
     for one in &mut pod.containers {
         match is_main(one) {
             true => add(extension, &spec.ports, &one.task, &mut one.demands)?,
-            false => one.demands.extend(shared::sidecar_demand(extension)),
+            false => delay_sidecar(extension, &mut one.demands),
         }
     }
     Ok(())
@@ -264,7 +318,7 @@ fn add_site(
 }
 
 fn standby_obstacle(spec: &ServiceSpec) -> Option<&'static str> {
-    if spec.is_resident() {
+    if spec.has_volumes() {
         Some("cannot be combined with a persistent volume, because a standby would lack its data")
     } else if spec.kind == ServiceKind::Everywhere {
         Some(

@@ -62,6 +62,12 @@ pub fn job(name: &str, own: &Job, now: Timestamp) -> Result<CompiledJob, Vec<Key
     );
     task.template.context.extend(variables);
     let mut demands = std::mem::take(&mut task.demands);
+    super::named::of_job(
+        &root,
+        name.as_ref().map_or("", JobName::as_str),
+        own,
+        &mut demands,
+    );
     let role = own.role.as_deref().filter(|role| *role != "*");
     demands.extend(role.map(|role| Demand::Role(root.role(role))));
     let trigger = trigger(&root, own, now);
@@ -105,11 +111,11 @@ pub(super) fn task(root: &Key, job: &Job, own: &Container) -> Task {
     );
     for (index, volume) in own.volumes.iter().enumerate() {
         let key = root.at("volumes").item(index);
-        let why =
-            "each task can run on another agent, so it cannot keep or share a volume; use `host`";
+        let why = "each task can run on another agent, so it has no volume of its own; use `source` or `host`";
         key.refuse_if(volume.size.is_some(), "size", why);
         key.refuse_if(volume.name.is_some(), "name", why);
     }
+    super::container::check_network(root, own, model::NetworkMode::of(&job.network.0));
     // An empty user or path means the default.
     let mut own = own.clone();
     own.user.take_if(|user| user.is_empty());

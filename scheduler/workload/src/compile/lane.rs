@@ -43,6 +43,7 @@ pub fn lane(name: &str, lane: &Lane) -> Result<LaneSpec, Vec<KeyError>> {
     root.refuse_if(lane.gpus > Some(0), "gpus", why);
     let own = lane.as_job();
     let (mut task, demands) = job::task(&root, &own, &own.container()).into_parts();
+    super::named::of_lane(&root, &demands);
     let policy = site::policy(&Extension {
         site: lane.site.clone(),
         ..Extension::default()
@@ -59,7 +60,9 @@ pub fn lane(name: &str, lane: &Lane) -> Result<LaneSpec, Vec<KeyError>> {
             1..=LANE_MAX_SLOTS,
         ),
         task,
-        is_command_fixed: lane.command.is_some() || !lane.args.is_empty(),
+        is_command_fixed: lane.command.is_some()
+            || lane.entrypoint.is_some()
+            || !lane.args.is_empty(),
         demands,
         role: root.role(lane.role.as_deref().unwrap_or("*")),
         timeout,

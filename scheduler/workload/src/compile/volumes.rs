@@ -33,6 +33,8 @@ pub(super) fn mounts(
     secrets: &mut Vec<Secret>,
 ) -> Vec<Demand> {
     let (mut shared, mut mounted, mut paths) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut named = Vec::new();
+    let has_named = own.volumes.iter().any(|it| it.source.is_some());
     key.at_most("volumes", own.volumes.len(), MOUNTS);
     for (index, volume) in own.volumes.iter().enumerate() {
         let key = key.at("volumes").item(index);
@@ -42,12 +44,15 @@ pub(super) fn mounts(
             .unwrap_or_default()
             .into();
         key.refuse_if(
-            scratch == Scratch::Own && !paths.insert(at.clone()),
+            !paths.insert(at.clone()) && (scratch == Scratch::Own || has_named),
             "path",
             "is used by another volume",
         );
         let what = if let Some(name) = &volume.secret {
             secrets.push(secret(&key.at("secret"), name, SecretPlace::File(at)));
+            continue;
+        } else if let Some(source) = &volume.source {
+            named.push(super::named::mount(&key, volume, source, at));
             continue;
         } else if let Some(host) = &volume.host {
             host_path(&key, host)
@@ -79,7 +84,8 @@ pub(super) fn mounts(
     }
     let shared = (!shared.is_empty()).then_some(Demand::Shared(shared));
     let mounted = (!mounted.is_empty()).then_some(Demand::Mounts(mounted));
-    shared.into_iter().chain(mounted).collect()
+    let named = (!named.is_empty()).then_some(Demand::NamedVolumes(named));
+    shared.into_iter().chain(mounted).chain(named).collect()
 }
 
 fn check(key: &Key, volume: &Volume) {
@@ -91,14 +97,25 @@ fn check(key: &Key, volume: &Volume) {
         "set only one of `size`, `host` and `secret`",
     );
     key.refuse_if(
-        volume.read_only && sources == 0,
+        volume.read_only && sources == 0 && volume.source.is_none(),
         "read_only",
-        "needs `host`",
+        "needs `host` or `source`",
     );
     key.refuse_if(
         volume.name.is_some() && sources > 0,
         "name",
         "has no effect with `host` or `secret`",
+    );
+    let has_other = sources > 0 || volume.size.is_some() || volume.name.is_some();
+    key.refuse_if(
+        volume.source.is_some() && has_other,
+        "source",
+        "cannot be combined with `size`, `host`, `secret` or `name`",
+    );
+    key.refuse_if(
+        volume.no_copy && volume.source.is_none(),
+        "no_copy",
+        "needs `source`",
     );
     for (name, is_set) in [
         ("disk_type", volume.disk_type.is_some()),

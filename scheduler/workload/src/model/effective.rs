@@ -51,11 +51,11 @@ impl Service {
         self.pod.is_some() || !self.sidecars.is_empty()
     }
 
-    /// Whether any of its containers has a persistent volume.
+    /// Whether any of its containers has a sized or a named volume.
     pub fn is_persistent(&self) -> bool {
         let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);
         let mut volumes = self.volumes.iter().chain(of_sidecars);
-        volumes.any(|volume| volume.size.is_some())
+        volumes.any(|volume| volume.size.is_some() || volume.source.is_some())
     }
 
     pub(crate) fn is_single(&self) -> bool {

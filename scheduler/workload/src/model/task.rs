@@ -7,6 +7,7 @@ use serde::de::{Error, MapAccess, SeqAccess};
 use serde::{Deserialize, Serialize};
 
 use super::constraint::Constraint;
+use super::container::Word;
 use super::forms::{Forms, OneOrMany, Shorthand, by_forms};
 use super::scalar::{Cpus, Limit, Mode, Size};
 
@@ -97,7 +98,8 @@ table! {
         pub auth_secret: Option<String>,
         /// Whether a `command` that is a list also replaces the entrypoint. Default: false.
         pub override_entrypoint: bool,
-        /// Whether the container is privileged. It needs a Docker daemon. Not for pods. Default: false.
+        /// Whether the container has all capabilities and devices. It must run as root, on an agent with
+        /// `allow_privileged` or a Docker daemon. Default: false.
         pub privileged: bool,
         /// Options of `docker run`, such as `{ cap-add = ["NET_ADMIN", "SYS_TIME"] }`. They need a Docker daemon.
         pub docker_options: BTreeMap<String, OneOrMany<String>>,
@@ -168,19 +170,28 @@ impl Shorthand for Fetch {
 }
 
 table! {
-    /// A mount. Set one of `size`, `host` and `secret`. With none of them it is a scratch directory, which the
+    /// A mount. Set one of `source`, `size`, `host` and `secret`. With none of them it is a scratch directory, which the
     /// containers of a pod can share.
     #[schemars(extend("required" = ["path"]))]
     pub struct Volume {
         /// Where the task sees it. A relative path is in the sandbox.
         pub path: String,
+        /// Mounts this named volume, which outlives the services and jobs that share it. A name without a slash is in
+        /// the service's group: `"data"` in `shop/db` means `"shop/data"`.
+        pub source: Option<String>,
+        /// Whether an empty named volume stays empty, instead of getting the image's files at `path`. Default: false.
+        pub no_copy: bool,
         /// Makes a persistent volume of this size, which pins the instance to its agent. Not for jobs.
         pub size: Option<Size>,
         /// Mounts this path of the agent. A relative path is in the sandbox.
         pub host: Option<String>,
         /// Mounts this secret as a file.
         pub secret: Option<String>,
-        /// Whether a `host` mount is read-only. Default: false.
+        /// The permissions of a `secret` file. Default: `"0400"`.
+        pub mode: Option<Mode>,
+        /// The owner of a `secret` file, as `USER[:GROUP]`. Default: the task's user.
+        pub owner: Option<Word>,
+        /// Whether a `host` or `source` mount is read-only. Default: false.
         pub read_only: bool,
         /// Identifies a persistent or scratch volume. The containers of a pod share volumes of the same name.
         /// Default: derived from `path`.
@@ -215,8 +226,12 @@ table! {
         pub content: Option<String>,
         /// A file that holds the text, relative to the file that names it.
         pub source: Option<String>,
-        /// The permissions of the rendered file. Default: `"0644"`. A file with a secret always has `"0400"`.
+        /// The permissions of the rendered file. Default: `"0644"`, or `"0400"` if it contains a secret.
         pub mode: Option<Mode>,
+        /// The owner of the rendered file, as `USER[:GROUP]`. Default: the task's user.
+        pub owner: Option<Word>,
+        /// Whether the text is copied unchanged: `{{` has no meaning, nor has `${var.NAME}` in a `source`. Default: false.
+        pub verbatim: bool,
     }
 }
 

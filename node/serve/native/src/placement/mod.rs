@@ -200,6 +200,10 @@ impl Agent<'_> {
         if has(|it| *it == Obstacle::VolumesElsewhere) {
             return found;
         }
+        if has(|it| matches!(it, Obstacle::NamedVolume(..))) {
+            found.retain(|(it, _)| matches!(it, Obstacle::NamedVolume(..)));
+            return found;
+        }
         let is_occupied = has(|it| *it == Obstacle::Occupied);
         let is_excluded = has(|it| matches!(it, Obstacle::Mismatch(_) | Obstacle::Remote));
         if found.is_empty() && !self.offered.is_empty() {

@@ -2,7 +2,7 @@
 
 use shoal_api::Amount;
 use shoal_builtin::extension::site;
-use shoal_builtin::placement::{Needs, Obstacle, Scope};
+use shoal_builtin::placement::{Needs, Obstacle, Scope, VolumeState};
 use shoal_spec::export;
 
 /// The `kind` of a reason in the API.
@@ -16,7 +16,7 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Occupied => "occupied",
         Obstacle::Short(_, name, _) => name,
         Obstacle::Port(..) | Obstacle::ValuesTaken => "ports",
-        Obstacle::NoDisk | Obstacle::VolumesElsewhere => "volumes",
+        Obstacle::NoDisk | Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => "volumes",
         Obstacle::Offered => "offered",
     }
 }
@@ -72,8 +72,23 @@ pub fn describe(
         Obstacle::AssignedElsewhere => "the instance must start on another agent".to_owned(),
         Obstacle::NoDisk => "no free disk matches the type and size of a volume".to_owned(),
         Obstacle::VolumesElsewhere => "the instance's volumes are on another agent".to_owned(),
+        Obstacle::NamedVolume(name, state) => format!("the volume {name} {}", volume_state(state)),
         Obstacle::Offered => {
             "the free resources are offered to another framework; see `shoal offers`".to_owned()
+        }
+    }
+}
+
+fn volume_state(state: &VolumeState) -> &'static str {
+    match state {
+        VolumeState::Elsewhere => "is on another agent; see `shoal volumes`",
+        VolumeState::Locked => "is being moved or restored",
+        VolumeState::Absent => {
+            "is on an agent that is down or gone; if it is gone, run `shoal volumes restore`, or `shoal volumes remove` \
+             to start empty"
+        }
+        VolumeState::OverLimit => {
+            "would exceed the limit of named volumes; run `shoal volumes remove`"
         }
     }
 }

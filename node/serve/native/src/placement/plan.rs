@@ -204,7 +204,7 @@ impl<'a> Trial<'a> {
         let (least, _) = spec.upgrade.bounds(spec.instances);
         let must_surge = row.goal.spec.config != spec.config
             && spec.kind != ServiceKind::Everywhere
-            && !spec.is_resident()
+            && !spec.has_volumes()
             && (1..=least as usize).contains(&old.len())
             && old.iter().all(|placed| placed.serves());
         if !must_surge {
@@ -279,6 +279,7 @@ fn has_same_needs(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     one.task.resources == other.task.resources
         && one.task.constraints == other.task.constraints
         && one.holding == other.holding
+        && one.named_volumes().eq(other.named_volumes())
         && one.task_level() == other.task_level()
         && ports(one) == ports(other)
 }

@@ -82,7 +82,7 @@ fn skip_reason(state: &State, row: &ServiceRow) -> Option<&'static str> {
     let mut instances = services.instances_of(row.number);
     if row.spec.kind == ServiceKind::Everywhere {
         Some("it is a system service")
-    } else if row.spec.is_resident() {
+    } else if row.spec.has_volumes() {
         Some("its instances have persistent volumes")
     } else if row.spec.upgrade.is_strict() {
         Some("its upgrade strategy allows no extra instance")

@@ -1,0 +1,47 @@
+//! Keeps the users of a named volume on the agent that has it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::AgentId;
+
+use super::{Needs, Obstacle, VolumeState};
+use crate::fleet::Fleet;
+
+/// For each named volume of a workload: its agent, `None` if it is new, or why no agent can mount it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VolumeAffinity(BTreeMap<Arc<str>, Result<Option<AgentId>, VolumeState>>);
+
+impl VolumeAffinity {
+    pub(super) fn new(needs: &Needs<'_>, fleet: &dyn Fleet) -> VolumeAffinity {
+        let all = needs.volumes.iter().filter_map(|mount| {
+            let table = fleet.volumes()?;
+            let agent = match table.get(&mount.name) {
+                None if table.is_full() => Err(VolumeState::OverLimit),
+                Some(own) if own.is_locked => Err(VolumeState::Locked),
+                Some(own) if fleet.agent(own.agent).is_none() => Err(VolumeState::Absent),
+                own => Ok(own.map(|own| own.agent)),
+            };
+            Some((mount.name.clone(), agent))
+        });
+        VolumeAffinity(all.collect())
+    }
+
+    /// Records that a planned task creates the new volumes on this agent.
+    pub(super) fn create_on(&mut self, agent: AgentId) {
+        for own in self.0.values_mut().flatten() {
+            own.get_or_insert(agent);
+        }
+    }
+
+    /// The first volume that an agent cannot mount.
+    pub(crate) fn obstacle(&self, agent: AgentId) -> Option<Obstacle> {
+        self.0.iter().find_map(|(name, own)| {
+            let state = match own {
+                Ok(own) => ((*own)? != agent).then_some(VolumeState::Elsewhere)?,
+                Err(state) => state.clone(),
+            };
+            Some(Obstacle::NamedVolume(name.clone(), state))
+        })
+    }
+}

@@ -1,0 +1,207 @@
+//! Named volumes, and updates of sized ones.
+
+use shoal_api::named::NamedMount;
+use shoal_api::service::{Constraint, Field, Rule, Unreachable};
+use shoal_api::task::Demand;
+use shoal_builtin::extension::WORKLOAD_PREFIX;
+use shoal_builtin::services::Cancel;
+use shoal_offers::AgentOrder;
+
+use super::*;
+
+fn sharing(names: &[&str], config: u64) -> ServiceSpec {
+    let mounts = names.iter().map(|name| NamedMount {
+        name: (*name).into(),
+        at: (*name).into(),
+        read_only: false,
+        no_copy: false,
+        created: 0,
+    });
+    ServiceSpec {
+        demands: vec![Demand::NamedVolumes(mounts.collect())],
+        unreachable: Unreachable::Wait,
+        ..web(1, config)
+    }
+}
+
+fn sized(volumes: &[(&str, i64)], config: u64) -> ServiceSpec {
+    let mut spec = ServiceSpec {
+        config,
+        definition: WORKLOAD_PREFIX.into(),
+        ..database(1)
+    };
+    let volumes = volumes.iter().map(|(path, size)| KeptVolume {
+        path: (*path).into(),
+        size: Amount(size * 1000),
+    });
+    spec.holding.volumes = volumes.collect();
+    spec
+}
+
+fn set(world: &World, specs: &[(&str, ServiceSpec)]) -> ServicesCommand {
+    let changes = specs.iter().map(|(path, spec)| {
+        let service = ServiceId::new(path).unwrap();
+        let known = world.services().service(&service).map(|row| row.version);
+        ServiceChange {
+            service,
+            known,
+            wanted: Wanted::Spec(Box::new(spec.clone())),
+        }
+    });
+    ServicesCommand::Change {
+        changes: changes.collect(),
+        groups: Vec::new(),
+        others: Others::Cancel,
+    }
+}
+
+fn assert_refused(world: &mut World, command: ServicesCommand, why: &str) {
+    let (leader, before) = (world.cluster.leader(), world.tasks());
+    let answer = world.cluster.ask(leader, Request::ChangeServices(command));
+    assert!(
+        matches!(&answer, Answer::Refused(it) if it.to_string().contains(why)),
+        "{answer:?}"
+    );
+    world.pass(2);
+    assert_eq!(world.tasks(), before);
+}
+
+/// The agent, the id and the number of each directory that a task uses.
+fn copies(world: &World) -> BTreeSet<(usize, Arc<str>, u64)> {
+    let mut all = BTreeSet::new();
+    for (at, agent) in world.agents.iter().enumerate() {
+        let terms = agent.tasks.values().flat_map(|it| it.0.spec.volume_terms());
+        all.extend(terms.filter_map(|it| it.volume().map(|it| (at, it.id.clone(), it.created))));
+    }
+    all
+}
+
+/// The MiB of disk that tasks use, and that are reserved.
+fn disk(world: &World) -> (i64, i64) {
+    let size = |all: &Resources| all.filter(|it| it.terms.is_some()).scalar("disk").0 / 1000;
+    let tasks = world.agents.iter().flat_map(|it| it.tasks.values());
+    let agents = world.state().offers.agents();
+    (
+        tasks.map(|it| size(&it.0.spec.resources)).sum(),
+        agents.map(|(_, it)| size(&it.info.resources)).sum(),
+    )
+}
+
+fn remove() -> ServicesCommand {
+    ServicesCommand::RemoveVolume("/x".to_owned())
+}
+
+#[test]
+fn racing_launches_and_indirect_users_share_one_agent() {
+    let mut world = World::new();
+    let both = ServiceSpec {
+        instances: 0,
+        ..sharing(&["/x", "/y"], 1)
+    };
+    let (x, y) = (sharing(&["/x"], 1), sharing(&["/y"], 1));
+    world.command(set(
+        &world,
+        &[
+            ("/a", x.clone()),
+            ("/b", x),
+            ("/both", both),
+            ("/c", y.clone()),
+            ("/d", y),
+        ],
+    ));
+    assert_eq!(copies(&world).len(), 2);
+    assert!(world.agents.iter().any(|it| it.tasks.len() == 4));
+}
+
+#[test]
+fn a_named_volume_outlives_updates_its_service_and_a_restore() {
+    let mut world = World::new();
+    let backup = world.backup();
+    world.apply(sharing(&["/x"], 1));
+    let first = copies(&world);
+    world.fewest = 1;
+    world.apply(sharing(&["/x"], 2));
+    assert_eq!(world.fewest, 0, "the old instance stops first");
+    let mut elsewhere = sharing(&["/x"], 3);
+    let (field, rule) = (Field::Attribute("rack".into()), Rule::Like("r9".into()));
+    elsewhere.task.constraints.push(Constraint { field, rule });
+    let update = set(&world, &[("/web", elsewhere)]);
+    assert_refused(&mut world, update, "shoal volumes move");
+    assert_refused(&mut world, remove(), "used by service /web");
+    world.restore_and_converge(backup);
+    assert_refused(&mut world, remove(), "used by task");
+    for config in [4, 5] {
+        world.apply(sharing(&["/x"], config));
+        assert_eq!(copies(&world), first);
+        world.change(Wanted::Nothing);
+    }
+    assert!(world.services().trash.is_idle());
+    world.command(remove());
+    assert!(!world.services().trash.is_idle());
+    world.apply(sharing(&["/x"], 6));
+    assert_eq!(copies(&world).difference(&first).count(), 1);
+}
+
+#[test]
+fn the_users_of_a_lost_volume_wait_until_it_is_removed() {
+    let mut world = World::new();
+    world.apply(sharing(&["/x"], 1));
+    let own = &mut world.agents[copies(&world).first().unwrap().0];
+    own.tasks.clear();
+    let gone = Request::OrderAgent(AgentOrder::Gone {
+        agent: own.id.unwrap(),
+    });
+    world.cluster.ask(world.cluster.leader(), gone);
+    world.pass(10);
+    assert_eq!((world.tasks().len(), world.services().queued()), (0, 1));
+    world.command(remove());
+    assert_eq!(world.serving().len(), 1);
+    assert!(world.services().trash.is_idle());
+}
+
+#[test]
+fn sized_volumes_keep_their_data_through_growth_additions_and_rollbacks() {
+    let mut world = World::new();
+    let (old, new) = (
+        sized(&[("data", 64)], 1),
+        sized(&[("wal", 8), ("data", 900)], 2),
+    );
+    world.apply(old.clone());
+    let (first, backup) = (copies(&world), world.backup());
+    world.apply(new.clone());
+    let second = copies(&world);
+    assert!(second.len() == 2 && second.is_superset(&first));
+    assert_eq!(disk(&world), (908, 908));
+    for (volumes, why) in [
+        ([("wal", 8), ("data", 999)], "lacks disk:8"),
+        ([("wal", 8), ("renamed", 64)], "drops the volume `data`"),
+    ] {
+        let update = set(&world, &[("/web", sized(&volumes, 3))]);
+        assert_refused(&mut world, update, why);
+    }
+    world.apply(old);
+    assert_eq!((copies(&world), disk(&world)), (first.clone(), (64, 72)));
+    world.apply(new);
+    assert_eq!(copies(&world), second);
+    world.restore_and_converge(backup);
+    assert_eq!((copies(&world), disk(&world)), (first, (64, 72)));
+}
+
+#[test]
+fn reverting_the_first_volume_moves_it_to_the_trash() {
+    let mut world = World::new();
+    world.apply(web(1, 1));
+    let update = set(&world, &[("/web", sized(&[("data", 5000)], 2))]);
+    assert_refused(&mut world, update, "has room");
+    world.first_state = TaskState::Starting;
+    world.apply(sized(&[("data", 64)], 2));
+    assert_eq!(disk(&world), (64, 64));
+    world.first_state = TaskState::Running;
+    let (deployment, _) = world.services().deployments().last().unwrap();
+    world.command(ServicesCommand::Cancel {
+        deployment,
+        how: Cancel::Revert,
+    });
+    assert_eq!((world.serving().len(), disk(&world)), (1, (0, 0)));
+    assert!(!world.services().trash.is_idle());
+}

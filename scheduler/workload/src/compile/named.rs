@@ -1,0 +1,88 @@
+//! Named volumes: their full names, and the kinds of workload that can use them.
+
+use std::sync::Arc;
+
+use shoal_api::named::{NamedMount, mounts, mounts_mut};
+use shoal_api::service::ServiceKind;
+use shoal_api::task::Demand;
+use shoal_api::{ServiceId, ServiceSpec};
+
+use super::key::Key;
+use crate::limits::VOLUME_NAME_BYTES;
+use crate::model::{Delivery, Job, Volume};
+
+/// A mount with the name as it was written.
+pub(super) fn mount(key: &Key, volume: &Volume, source: &str, at: Arc<str>) -> NamedMount {
+    let is_segment = |part: &str| {
+        part.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && part
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    let mut parts = source.strip_prefix('/').unwrap_or(source).split('/');
+    let why = "is not the name of a volume, such as \"data\" or \"shop/data\"; to mount a path of the agent, use `host`";
+    key.refuse_if(!parts.all(is_segment), "source", why);
+    NamedMount {
+        name: source.into(),
+        at,
+        read_only: volume.read_only,
+        no_copy: volume.no_copy,
+        created: 0,
+    }
+}
+
+/// Completes the names in a service.
+pub(super) fn of_service(root: &Key, id: &ServiceId, site: Option<&str>, spec: &mut ServiceSpec) {
+    let is_system = spec.kind == ServiceKind::Everywhere;
+    let why = "a named volume is on one agent, so `instances = \"all\"` cannot use it; use `size` for one volume on each agent";
+    root.refuse_if(
+        is_system && spec.named_volumes().next().is_some(),
+        "volumes",
+        why,
+    );
+    // `sites` deploys `/shop/db` as `/shop/db/SITE`, and its volume `data` as `/shop/data/SITE`.
+    let suffix = site.map(|site| format!("/{}", site.to_ascii_lowercase().replace('_', "-")));
+    let suffix = suffix
+        .filter(|it| id.as_str().ends_with(it) && id.as_str() != it)
+        .unwrap_or_default();
+    let path = id.as_str().strip_suffix(&suffix).unwrap_or_default();
+    let scope = (path.rsplit_once('/').unwrap_or_default().0, suffix.as_str());
+    qualify(root, scope, &mut spec.demands);
+    for one in spec.pod.iter_mut().flat_map(|pod| &mut pod.containers) {
+        qualify(root, scope, &mut one.demands);
+    }
+}
+
+/// Completes the names in a job.
+pub(super) fn of_job(root: &Key, name: &str, job: &Job, demands: &mut [Demand]) {
+    let is_local = job.site.is_some() || job.delivery == Some(Delivery::Local);
+    let why = "a named volume is on one agent, so a local or site job cannot use it; remove `delivery` and `site`";
+    root.refuse_if(is_local && !mounts(demands).is_empty(), "volumes", why);
+    // An underscore can stand for a slash. A wrong guess would give a backup job an empty volume.
+    if let Some((group, _)) = name.split_once('_')
+        && let Some(short) = mounts(demands).iter().find(|it| !it.name.contains('/'))
+    {
+        let short = &short.name;
+        let why = format!(
+            "the group of the volume `{short}` is ambiguous in this job; write \"{group}/{short}\" or \"/{short}\""
+        );
+        root.refuse("volumes", why);
+    }
+    qualify(root, ("", ""), demands);
+}
+
+/// Refuses named volumes in a lane.
+pub(super) fn of_lane(root: &Key, demands: &[Demand]) {
+    let why = "a named volume is on one agent, so a lane cannot use it; use a job";
+    root.refuse_if(!mounts(demands).is_empty(), "volumes", why);
+}
+
+/// `scope` is what precedes and follows a name without a slash.
+fn qualify(root: &Key, scope: (&str, &str), demands: &mut [Demand]) {
+    for NamedMount { name, .. } in mounts_mut(demands) {
+        let (group, site) = if name.contains('/') { ("", "") } else { scope };
+        *name = format!("{group}/{}{site}", name.trim_start_matches('/')).into();
+        let why = format!("the full name of a volume is longer than {VOLUME_NAME_BYTES} bytes");
+        root.refuse_if(name.len() > VOLUME_NAME_BYTES, "volumes", &why);
+    }
+}
