@@ -4,6 +4,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::Image;
+use shoal_api::named::NamedMount;
 use shoal_api::task::Demand;
 use shoal_client::exec::Outcome;
 use shoal_images::{Place, Sources};
@@ -13,7 +14,13 @@ use super::*;
 
 /// Puts an image into a directory, as `docker save` writes it. The program `capable` gets `cap_net_bind_service=ep`.
 fn save(folder: &Path, capable: Option<&str>) {
-    let programs = ["/bin/sh", "/bin/cat", "/bin/grep", "/bin/sleep"];
+    let programs = [
+        "/bin/sh",
+        "/bin/cat",
+        "/bin/grep",
+        "/bin/sleep",
+        "/bin/stat",
+    ];
     let needed = std::process::Command::new("ldd").args(programs).output();
     let needed = String::from_utf8(needed.unwrap().stdout).unwrap();
     let words = needed.split_whitespace();
@@ -41,7 +48,11 @@ fn save(folder: &Path, capable: Option<&str>) {
         .into_iter()
         .map(|file| (file, fs::read(file).unwrap()))
         .collect();
-    files.push(("/etc/passwd", b"web:x:33:34::/:/bin/sh\n".to_vec()));
+    files.push((
+        "/etc/passwd",
+        b"web:x:33:34::/:/bin/sh\nshop-app:x:35:36::/:/bin/sh\nshop-root:x:0:0::/:/bin/sh\n"
+            .to_vec(),
+    ));
     let layer = archive(files);
     let sum = digest(&SHA256, &layer);
     let sum: String = sum.as_ref().iter().map(|b| format!("{b:02x}")).collect();
@@ -235,4 +246,58 @@ fn a_container_and_its_commands_read_their_own_limit() {
         .runtime
         .block_on(run_in(&life.executor.window, &task, look));
     assert_eq!(entered, ("33554432\n".to_owned(), Outcome::Code(0)));
+}
+
+#[test]
+fn a_named_volume_is_filled_from_the_image_and_shared() {
+    let strict = [
+        "namespaces",
+        "namespaces/user",
+        "linux/landlock",
+        "filesystem/linux",
+    ];
+    let strict = strict.map(|word| Isolator::parse(word).unwrap());
+    let mount = |name: &str, at: &str, read_only| NamedMount {
+        name: name.into(),
+        at: at.into(),
+        read_only,
+        no_copy: false,
+        created: 1,
+    };
+    for isolators in [&[Isolator::Images][..], &strict] {
+        let Some(mut home) = isolated(isolators) else {
+            return;
+        };
+        provide(&mut home);
+        let mut life = Life::start(&home, 1);
+        let mut session = life.session();
+        let mut run = |number, line: &str, demands: &[Demand]| {
+            let command = Command::Shell(format!("set -e; {line}").into());
+            launch(
+                &life,
+                &mut session,
+                &key(&format!("t{number}"), number),
+                command,
+                demands,
+            );
+            let last = life.updates(&mut session, 3).remove(2);
+            assert_eq!(last.state, TaskState::Finished, "{last:?}");
+        };
+        let nested = vec![
+            mount("/new", "/bin/new", false),
+            mount("/programs", "/bin", false),
+        ];
+        let line = "test $(stat -c %u /bin).$(stat -c %u /bin/new) = 0.33; echo x > /bin/new/file";
+        run(
+            1,
+            line,
+            &[
+                Demand::Image(Image::named("shop:1")),
+                Demand::NamedVolumes(nested),
+            ],
+        );
+        let plain = vec![mount("/new", "new", true), mount("/programs", "bin", false)];
+        let line = "grep x new/file; rm bin/stat; if touch new/other; then exit 9; fi";
+        run(2, line, &[Demand::NamedVolumes(plain)]);
+    }
 }

@@ -145,7 +145,8 @@ fn clear(target: &Path) -> io::Result<()> {
     }
 }
 
-fn own(target: &Path, about: &Metadata) -> io::Result<()> {
+/// Sets the owner and the times.
+pub(crate) fn own(target: &Path, about: &Metadata) -> io::Result<()> {
     lchown(target, Some(about.uid()), Some(about.gid()))?;
     let time = Timespec {
         tv_sec: about.mtime(),

@@ -591,9 +591,8 @@ impl Agent {
             return false;
         };
         let uses = |task: &crate::book::Standing| {
-            let mut all = task.assignment.spec.resources.iter();
-            all.any(|r| {
-                let volume = r.terms.as_ref().and_then(|terms| terms.volume());
+            task.assignment.spec.volume_terms().any(|terms| {
+                let volume = terms.volume();
                 volume.is_some_and(|v| (&v.id, v.created) == (&gone.id, gone.created))
             })
         };

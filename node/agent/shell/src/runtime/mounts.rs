@@ -14,6 +14,7 @@ use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::{Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Place};
 
+use super::file_access::FileAccess;
 use super::isolation::Isolation;
 use super::isolators::has_right;
 use super::private::{self, View};
@@ -27,6 +28,26 @@ use crate::settings::isolation::HostPath;
 pub struct Mounts {
     pub fixtures: Vec<Fixture>,
     pub writes: Vec<Place>,
+}
+
+impl Mounts {
+    /// Adds a directory before the mounts inside it, which it would hide.
+    fn insert(&mut self, source: &Path, at: &Path, read_only: bool) -> Result<(), String> {
+        let inner = self.fixtures.iter().position(|it| {
+matches!(it, Fixture::Bind { target, .. } | Fixture::Memory { target, .. } if Path::new(target).starts_with(at))
+});
+        let (source, target) = (text(source)?, text(at)?);
+        self.writes
+            .extend((!read_only).then(|| Place::Folder(target.clone())));
+        let bind = Fixture::Bind {
+            source,
+            target,
+            read_only,
+        };
+        self.fixtures
+            .insert(inner.unwrap_or(self.fixtures.len()), bind);
+        Ok(())
+    }
 }
 
 /// A place that is there, as the kernel names it, and whether that is a folder.
@@ -48,9 +69,14 @@ impl Isolation {
         spec: &TaskSpec,
         view: &View<'_>,
         owner: Option<&Identity>,
+        access: &FileAccess,
     ) -> Result<Mounts, String> {
         let mut mounts = Mounts::default();
-        if spec.mounts().is_empty() {
+        let named = spec.named_volumes().iter();
+        let named: Vec<_> = named
+            .filter(|it| !super::named::is_linked(spec, it))
+            .collect();
+        if spec.mounts().is_empty() && named.is_empty() {
             return Ok(mounts);
         }
         if !has_right("SYS_ADMIN") {
@@ -59,7 +85,14 @@ impl Isolation {
             );
         }
         for (number, mounted) in spec.mounts().iter().enumerate() {
-            let target = self.mount(spec, mounted, number, view, owner, &mut mounts.fixtures);
+            let target = self.mount(
+                spec,
+                mounted,
+                number,
+                view,
+                (owner, access),
+                &mut mounts.fixtures,
+            );
             let target = target
                 .map_err(|why| format!("cannot mount the volume at '{}': {why}", mounted.at))?;
             if !mounted.read_only {
@@ -68,6 +101,18 @@ impl Isolation {
                     false => Place::File(text(&target.path)?),
                 });
             }
+        }
+        for mount in named {
+            let failed = |why| {
+                format!(
+                    "cannot mount the volume {} at '{}': {why}",
+                    mount.name, mount.at
+                )
+            };
+            let target = target(spec, &mount.at, true, view, owner).map_err(failed)?;
+            let source = find(&Sandboxes::new(view.data).named(mount))
+                .map_err(|it| failed(it.to_string()))?;
+            mounts.insert(&source.path, &target.path, mount.read_only)?;
         }
         Ok(mounts)
     }
@@ -79,17 +124,14 @@ impl Isolation {
         mounted: &Mounted,
         number: usize,
         view: &View<'_>,
-        owner: Option<&Identity>,
+        (owner, access): (Option<&Identity>, &FileAccess),
         fixtures: &mut Vec<Fixture>,
     ) -> Result<Found, String> {
-        let place = |is_folder| match spec.image() {
-            // It is made there, if the image has nothing that it could cover.
-            Some(_) if mounted.at.starts_with('/') => Ok(Found {
-                path: PathBuf::from(&*mounted.at),
-                is_folder,
-            }),
-            _ => place(&mounted.at, is_folder, view.sandbox, owner),
-        };
+        let place = |is_folder| target(spec, &mounted.at, is_folder, view, owner);
+        let (mode, file_owner) = (
+            access.mode(&mounted.at),
+            access.owner(&mounted.at).or(owner),
+        );
         let (source, target) = match &mounted.what {
             Mount::Host(path) => {
                 let source = self.allowed(path, mounted.read_only)?;
@@ -104,7 +146,7 @@ impl Isolation {
             Mount::Memory(bytes) => {
                 let target = place(true)?;
                 let own = bytes_of(spec.resources.scalar("mem"));
-                let options = options(bytes.unwrap_or(own), owner);
+                let options = options(bytes.unwrap_or(own), mode, file_owner);
                 fixtures.push(Fixture::Memory {
                     target: text(&target.path)?,
                     options,
@@ -114,11 +156,7 @@ impl Isolation {
             Mount::Secret(bytes) => {
                 let folder = secrets(view.sandbox, fixtures)?;
                 let path = folder.join(number.to_string());
-                fixtures.push(Fixture::File {
-                    path: text(&path)?,
-                    bytes: bytes.to_vec(),
-                    owner: owner.map(|owner| (owner.uid, owner.gid)),
-                });
+                fixtures.push(file(text(&path)?, bytes.to_vec(), mode, file_owner));
                 (path, place(false)?)
             }
         };
@@ -194,6 +232,24 @@ fn sandbox_source(
     Ok(Found { path, is_folder })
 }
 
+/// The mount point for a path of a task.
+fn target(
+    spec: &TaskSpec,
+    at: &str,
+    is_folder: bool,
+    view: &View<'_>,
+    owner: Option<&Identity>,
+) -> Result<Found, String> {
+    match spec.image() {
+        // The keeper creates it if the image lacks it.
+        Some(_) if at.starts_with('/') => Ok(Found {
+            path: PathBuf::from(at),
+            is_folder,
+        }),
+        _ => place(at, is_folder, view.sandbox, owner),
+    }
+}
+
 /// Where something is to be seen: made in the sandbox, found on the machine.
 fn place(
     at: &str,
@@ -267,13 +323,26 @@ fn own(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
     rustix::fs::fchown(file, Some(uid), Some(gid))
 }
 
+fn file(path: String, bytes: Vec<u8>, mode: Option<u32>, owner: Option<&Identity>) -> Fixture {
+    let owner = owner.map(|owner| (owner.uid, owner.gid));
+    match mode {
+        Some(mode) => Fixture::FileWithMode {
+            path,
+            bytes,
+            owner,
+            mode,
+        },
+        None => Fixture::File { path, bytes, owner },
+    }
+}
+
 /// Of a folder in memory.
-fn options(bytes: u64, owner: Option<&Identity>) -> Vec<(String, String)> {
+fn options(bytes: u64, mode: Option<u32>, owner: Option<&Identity>) -> Vec<(String, String)> {
     let option = |name: &str, value: String| (name.to_owned(), value);
     // The kernel takes none for no limit.
     let mut all = vec![
         option("size", bytes.max(1).to_string()),
-        option("mode", "0755".to_owned()),
+        option("mode", format!("{:04o}", mode.unwrap_or(0o755))),
     ];
     if let Some(owner) = owner {
         all.push(option("uid", owner.uid.to_string()));
@@ -291,7 +360,7 @@ fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, Strin
         let made = private::folder(&sandbox.join(private::FOLDER), 0o755)
             .and_then(|()| private::folder(&folder, 0o755));
         made.map_err(|error| error.to_string())?;
-        let options = options(SECRET_BYTES, None);
+        let options = options(SECRET_BYTES, None, None);
         fixtures.push(Fixture::Memory { target, options });
     }
     Ok(folder)

@@ -122,6 +122,10 @@ impl Sandboxes {
             };
             used.extend(self.volume(terms).map(|path| (path, kind)));
         }
+        used.extend(
+            self.linked(&task.spec)
+                .map(|it| (it.folder, Used::SharedVolume)),
+        );
         let shared = task.spec.shared();
         let Some(host) = task.host().filter(|_| !shared.is_empty()) else {
             return used;

@@ -59,6 +59,12 @@ impl View<'_> {
             let place = view.join(place);
             mounts::make(&own, &place, true, None).map_err(io::Error::other)?;
             let place = own.join(place);
+            if let Some(parent) = place
+                .parent()
+                .filter(|_| super::named::is_mounted(self.data, shown))
+            {
+                super::privacy::close(parent)?;
+            }
             let (from, to) = (text(shown)?, text(&place)?);
             mounts.push(mount(from, to, "", MountFlags::BIND.bits(), ""));
         }
@@ -83,7 +89,10 @@ impl View<'_> {
     pub fn check(&self, fixtures: &[Fixture]) -> Result<(), String> {
         let sources = fixtures.iter().filter_map(|fixture| match fixture {
             Fixture::Bind { source, .. } => Some(Path::new(source)),
-            Fixture::Memory { .. } | Fixture::File { .. } => None,
+            Fixture::Memory { .. }
+            | Fixture::File { .. }
+            | Fixture::FileWithMode { .. }
+            | Fixture::Sysctl { .. } => None,
         });
         for source in sources.filter(|path| !self.shown().any(|shown| path.starts_with(shown))) {
             if let Some((hidden, _)) = temporary().find(|(hidden, _)| source.starts_with(hidden)) {

@@ -48,7 +48,8 @@ impl Isolation {
         let filter = match spec.seccomp_profile() {
             Some(name) => {
                 possible(Isolator::Seccomp)?;
-                let granted = CapabilitySet(capabilities.map_or(0, |own| own.bounding));
+                let added = spec.settings().capabilities.map_or(0, |it| it.add.0);
+                let granted = CapabilitySet(capabilities.map_or(0, |own| own.bounding) | added);
                 shoal_seccomp::load(self.seccomp_profiles.as_deref(), name, granted)?
             }
             None if filtered => shoal_seccomp::filter(),
@@ -132,7 +133,11 @@ fn capabilities(
 /// Where a task may write.
 fn writes(view: &View<'_>) -> Vec<Place> {
     let text = |path: &Path| path.display().to_string();
-    let own = view.volumes.iter().map(|volume| text(volume));
+    let own = view
+        .volumes
+        .iter()
+        .filter(|it| !super::named::is_mounted(view.data, it));
+    let own = own.map(|volume| text(volume));
     let mut folders: Vec<String> = own.chain([text(view.sandbox)]).collect();
     let there = |path: &&str| Path::new(path).exists();
     folders.extend(FOLDERS.into_iter().filter(there).map(str::to_owned));

@@ -36,11 +36,11 @@ impl Sandboxes {
             Some(source) => PathBuf::from(&**source.root.as_ref()?),
             None => self.root.clone(),
         };
-        let role = role.as_str().replace('/', " ");
-        let id = base
-            .join("volumes/roles")
-            .join(role)
-            .join(component(&volume.id));
+        let group = match role.as_str() {
+            "*" => base.join(super::named::DIRECTORY),
+            role => base.join("volumes/roles").join(role.replace('/', " ")),
+        };
+        let id = group.join(component(&volume.id));
         Some(id.join(volume.created.to_string()))
     }
 
@@ -53,6 +53,7 @@ impl Sandboxes {
     /// The folders that a task that runs uses beside its sandbox.
     pub(super) fn folders(&self, task: &Assignment) -> Vec<PathBuf> {
         let mut folders = self.volumes(&task.spec.resources);
+        folders.extend(task.spec.named_volumes().iter().map(|it| self.named(it)));
         // They are there, as the task is.
         let shared = self.shared(task).unwrap_or_default();
         folders.extend(shared.into_iter().map(|shared| shared.folder));

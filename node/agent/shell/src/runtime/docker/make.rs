@@ -5,6 +5,7 @@ use std::path::Path;
 use shoal_agent::Spawn;
 use shoal_agent::image::{Owner, find_user};
 use shoal_api::image::DaemonOptions;
+use shoal_api::isolation::CapabilitySet;
 use shoal_api::task::Assignment;
 use shoal_api::{HostPort, Image, TaskSpec};
 use shoal_host::cancel::Cancel;
@@ -13,12 +14,13 @@ use shoal_keeper::protocol::{Fixture, Identity, Request};
 use super::client::{LABEL, PROCESSES};
 use super::words::{self, BY_AGENT, Options};
 use super::{Docker, name_of};
+use crate::runtime::file_access::FileAccess;
 use crate::runtime::image::{self, SANDBOX};
 use crate::runtime::isolation::Isolation;
 use crate::runtime::isolators::Means;
 use crate::runtime::prepare::Workshop;
 use crate::runtime::private::View;
-use crate::runtime::{command, init, ipc, keeper};
+use crate::runtime::{command, host_access, init, ipc, keeper};
 use crate::settings::isolation::Isolator;
 
 /// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
@@ -59,6 +61,38 @@ pub fn numeric_user(docker: &Docker, image: &Image) -> Result<Option<Owner>, Str
     Ok(find_user(&user, "", "").ok())
 }
 
+/// Copies a directory of a task's image, with its ownership, into the empty directory `to`. The daemon does so when it
+/// creates a container with a volume at that path.
+///
+/// # Errors
+/// The daemon's message.
+pub fn copy_directory(
+    docker: &Docker,
+    spawn: &Spawn,
+    path: &str,
+    to: &Path,
+    cancel: &Cancel,
+) -> Result<(), String> {
+    let name = format!("{}-volume", name_of(spawn.container));
+    let device = words::field("volume-opt", &format!("device={}", to.display()));
+    let target = words::field("target", path);
+    let words = [
+        "create".to_owned(),
+        format!("--name={name}"),
+        format!("--label={LABEL}={}", docker.node),
+        format!(
+            "--mount=type=volume,{target},volume-driver=local,volume-opt=type=none,volume-opt=o=bind,{device}"
+        ),
+        "--network=none".to_owned(),
+        image_of(&spawn.assignment.spec).name.to_string(),
+        "never-started".to_owned(),
+    ];
+    let created = docker.client.create(&name, &words, "", cancel);
+    // The sweep of unknown containers repeats a removal that fails.
+    let _swept = docker.client.remove(&name);
+    created
+}
+
 fn image_of(spec: &TaskSpec) -> &Image {
     spec.image()
         .expect("only a task with an image is for a daemon")
@@ -96,7 +130,16 @@ pub fn request(
     options.add("env-file", "/dev/stdin");
     hold(&mut options, workshop, spawn, means)?;
     options.network(spec, means.has(Isolator::NoNetwork))?;
-    let rights = around.isolation.rights(spec)?;
+    options.settings(spec);
+    let changed = |it| {
+        around
+            .isolation
+            .changed_capabilities(it, identity.is_none())
+    };
+    let rights = match spec.settings().capabilities.map(changed) {
+        Some(sets) => Some(CapabilitySet(sets.bounding)),
+        None => around.isolation.rights(spec)?,
+    };
     options.rights(spec, identity, rights, means.has(Isolator::Privileges));
     ipc::check(spec.ipc(), means)?;
     options.terminal_and_ipc(spec);
@@ -172,10 +215,22 @@ fn mount(
         target: sandbox,
         read_only: false,
     }];
-    all.extend(around.isolation.mounts(spec, view, identity)?.fixtures);
+    let access = FileAccess::of(&spawn.assignment, around)?;
+    all.extend(
+        around
+            .isolation
+            .mounts(spec, view, identity, &access)?
+            .fixtures,
+    );
+    all.extend(host_access::sysctls(spec));
     image::volumes(workshop, spawn, view, identity, |volume| all.push(volume))?;
     for fixture in &all {
         options.mount(fixture, view.sandbox)?;
+    }
+    for node in around.isolation.devices(spec)? {
+        let (host, path) = (node.host.display(), node.path.display());
+        let access = if node.read_only { "r" } else { "rwm" };
+        options.add("device", format!("{host}:{path}:{access}"));
     }
     around.gpus.give(&spawn.task, granted(spawn), true)?;
     let devices = around.gpus.devices(&spawn.task).into_iter();

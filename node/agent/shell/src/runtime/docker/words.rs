@@ -154,6 +154,26 @@ impl Options {
         }
     }
 
+    /// The container settings that Docker takes unchanged.
+    pub fn settings(&mut self, spec: &TaskSpec) {
+        let settings = spec.settings();
+        if let Some(name) = spec.hostname().filter(|_| spec.networks().is_empty()) {
+            self.add("hostname", name);
+        }
+        if let Some(path) = settings.working_dir {
+            self.add("workdir", path);
+        }
+        for (name, address) in settings.extra_hosts {
+            self.add("add-host", format!("{name}:{address}"));
+        }
+        if settings.read_only {
+            self.add("read-only", true);
+        }
+        if let Some(number) = settings.stop_signal {
+            self.add("stop-signal", number);
+        }
+    }
+
     /// Its terminal, IPC namespace and `/dev/shm`.
     pub fn terminal_and_ipc(&mut self, spec: &TaskSpec) {
         if spec.terminal().is_some() {
@@ -207,7 +227,11 @@ impl Options {
                 self.add("tmpfs", format!("{target}:{}", options.join(",")));
                 Ok(())
             }
-            Fixture::File { .. } => {
+            Fixture::Sysctl { name, value } => {
+                self.add("sysctl", format!("{name}={value}"));
+                Ok(())
+            }
+            Fixture::File { .. } | Fixture::FileWithMode { .. } => {
                 Err(format!("the task requests a secret as a file: {BY_AGENT}"))
             }
         }
@@ -257,7 +281,7 @@ impl Options {
 }
 
 /// A field of a line of values with commas between them, in quotes where that takes some.
-fn field(name: &str, value: &str) -> String {
+pub(super) fn field(name: &str, value: &str) -> String {
     match value.contains(['"', ',', '\n', '\r']) {
         true => format!("\"{name}={}\"", value.replace('"', "\"\"")),
         false => format!("{name}={value}"),
@@ -337,6 +361,26 @@ mod tests {
             demands: demands.into(),
             ..spec
         }
+    }
+
+    #[test]
+    fn container_settings_become_options() {
+        use shoal_api::container::Setting::{ExtraHost, ReadOnly, StopSignal, WorkingDir};
+        let all = vec![
+            WorkingDir("/w".into()),
+            ExtraHost("db".into(), "::1".into()),
+            ReadOnly,
+            StopSignal(3),
+        ];
+        let mut options = Options::default();
+        options.settings(&spec(vec![
+            Demand::Hostname("h".into()),
+            Demand::Container(all),
+        ]));
+        assert_eq!(
+            options.0.join(" "),
+            "--hostname=h --workdir=/w --add-host=db:::1 --read-only=true --stop-signal=3"
+        );
     }
 
     #[test]
