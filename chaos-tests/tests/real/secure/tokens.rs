@@ -59,6 +59,7 @@ fn a_token_stays_within_its_prefix_until_it_is_revoked() {
         let text = said(&refused);
         assert!(!refused.status.success() && text.contains(reason), "{text}");
     }
+    refuses_the_volume_of_another_prefix(&cluster);
     for listing in ["services", "deployments --ended", "events"] {
         let arguments: Vec<&str> = listing.split(' ').chain(["-o", "json"]).collect();
         let text = said(&as_ci(&cluster, &arguments));
@@ -93,4 +94,83 @@ fn a_token_stays_within_its_prefix_until_it_is_revoked() {
     cluster.run(&["cluster", "admin-token", &directory]);
     assert_eq!(cluster.json(&["token", "whoami"]).unwrap()["role"], "admin");
     cluster.end();
+}
+
+#[test]
+fn a_team_keeps_to_its_roles_its_priority_and_its_share_of_the_store() {
+    let cluster = SecureCluster::start(1, 0);
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    let context = format!("--context-file={}", cluster.path("ci.toml").display());
+    cluster.run(&[
+        "token",
+        "create",
+        "ci",
+        "--role=deployer",
+        "--prefix=/shop",
+        &context,
+    ]);
+    let expect = |arguments: &[&str], refusal: &str| {
+        let output = as_ci(&cluster, arguments);
+        let text = said(&output);
+        assert!(
+            output.status.success() == refusal.is_empty() && text.contains(refusal),
+            "{arguments:?}: {text}"
+        );
+    };
+    let apply = |table: &str, key: &str, refusal: &str| {
+        let file = cluster.path("team.toml");
+        fs::write(&file, format!("[{table}]\ncommand = 'sleep 1000'\n{key}")).unwrap();
+        expect(&["apply", file.to_str().unwrap()], refusal);
+    };
+    let (web, role) = ("service.'shop/web'", "may not use the role");
+    apply("service.'shop/old'", "role = 'bank'\ninstances = 0", "");
+
+    cluster.run(&words("team set /bank --roles=bank"));
+    for table in [web, "job.shop_report", "lane.shop_lane"] {
+        apply(table, "role = 'bank/eu'", role);
+    }
+    expect(&words("run --role=bank -- true"), role);
+    expect(&words("scale /shop/old 1"), role);
+    expect(
+        &[
+            "apply",
+            &app(&cluster, "/shop/app", json!({ "role": "bank" })),
+        ],
+        role,
+    );
+    apply("job.shop_report", "role = 'banking'", "");
+    expect(&words("team set /shop --roles=bank"), "may not");
+
+    cluster.run(&words("team set /shop --roles=shop --max-priority=10"));
+    cluster.run(&words("team set /shop --kv-quota=1KiB"));
+    apply(web, "role = 'banking'", "use one of its roles (shop)");
+    apply(web, "priority = 11", "above 10");
+    apply(web, "role = 'shop'\npriority = 10\ninstances = 0", "");
+    expect(&words("stop /shop/old"), "");
+    let listed = said(&as_ci(&cluster, &words("team list")));
+    assert!(
+        listed.contains("/shop") && !listed.contains("bank"),
+        "{listed}"
+    );
+
+    let large = ["kv", "put", "/shop/key", &"x".repeat(1024)];
+    expect(&words("kv put /shop/key small"), "");
+    expect(&large, "its share of the store");
+    cluster.run(&words("team remove /shop"));
+    expect(&large, "");
+}
+
+fn refuses_the_volume_of_another_prefix(cluster: &SecureCluster) {
+    let file = cluster.path("volume.toml");
+    let text =
+        "job.shop_a = { command = 'true', volumes = [{ path = 'a', source = 'shopping/db' }] }";
+    fs::write(&file, text).unwrap();
+    for arguments in [
+        &["apply", file.to_str().unwrap()][..],
+        &["volumes", "remove", "shopping/db"],
+    ] {
+        let text = said(&as_ci(cluster, arguments));
+        assert!(text.contains("is limited to /shop"), "{text}");
+    }
+    assert!(as_ci(cluster, &["volumes"]).status.success());
 }

@@ -30,6 +30,7 @@ const UNCALLED = {
     "POST cluster/rotate-ca",
     "POST cluster/rotate-gossip-key",
   ],
+  "needs a lost agent, or a move that lasts": ["POST volumes/restore", "POST volumes/cancel"],
   "is sent only by nodes": ["POST chaos/node", "POST chaos/guard"],
   "needs a spare master or an external framework": ["POST quorum/promote", "POST frameworks/{framework}/teardown"],
 };
@@ -112,7 +113,18 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
   await settled(await apply("api-db", database));
   await settled(await cluster.post("services/api-db/scale", { instances: 0 }));
   await cluster.post(`trash/${entry}/restore`);
+  await cluster.get("volumes/export?name=api-db");
+  await cluster.request("PUT", "volumes/import?name=api-db&dry_run=true");
+  const [snapshot] = (await cluster.post("volumes/snapshot", { name: "api-db" })).snapshots;
+  await cluster.request("DELETE", `volumes/snapshots/${snapshot.id}`);
+  await cluster.post("volumes/move", { name: "api-db", to: snapshot.agent });
+  await cluster.until("volumes/transfers?name=api-db", ({ transfers }) => transfers[0].phase === "done");
   await cluster.post(`trash/${await remove()}/purge`);
+
+  await settled(await apply("api-named", { ...SLEEPER, volumes: [{ path: "data", source: "api-data" }] }));
+  await cluster.get("named-volumes");
+  await settled(await cluster.post("services/api-named/stop"));
+  await cluster.post("named-volumes/api-data/remove");
 });
 
 apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => {
@@ -195,11 +207,12 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   const { id } = await cluster.post("cluster/join-tokens/create");
   await cluster.post("secrets/api/set", { value: btoa("password") });
   await cluster.get("secrets/api");
+  await cluster.post("teams/api/set", { roles: ["api"], kv_quota_bytes: 4096 });
   await cluster.post("cluster/enforce");
   assert.equal((await cluster.request("GET", "agents", { token: "wrong" })).status, 401);
   await getLists(cluster);
   await cluster.get("audit?verify=true");
-  for (const route of ["tokens/api/revoke", `cluster/join-tokens/${id}/revoke`, "secrets/api/delete"]) await cluster.post(route);
+  for (const route of ["tokens/api/revoke", "teams/api/remove", `cluster/join-tokens/${id}/revoke`, "secrets/api/delete"]) await cluster.post(route);
 
   for (const verb of ["deactivate", "migrate", "drain"]) {
     await cluster.post(`agents/agent1/${verb}`);

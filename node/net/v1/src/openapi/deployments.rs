@@ -6,6 +6,7 @@ use shoal_spec::export::Specs;
 
 use super::Operation;
 use crate::deployments::{Deployment, DeploymentList};
+use crate::named_volumes::{NamedVolume, NamedVolumeList};
 use crate::placement::PlanRequest;
 use crate::published::Published;
 use crate::responses::{Empty, SlowResult};
@@ -93,6 +94,12 @@ fn discovery() -> Vec<Operation> {
 fn trash() -> Vec<Operation> {
     const AGENT: &str = "Search only this agent, given by name or id.";
     vec![
+        Operation::get("named-volumes", "List the named volumes").returns::<NamedVolumeList>(),
+        Operation::post(
+            "named-volumes/{volume}/remove",
+            "Move an unused named volume to the trash",
+        )
+        .returns::<NamedVolume>(),
         Operation::get("trash", "List the volumes in the trash")
             .query::<String>("service", "Only the entries of this service.")
             .query::<String>("agent", AGENT)

@@ -357,9 +357,8 @@ fn by_ledger(refusal: &ServiceRefusal) -> Reply {
         ServiceRefusal::Cycle(_)
         | ServiceRefusal::Clash(_)
         | ServiceRefusal::OtherKind(_)
-        | ServiceRefusal::Resident(_) => {
-            told(StatusCode::UNPROCESSABLE_ENTITY, &refusal.to_string())
-        }
+        | ServiceRefusal::Resident(_)
+        | ServiceRefusal::Volume(_) => told(StatusCode::UNPROCESSABLE_ENTITY, &refusal.to_string()),
         ServiceRefusal::TooMany { .. } => told(StatusCode::FORBIDDEN, &refusal.to_string()),
         ServiceRefusal::Locked(deployments) => {
             let ids = deployments.iter().map(|id| json!({ "id": id.to_string() }));

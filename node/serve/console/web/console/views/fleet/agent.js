@@ -1,9 +1,10 @@
 // One agent: its properties, allocation, usage, tasks and volumes.
-import { path } from "../../lib/api.js";
+import { path, post } from "../../lib/api.js";
 import { mebibytes } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, link } from "../../lib/router.js";
+import { Action } from "../../ui/actions.js";
 import { Card, Loaded, Notice, Page } from "../../ui/layout.js";
 import { Table } from "../../ui/table.js";
 import { Badge, Facts, Meter, None, Time } from "../../ui/values.js";
@@ -20,6 +21,19 @@ const VOLUMES = [
   { title: "Role", cell: ({ role }) => role ?? html`<${None} />` },
   { title: "Shared", cell: ({ shared }) => (shared ? "yes" : "no") },
   { title: "Size", class: "number", cell: ({ size_mib: size }) => mebibytes(size) },
+];
+
+/** @type {Column<Api<"NamedVolume">>[]} */
+const NAMED = [
+  { title: "Name", cell: ({ name }) => name },
+  { title: "Used by", class: "wide", cell: ({ used_by: users }) => users.join(", ") || html`<${None} />` },
+  {
+    title: "Actions",
+    cell: ({ name, used_by: users }) => users.length === 0 && html`
+      <${Action} label="Remove" small needs="POST named-volumes/{volume}/remove" confirm="Remove ${name}" done="Removed ${name}"
+        run=${() => post(path`named-volumes/${name}/remove`)}><p>Its data moves to the trash.</p><//>
+    `,
+  },
 ];
 
 /** @param {{name: string}} props A name or an id. */
@@ -40,6 +54,9 @@ export function Agent({ name }) {
 function Details(detail) {
   const { agent, progress, volumes } = detail;
   const { id, cpus, memory, disk } = agent;
+  /** @type {Resource<Api<"NamedVolumeList">>} */
+  const all = useResource("named-volumes");
+  const named = all.data?.named_volumes.filter((volume) => volume.agent_id === id) ?? [];
   return html`
     <${Condition} ...${agent} />
     ${progress && html`<${DrainProgress} agent=${agent} progress=${progress} />`}
@@ -56,6 +73,7 @@ function Details(detail) {
     ${agent.status === "connected" && agent.tasks > 0 && html`<${UsagePlots} query=${{ agent: id }} />`}
     <${TaskTable} filters=${{ agent: id }} />
     ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
+    ${named.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${named} /><//>`}
   `;
 }
 

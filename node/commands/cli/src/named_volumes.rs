@@ -1,0 +1,43 @@
+//! The named volumes in `shoal volumes`.
+
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList, PATH};
+
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, optional};
+use crate::response::read;
+
+pub(crate) const COLUMNS: [ColumnOf<NamedVolume>; 4] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("AGENT", |row| row.agent.clone()),
+    ColumnOf::new("STATUS", |row| row.agent_status.clone()),
+    ColumnOf::new("USED BY", |row| {
+        optional((!row.used_by.is_empty()).then(|| row.used_by.join(",")))
+    }),
+];
+
+pub(crate) fn list(client: &Client) -> Result<Vec<NamedVolume>, Failure> {
+    match client.get(PATH) {
+        // A master of release 0.2 lacks the route.
+        Err(failure) if failure.exit == Exit::NotFound => Ok(Vec::new()),
+        answer => read(&answer?).map(|list: NamedVolumeList| list.named_volumes),
+    }
+}
+
+pub(crate) fn remove(client: &Client, form: OutputForm, name: &str) -> Result<(), Failure> {
+    let document = client.send("POST", &format!("{PATH}/{}/remove", encode(name)), None)?;
+    let NamedVolume {
+        name,
+        agent,
+        agent_status,
+        ..
+    } = read(&document)?;
+    let fate = match agent_status.as_str() {
+        "gone" => "its agent is gone, so its users start with a new volume".to_owned(),
+        "connected" => format!("its data moves to the trash on {agent}"),
+        _ => format!("its data moves to the trash when {agent} returns"),
+    };
+    confirm(form, &document, &format!("removed volume {name}; {fate}\n"))
+}
