@@ -153,7 +153,7 @@ impl Join<'_> {
     }
 
     /// Whether it is done, or there was nothing to do.
-    fn change_agent(
+    pub(crate) fn change_agent(
         &mut self,
         agent: AgentId,
         resources: Resources,

@@ -75,7 +75,6 @@ impl Services {
         self.check_site_sizes(&changes)?;
         if undoes.is_none() {
             self.check_volumes(&changes, now)?;
-            (changes.iter()).try_for_each(|it| self.check_constraints(it, now))?;
         }
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;

@@ -246,16 +246,15 @@ pub(super) fn place(
             break;
         }
         let is_placed = match home {
+            Some(home) if services.transfers.locks(home) => false,
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
-                let own = own.filter(|_| !services.transfers.locks(home));
                 let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
                 own.and_then(|own| come_back(service, home, own)).is_some()
             }
             None => {
-                let found = search.find(open, &mut rules, service.2, |_, one| {
-                    one.placement.launches.is_empty()
-                });
+                let unused = |one: &Open<'_>| one.placement.launches.is_empty();
+                let found = search.find(open, &mut rules, service.2, |_, one| unused(one));
                 found.is_some_and(|(at, _)| {
                     let (agent, info) = (open[at].target.agent, settle_in(service, &mut open[at]));
                     info.inspect(|info| rules.add(agent, info)).is_some()

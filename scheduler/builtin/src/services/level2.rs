@@ -52,3 +52,8 @@ pub(super) fn has_no_gates(level: FormatLevel) -> bool {
 pub(super) fn lacks_transfers(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether a restart that an operator reverts still replaces all instances.
+pub(super) fn completes_reverted_restarts(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -527,9 +527,11 @@ impl Services {
                 changes,
                 groups,
                 others,
-            } => self
-                .change(now, Order::new(changes, groups, others), out)
-                .map(Some),
+            } => {
+                return self
+                    .change(now, Order::new(changes, groups, others), out)
+                    .map(Some);
+            }
             ServicesCommand::ChangeIndexes {
                 change,
                 others,
@@ -537,59 +539,37 @@ impl Services {
             } => {
                 let mut order = Order::new(vec![change], Vec::new(), others);
                 order.reach = Reach::Only(indexes);
-                self.change(now, order, out).map(Some)
+                return self.change(now, order, out).map(Some);
             }
-            ServicesCommand::SyncAgents(services) => {
-                self.sync_all_agents(services, now, out);
-                Ok(None)
-            }
+            ServicesCommand::SyncAgents(services) => self.sync_all_agents(services, now, out),
             ServicesCommand::SetDark(services) => {
                 for (service, is_dark) in services {
                     self.set_dark(service, is_dark, now, out);
                 }
-                Ok(None)
             }
-            ServicesCommand::Cancel { deployment, how } => self.cancel(now, deployment, how, out),
-            ServicesCommand::Steer { deployment, how } => {
-                self.steer(now, deployment, how, out).map(|()| None)
+            ServicesCommand::Cancel { deployment, how } => {
+                return self.cancel(now, deployment, how, out);
             }
-            ServicesCommand::Resize(sizes) => {
-                self.resize(sizes, now, out);
-                Ok(None)
-            }
+            ServicesCommand::Steer { deployment, how } => self.steer(now, deployment, how, out)?,
+            ServicesCommand::Resize(sizes) => self.resize(sizes, now, out),
             ServicesCommand::Kill { instances, scale } => {
-                Ok(self.kill(now, &instances, scale, out))
+                return Ok(self.kill(now, &instances, scale, out));
             }
             ServicesCommand::EndDelay(service) => {
                 let ended = self
                     .services
                     .update(&service, |row| row.delay = Delay::default());
                 ended.ok_or(ServiceRefusal::NotFound(service))?;
-                Ok(None)
             }
-            ServicesCommand::VolumeTrashed { agent, volume } => {
-                self.trash.confirm(agent, volume);
-                Ok(None)
-            }
-            ServicesCommand::Prefetched(result) => {
-                self.prefetched(result.0, now, out);
-                Ok(None)
-            }
-            ServicesCommand::RemoveVolume(name) => self.remove_named(&name).map(|()| None),
-            ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out).map(|()| None),
-            ServicesCommand::Tick => {
-                self.tick(now, out);
-                Ok(None)
-            }
-            ServicesCommand::Measured(all) => {
-                self.measured(all, now, out);
-                Ok(None)
-            }
-            ServicesCommand::MakeRoom(eviction) => {
-                self.evict(eviction, now, out);
-                Ok(None)
-            }
+            ServicesCommand::VolumeTrashed { agent, volume } => self.trash.confirm(agent, volume),
+            ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
+            ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
+            ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
+            ServicesCommand::Tick => self.tick(now, out),
+            ServicesCommand::Measured(all) => self.measured(all, now, out),
+            ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),
         }
+        Ok(None)
     }
 
     fn tick(&mut self, now: Context<'_>, out: &mut Vec<Consequence>) {

@@ -140,7 +140,11 @@ impl Services {
             true => self.free_indexes(id.service, 1).pop(),
             false => index.and_then(|index| index.parse().ok()),
         };
-        self.adopt_home(orphan, index, out);
+        if super::level2::lacks_transfers(now.level)
+            || self.follow_moved_home(orphan, now.fleet, out)
+        {
+            self.adopt_home(orphan, index, out);
+        }
         if let Some(index) = index {
             self.claim_index(id, index);
         }

@@ -177,6 +177,7 @@ impl Services {
         if level2::fixes_containers(now.level) {
             return Ok(());
         }
+        (changes.iter()).try_for_each(|it| self.check_constraints(it, now))?;
         let mut free = BTreeMap::new();
         for ServiceChange {
             service, wanted, ..
