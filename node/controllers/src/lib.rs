@@ -10,5 +10,6 @@ pub mod limits;
 mod machine;
 pub mod restarts;
 pub mod rollouts;
+pub mod transfers;
 
 pub use machine::{Controller, Input, Machine, Output, Round};

@@ -24,3 +24,14 @@ pub const ROLLOUT_COMMIT_BYTES: usize = 4 << 20;
 pub const ROLLOUT_ERROR_BYTES: usize = 500;
 /// How long a new service of a site may take to become healthy. Then the site has failed. Ours.
 pub const SITE_START: Duration = Duration::from_secs(600);
+
+/// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
+pub const EARLY_PASSES: u32 = 3;
+/// After a pass that is this short, the cutover begins. Ours.
+pub const SHORT_PASS: Duration = Duration::from_secs(2);
+/// The pause after a pass has failed. Ours.
+pub const PASS_RETRY: Duration = Duration::from_secs(3);
+/// How long a cutover waits for a disconnected agent. Then the service restarts on the source. Ours.
+pub const CUTOVER_ABSENCE: Duration = Duration::from_secs(10);
+/// How long a cutover waits for the tasks that use the source to end. Ours.
+pub const CUTOVER_STOP: Duration = Duration::from_secs(600);

@@ -69,6 +69,7 @@ pub async fn drive<C: Controller + Send + 'static>(
         tokio::select! {
             () = sleep(pause.max(C::INTERVAL)) => {}
             _ = applied.changed() => {}
+            Some(Ok(report)) = tasks.join_next() => machine.step(clock::now(), Input::Report(report)),
         }
     }
 }
