@@ -35,6 +35,7 @@ pub(super) fn next_request(dice: &mut Dice, state: &State, calm: bool) -> Option
                 deadline: Duration::from_secs(any(dice, [0, 3, 600, 600])),
                 safe: dice.chance(500),
                 mark_gone: false,
+                move_volumes: false,
             };
             Some(Request::Drain(DrainCommand::Start(
                 *pick(dice, &hosts)?,

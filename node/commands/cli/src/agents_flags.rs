@@ -33,6 +33,9 @@ pub struct DrainFlags {
     /// Stop the remaining tasks after this time, such as 90s or 30m. The default is 10m, or less to meet --timeout.
     #[arg(long, value_name = "TIME", value_parser = ago, conflicts_with_all = ["now", "grace", "keep_tasks"])]
     pub deadline: Option<Duration>,
+    /// Also move volumes to other agents, as `shoal volumes move` does. Each move briefly stops its instance.
+    #[arg(long, conflicts_with_all = ["now", "grace", "keep_tasks", "status"])]
+    pub move_volumes: bool,
     /// Stop all tasks at once, without migrating services first.
     #[arg(long, conflicts_with = "keep_tasks")]
     pub now: bool,

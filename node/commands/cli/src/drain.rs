@@ -87,10 +87,16 @@ fn start(client: &Client, flags: &DrainFlags) -> Result<(Value, Option<DrainStat
         safe: flags.safe,
         mark_gone: flags.mark_gone,
     };
-    match client.post(&migrate_path(&flags.agent), &to_json(&request)) {
+    let mut path = migrate_path(&flags.agent);
+    if flags.move_volumes {
+        path.push_str("?move_volumes=true");
+    }
+    match client.post(&path, &to_json(&request)) {
         Ok(document) => Ok((document.clone(), Some(parse(document)?))),
         Err(failure) if !is_unsupported(client, &failure) => Err(failure),
-        Err(_) if flags.safe || flags.deadline.is_some() => Err(unsupported()),
+        Err(_) if flags.safe || flags.move_volumes || flags.deadline.is_some() => {
+            Err(unsupported())
+        }
         Err(_) => {
             let document = stop_now()?;
             say(format_args!(

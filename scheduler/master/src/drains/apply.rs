@@ -9,6 +9,7 @@ use shoal_ledger::Proto;
 use shoal_offers::{AgentOrder, OffersCommand, Refusal};
 
 use super::progress::{Step, below_minimum, instances_on, pinned};
+use super::volumes::{awaits_volumes, volumes_on};
 use super::{DrainCommand, DrainOptions, DrainRow, Unmoved};
 use crate::event::{Ordered, What};
 use crate::limits::UNMOVED_INSTANCES;
@@ -59,6 +60,13 @@ impl Join<'_> {
     fn start_drain(&mut self, agent: AgentId, options: DrainOptions) -> Result<(), Refusal> {
         let mark_gone = options.mark_gone;
         self.state.offers.check_unscheduled(agent)?;
+        if options.move_volumes
+            && self.state.offers.drain_state(agent).is_some()
+            && volumes_on(self.state, agent).next().is_some()
+        {
+            // The drain returns to its first stage, so that the agent is not marked gone before its volumes have left.
+            self.order_agent(AgentOrder::CancelDrain { agent })?;
+        }
         if let Some(drain) = self.state.offers.orders(agent).and_then(|row| row.drain) {
             // The tasks are stopping already, so only `mark_gone` can change.
             self.order_agent(AgentOrder::Drain {
@@ -77,6 +85,7 @@ impl Join<'_> {
             safe: options.safe,
             mark_gone,
             unmoved: Vec::new(),
+            move_volumes: options.move_volumes,
         };
         self.state.drains.rows.insert(agent, Proto(row));
         let order = Ordered::Migrate(options);
@@ -117,7 +126,9 @@ impl Join<'_> {
         let Some(row) = self.state.migrating_drain(agent) else {
             return;
         };
-        if row.deadline() != deadline || (row.safe && !below_minimum(self.state, agent).is_empty())
+        if row.deadline() != deadline
+            || awaits_volumes(self.state, agent, row, self.header.time)
+            || (row.safe && !below_minimum(self.state, agent).is_empty())
         {
             return;
         }

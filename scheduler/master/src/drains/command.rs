@@ -38,6 +38,8 @@ pub struct DrainOptions {
     pub safe: bool,
     /// Mark the agent gone once it is empty.
     pub mark_gone: bool,
+    /// Move volumes to other agents.
+    pub move_volumes: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -70,6 +72,8 @@ struct StartBody {
     safe: bool,
     #[prost(bool, tag = "4")]
     mark_gone: bool,
+    #[prost(bool, tag = "5")]
+    move_volumes: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -127,6 +131,7 @@ impl DrainCommand {
                 deadline_nanos: u64::try_from(options.deadline.as_nanos()).unwrap_or(u64::MAX),
                 safe: options.safe,
                 mark_gone: options.mark_gone,
+                move_volumes: options.move_volumes,
             }),
             DrainCommand::Refresh(agent) => Kind::Refresh(agent.to_string()),
             DrainCommand::Finish {
@@ -153,6 +158,7 @@ impl DrainCommand {
                     deadline: Duration::from_nanos(start.deadline_nanos),
                     safe: start.safe,
                     mark_gone: start.mark_gone,
+                    move_volumes: start.move_volumes,
                 };
                 DrainCommand::Start(start.agent.parse().ok()?, options)
             }

@@ -8,6 +8,7 @@ mod apply;
 mod command;
 mod progress;
 mod supervisor;
+mod volumes;
 
 use prost::Message;
 use shoal_api::{AgentId, Instant, Timestamp};
@@ -19,6 +20,7 @@ use shoal_ledger::{
 pub use command::{DrainCommand, DrainOptions};
 pub use progress::{InstanceProgress, Step, below_minimum, progress, rebalance};
 pub(crate) use supervisor::Supervisor;
+pub use volumes::{VolumeStep, volume_step, volumes_on};
 
 const DRAINS: SectionId = SectionId {
     module: Drains::NUMBER,
@@ -42,6 +44,9 @@ pub struct DrainRow {
     /// The instances that were stopped without a healthy replacement, up to [`crate::limits::UNMOVED_INSTANCES`].
     #[prost(message, repeated, tag = "5")]
     pub unmoved: Vec<Unmoved>,
+    /// Whether the drain moves volumes to other agents.
+    #[prost(bool, tag = "6")]
+    pub move_volumes: bool,
 }
 
 /// An instance that a drain stops without a healthy replacement.

@@ -100,6 +100,7 @@ impl Fleet {
             deadline: Duration::from_secs(seconds),
             safe,
             mark_gone: false,
+            move_volumes: false,
         };
         self.ask(Request::Drain(DrainCommand::Start(
             self.agents[at].0,

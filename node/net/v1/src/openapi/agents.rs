@@ -35,6 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .takes::<ImmediateDrain>()
             .returns::<OrderedAgent>(),
         Operation::post("agents/{agent}/migrate", "Start a migrating drain")
+            .query::<bool>("move_volumes", "Also move volumes to other agents.")
             .takes::<DrainRequest>()
             .returns::<DrainStatus>(),
         Operation::get("migrations", "List drains and moves").returns::<Migrations>(),

@@ -6,8 +6,12 @@ use http::StatusCode;
 use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::Sight;
+use shoal_builtin::services::transfers::Subject;
 use shoal_http::reply::{self, Reply};
-use shoal_master::drains::{DrainCommand, DrainOptions, InstanceProgress, Step, progress};
+use shoal_master::drains::{
+    DrainCommand, DrainOptions, DrainRow, InstanceProgress, Step, VolumeStep, progress,
+    volume_step, volumes_on,
+};
 use shoal_master::{Answer, LedgerCommand, Refused, Request, State, View};
 use shoal_offers::{AgentOrder, DrainState, Refusal};
 use shoal_serve_core::authorization;
@@ -34,12 +38,13 @@ impl Call<'_> {
         let options = DrainOptions {
             deadline: deadline(&request, longest_grace(&view.state, agent))?,
             safe: request.safe,
+            move_volumes: self.parameter("move_volumes").as_deref() == Some("true"),
             mark_gone,
         };
         let command = DrainCommand::Start(agent, options);
         check_level(&view.state, &command)?;
         if request.safe {
-            self.check_safe(&view, agent)?;
+            self.check_safe(&view, agent, options)?;
         }
         match self.master.ask(Request::Drain(command)).await {
             Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
@@ -77,23 +82,37 @@ impl Call<'_> {
     }
 
     /// Refuses a safe drain if an instance cannot migrate.
-    fn check_safe(&self, view: &View, agent: AgentId) -> Result<(), Box<Reply>> {
+    fn check_safe(
+        &self,
+        view: &View,
+        agent: AgentId,
+        options: DrainOptions,
+    ) -> Result<(), Box<Reply>> {
         let (state, sight) = (&*view.state, self.sight());
         let mut blocked = progress(state, view.time, Some(agent));
         blocked.retain(|one| one.agent == agent && one.step.is_blocked());
-        if blocked.is_empty() {
+        blocked.retain(|one| !options.move_volumes || one.step != Step::Volumes);
+        let volumes = volumes_on(state, agent).filter(|it| {
+            options.move_volumes && matches!(volume_step(state, agent, it), VolumeStep::Blocked(_))
+        });
+        let volumes: Vec<Subject> = volumes.collect();
+        let count = blocked.len() + volumes.len();
+        if count == 0 {
             return Ok(());
         }
         let seen = Seen::new(state, &sight);
         let named = blocked
             .iter()
             .filter_map(|one| instance_status(state, &seen, one));
-        let named = named.take(NAMED_BLOCKERS);
+        let volumes = volumes
+            .iter()
+            .filter_map(|it| volume_status(state, &seen, agent, it));
+        let named = named.chain(volumes).take(NAMED_BLOCKERS);
         let named =
             named.map(|one| format!("{} of {} ({})", one.instance, one.service, one.message));
         let mut named: Vec<String> = named.collect();
-        if named.len() < blocked.len() {
-            named.push(format!("{} more", blocked.len() - named.len()));
+        if named.len() < count {
+            named.push(format!("{} more", count - named.len()));
         }
         let name = agent_name(state, agent);
         Err(conflict(
@@ -106,11 +125,16 @@ impl Call<'_> {
 
 /// Refuses a command that the cluster's format level does not allow yet.
 pub(super) fn check_level(state: &State, command: &DrainCommand) -> Result<(), Box<Reply>> {
-    if LedgerCommand::Drains(command.clone()).required_level() <= state.level() {
+    let level = LedgerCommand::Drains(command.clone()).required_level();
+    if level <= state.level() {
         return Ok(());
     }
     let hint = "upgrade every master, then run `shoal upgrade finalize`";
-    Err(conflict(NEEDS_UPGRADE.to_owned(), "", hint))
+    let error = match level.0 {
+        ..=2 => NEEDS_UPGRADE,
+        3.. => "moving volumes needs format level 3",
+    };
+    Err(conflict(error.to_owned(), "", hint))
 }
 
 pub(super) fn agent_name(state: &State, agent: AgentId) -> String {
@@ -158,6 +182,13 @@ fn status(view: &View, seen: &Seen<'_>, agent: AgentId, all: &[InstanceProgress]
     let state = &*view.state;
     let (row, migrating) = (state.drains.get(agent), state.migrating_drain(agent));
     let here = all.iter().filter(|one| one.agent == agent);
+    let moves = row.is_some_and(|row| row.move_volumes);
+    let volumes = moves
+        .then(|| volumes_on(state, agent))
+        .into_iter()
+        .flatten();
+    let volumes = volumes.filter_map(|it| volume_status(state, seen, agent, &it));
+    let here = here.filter(|one| !moves || one.step != Step::Volumes);
     let here = here.filter_map(|one| instance_status(state, seen, one));
     let unmoved = row.into_iter().flat_map(|row| &row.unmoved);
     let unmoved =
@@ -166,7 +197,7 @@ fn status(view: &View, seen: &Seen<'_>, agent: AgentId, all: &[InstanceProgress]
         service: one.service.clone(),
         instance: one.instance.clone(),
         state: InstanceState::Stopped,
-        message: one.reason.clone(),
+        message: with_remedy(state, one.reason.clone(), row),
     });
     let tasks = state.offers.tasks_of_agent(agent);
     DrainStatus {
@@ -176,7 +207,7 @@ fn status(view: &View, seen: &Seen<'_>, agent: AgentId, all: &[InstanceProgress]
         tasks: tasks.filter(|task| task.row.holds()).count(),
         deadline_in: migrating.map(|row| row.deadline().since(view.time).as_secs_f64()),
         safe: row.is_some_and(|row| row.safe),
-        instances: here.chain(unmoved).collect(),
+        instances: here.chain(volumes).chain(unmoved).collect(),
     }
 }
 
@@ -187,6 +218,45 @@ pub(super) fn phase(state: &State, agent: AgentId) -> Phase {
         Some(DrainState::Draining) => Phase::Stopping,
         Some(DrainState::Drained) | None => Phase::Drained,
     }
+}
+
+/// Names the flag that moves volumes. The ledger stores the reason without it.
+fn with_remedy(state: &State, reason: String, drain: Option<&DrainRow>) -> String {
+    match reason == Step::Volumes.describe(state) && drain.is_none_or(|it| !it.move_volumes) {
+        true => format!("{reason}; `shoal drain --move-volumes` moves them"),
+        false => reason,
+    }
+}
+
+fn volume_status(
+    state: &State,
+    seen: &Seen<'_>,
+    agent: AgentId,
+    subject: &Subject,
+) -> Option<InstanceStatus> {
+    let services = &state.services;
+    let users = services.services_using(state.moves_with(subject));
+    let mut users = services
+        .services()
+        .filter(|(_, row)| users.contains(&row.number));
+    users.all(|(id, _)| seen.service(id)).then(|| {
+        let (service, index) = services.name_of(subject);
+        let (state, message) = match volume_step(state, agent, subject) {
+            VolumeStep::Ready(_) => (InstanceState::Migrating, "queued to move".to_owned()),
+            VolumeStep::Waiting(why) => (InstanceState::Migrating, why),
+            VolumeStep::Blocked(why) => (InstanceState::Blocked, why),
+        };
+        let instance = index.map_or_else(
+            || "named volume".to_owned(),
+            |it| format!("volumes of index {it}"),
+        );
+        InstanceStatus {
+            service,
+            instance,
+            state,
+            message,
+        }
+    })
 }
 
 fn instance_status(
@@ -203,7 +273,7 @@ fn instance_status(
             false if one.step == Step::System => InstanceState::System,
             false => InstanceState::Migrating,
         },
-        message: one.step.describe(state),
+        message: with_remedy(state, one.step.describe(state), None),
     })
 }
 

@@ -19,7 +19,8 @@ export function AgentActions({ id, name, tasks, deactivated, drain }) {
   const startDrain = (/** @type {FormData} */ form) => {
     /** @type {Api<"DrainRequest">} */
     const request = { deadline: 60 * Number(form.get("deadline")), safe: form.get("mode") === "safe", timeout: null, mark_gone: false };
-    return form.get("mode") === "now" ? order("drain") : order("migrate", request);
+    if (form.get("mode") === "now") return order("drain");
+    return post(path`agents/${id}/migrate` + (form.has("move_volumes") ? "?move_volumes=true" : ""), request);
   };
   const markGone = async (/** @type {FormData} */ form) => {
     if (form.get("name") !== name) throw new ApiError(0, { error: `type \`${name}\` to confirm` });
@@ -60,6 +61,10 @@ function DrainOptions() {
     </div>
     <label class="field">Deadline in minutes
       <input name="deadline" type="number" min="0" step="any" required defaultValue=${DEADLINE_MINUTES} disabled=${mode === "now"} />
+    </label>
+    <label class="check">
+      <input type="checkbox" name="move_volumes" disabled=${mode === "now"} />
+      Move volumes to other agents
     </label>
   `;
 }
