@@ -6,7 +6,6 @@
 pub use shoal_api::Plant as Defect;
 use shoal_api::Plants;
 
-use crate::invariants::SNAPSHOTS_READ_BACK;
 use crate::invariants::{
     ACKNOWLEDGED_IS_DURABLE, APPLIED_ONCE, CONVERGENCE, DELIVERY_IS_KEPT, DRAINS_KEEP_MINIMUM,
     EQUAL_HASHES, LOSSES_ARE_NOTICED, NO_FAILED_ASSERTION, NO_OVERCOMMIT, NO_STALE_COMMAND,
@@ -18,6 +17,7 @@ use crate::invariants::{
 };
 use crate::invariants::{DARK_SITES_ARE_SPARED, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED};
 use crate::invariants::{KEYS_OVERLAP, ROLLOUTS_KEEP_THEIR_WAVES, SECRETS_REACH_INSTANCES};
+use crate::invariants::{ONE_CURRENT_COPY, SNAPSHOTS_READ_BACK};
 use crate::invariants::{ONE_LOCK_HOLDER, SESSIONS_KEEP_ORDER, WRITES_ARE_LINEARIZABLE};
 use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
@@ -72,6 +72,8 @@ pub enum Plant {
     ControllersUseCalendar,
     /// The record of a restart is deleted although the master refused the restart.
     RefusedRestartCountsAsDone,
+    /// The final pass of a move installs what was copied while the service ran.
+    FinalPassCopiesNothing,
 }
 
 /// A bug in a world, and the promises that it breaks: it must be found as what it is.
@@ -213,6 +215,11 @@ pub const PLANTED: &[Planted] = {
             World::Controllers,
             RefusedRestartCountsAsDone,
             &[SECRETS_REACH_INSTANCES],
+        ),
+        planted(
+            World::Controllers,
+            FinalPassCopiesNothing,
+            &[ONE_CURRENT_COPY],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),

@@ -493,6 +493,7 @@ impl Cluster {
             } => self.probe(host, task, kind, &assignment),
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
             Output::TrashVolume(volume) => {
+                self.access_volume(host, &volume.terms, crate::invariants::Access::Trash);
                 if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
                     self.step_agent(host, Input::VolumeTrashed(key));
                 }

@@ -25,6 +25,7 @@ mod sites;
 mod storage;
 pub mod times;
 mod traffic;
+mod transfers;
 mod users;
 mod whole;
 

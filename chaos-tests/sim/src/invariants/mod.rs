@@ -14,6 +14,7 @@ mod histories_merge;
 mod instances_stay;
 mod keys_overlap;
 mod losses_are_noticed;
+mod named_volumes_are_shared;
 mod no_failed_assertion;
 mod no_overcommit;
 mod no_stale_command;
@@ -22,6 +23,7 @@ mod no_time_early;
 mod offers_conserve;
 mod offers_disjoint;
 mod offers_have_owners;
+mod one_current_copy;
 mod one_end;
 mod one_leader;
 mod one_lock_holder;
@@ -94,6 +96,7 @@ pub use no_time_early::NAME as NO_TIME_EARLY;
 pub use offers_conserve::NAME as OFFERS_CONSERVE;
 pub use offers_disjoint::NAME as OFFERS_DISJOINT;
 pub use offers_have_owners::NAME as OFFERS_HAVE_OWNERS;
+pub use one_current_copy::{Access, NAME as ONE_CURRENT_COPY};
 pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
 pub use one_lock_holder::NAME as ONE_LOCK_HOLDER;
@@ -322,6 +325,8 @@ pub enum Fact<'a> {
         /// What the agent has.
         total: &'a Resources,
     },
+    /// An agent accesses its copy of a volume.
+    Volume(NodeId, &'a shoal_api::Volume, Access),
     /// A process ended.
     Stopped {
         /// Of which task.
@@ -470,7 +475,9 @@ impl Watch {
     /// The invariants of the leader's controllers, and those of the quorum.
     pub fn of_controllers() -> Watch {
         let mut watch = Watch::of_replicas();
-        let own: [Box<dyn Invariant>; 3] = [
+        let own: [Box<dyn Invariant>; 5] = [
+            Box::new(one_current_copy::OneCurrentCopy::default()),
+            Box::new(volumes_keep_their_index::VolumesKeepTheirIndex::default()),
             Box::new(keys_overlap::KeysOverlap::default()),
             Box::new(secrets_reach_instances::SecretsReachInstances::default()),
             Box::new(rollouts_keep_their_waves::RolloutsKeepTheirWaves::default()),
@@ -536,8 +543,9 @@ impl Watch {
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
         let mut watch = Watch::of_services();
-        let own: [Box<dyn Invariant>; 6] = [
+        let own: [Box<dyn Invariant>; 7] = [
             Box::new(snapshots_read_back::SnapshotsReadBack),
+            Box::new(named_volumes_are_shared::NamedVolumesAreShared),
             Box::new(one_lock_holder::OneLockHolder),
             Box::new(sessions_keep_order::SessionsKeepOrder),
             Box::new(writes_are_linearizable::WritesAreLinearizable),

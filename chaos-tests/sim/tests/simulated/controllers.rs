@@ -22,6 +22,8 @@ fn rollouts_restarts_and_rotations_are_safe_and_complete() {
         "secret restarts",
         "key stages",
         "retired CAs",
+        "finished moves",
+        "failed passes",
     ] {
         assert!(seen.contains(&name), "no seed has {name}");
     }

@@ -111,6 +111,7 @@ fn bugs_in_the_controllers_are_found() {
         "ControllersIgnoreConflicts",
         "ControllersMissFailover",
         "ControllersUseCalendar",
+        "FinalPassCopiesNothing",
         "RefusedRestartCountsAsDone",
     ];
     find_all(World::Controllers, &names);

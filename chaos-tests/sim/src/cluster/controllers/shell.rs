@@ -8,6 +8,7 @@ use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_controllers::keys::{KeyRotation, Step};
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::{Effect, Key, PortCheck, Rollouts};
+use shoal_controllers::transfers::{self, Transfers};
 use shoal_controllers::{Controller, Input, Machine, Output};
 use shoal_master::{Answer, Ask, Refused, Request, State};
 
@@ -25,6 +26,7 @@ pub(super) struct Shell {
     rollouts: Driven<Rollouts<NoPorts>>,
     restarts: Driven<SecretRestarts>,
     keys: Driven<KeyRotation<Store>>,
+    transfers: Driven<Transfers>,
     /// When each running pull ends.
     pulls: BTreeMap<Key, Instant>,
 }
@@ -69,6 +71,7 @@ impl Cluster {
             rollouts: Driven::new(Rollouts::new(NoPorts)),
             restarts: Driven::new(SecretRestarts::default()),
             keys: Driven::new(KeyRotation::new(Store(self.hosts.calendar(host, now)))),
+            transfers: Driven::new(Transfers::default()),
             pulls: BTreeMap::new(),
         });
         for (key, _) in shell.pulls.extract_if(.., |_, end| *end <= now) {
@@ -104,7 +107,26 @@ impl Cluster {
                 Step::RotateCa => panic!("a new CA was rotated because of its age"),
             });
         }
+        self.run_transfers(host, &mut shell.transfers);
         self.controllers().shells[host.0] = Some(shell);
+    }
+
+    fn run_transfers(&mut self, host: Host, driven: &mut Driven<Transfers>) {
+        let now = self.hosts.clock(host, self.queue.now());
+        for report in self.end_passes(host) {
+            driven.machine.step(now, Input::Report(report));
+        }
+        for effect in self.step_controller(host, driven) {
+            match effect {
+                transfers::Effect::Run(pass) => self.begin_pass(host, *pass),
+                transfers::Effect::Ended(it)
+                    if it.phase() == shoal_builtin::services::transfers::Phase::Done =>
+                {
+                    self.count_effect("finished moves")
+                }
+                transfers::Effect::Ended(_) | transfers::Effect::Abort(_) => {}
+            }
+        }
     }
 
     /// Keeps an answer for the next tick, if a controller waits for it.
@@ -118,11 +140,11 @@ impl Cluster {
         }
     }
 
-    fn count_effect(&mut self, name: &'static str) {
+    pub(super) fn count_effect(&mut self, name: &'static str) {
         *self.controllers().counts.entry(name).or_default() += 1;
     }
 
-    fn injects(&mut self, per_mille: u16) -> bool {
+    pub(super) fn injects(&mut self, per_mille: u16) -> bool {
         let own = self.controllers();
         own.operator.phase == Phase::Operating && own.dice.chance(per_mille)
     }
