@@ -78,6 +78,9 @@ pub struct Capabilities {
 pub struct CapabilitySet(pub u64);
 
 impl CapabilitySet {
+    /// Every capability that has a name.
+    pub const ALL: CapabilitySet = CapabilitySet((1 << CapabilitySet::NAMES.len()) - 1);
+
     /// By number, as Mesos writes them.
     const NAMES: [&'static str; 41] = [
         "CHOWN",

@@ -29,6 +29,7 @@ macro_rules! words {
 
 mod check;
 mod constraint;
+mod container;
 mod effective;
 mod forms;
 mod job;
@@ -41,6 +42,7 @@ mod workload;
 
 pub use check::{Check, Health, PortRef, Ready};
 pub use constraint::Constraint;
+pub use container::{Capabilities, Device, Tmpfs, Ulimit, UlimitRange, Word};
 pub use effective::NetworkMode;
 pub use forms::{OneOrMany, Short, Shorthand};
 pub use job::{
@@ -49,7 +51,7 @@ pub use job::{
 pub use network::{HostPort, Network, Port, PortMapping, Protocol};
 pub use policy::{
     Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, ServiceEvent,
-    Unreachable, Update,
+    Snapshots, Unreachable, Update,
 };
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;

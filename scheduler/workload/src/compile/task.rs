@@ -48,6 +48,7 @@ impl Task {
             "unconfined" => Some(Demand::SystemCalls(SystemCalls::All)),
             name => key.accept("seccomp", Demand::seccomp_profile(name)),
         }));
+        super::container::add(key, own, &mut demands);
         let downloads = own.fetch.iter().map(|Short(fetch)| fetch);
         // Agents identify a cached file without its digest.
         let cached = downloads
@@ -118,7 +119,17 @@ fn command(key: &Key, own: &Container) -> shoal_api::Command {
         "image.override_entrypoint",
         "needs a `command` that is a list",
     );
-    let whole = own.command_line();
+    let mut whole = own.command_line();
+    if let (Some(entrypoint), Command::Exec(words)) = (&own.entrypoint, &mut whole) {
+        words.splice(..0, entrypoint.iter().cloned());
+    }
+    let is_shell = matches!(whole, Command::Shell(_));
+    let has_entrypoint = own.entrypoint.as_ref().is_some_and(|it| !it.is_empty());
+    key.refuse_if(
+        is_shell && has_entrypoint,
+        "command",
+        "must be a list to follow `entrypoint`",
+    );
     let words = match &whole {
         Command::Shell(line) => std::slice::from_ref(line),
         Command::Exec(words) => words,
@@ -132,7 +143,7 @@ fn command(key: &Key, own: &Container) -> shoal_api::Command {
     let for_entrypoint = shoal_api::Command::Image {
         arguments: shared(words),
     };
-    if own.command.is_none() {
+    if own.command.is_none() && own.entrypoint.is_none() {
         key.refuse_if(
             own.image.is_none(),
             "",
@@ -141,9 +152,9 @@ fn command(key: &Key, own: &Container) -> shoal_api::Command {
         return for_entrypoint;
     }
     let why = "cannot follow a `command` that is a string; add them to it, or make it a list";
-    key.refuse_if(!is_list && !own.args.is_empty(), "args", why);
+    key.refuse_if(is_shell && !own.args.is_empty(), "args", why);
     let program = program(key, &whole);
-    if is_list && overrides == Some(false) {
+    if is_list && overrides == Some(false) && own.entrypoint.is_none() {
         for_entrypoint
     } else {
         program
@@ -158,7 +169,6 @@ fn image(key: &Key, own: &Image, secrets: &mut Vec<Secret>) -> image::Image {
     );
     let is_mesos = own.runtime == Some(Runtime::Mesos);
     let why = "needs `runtime = \"docker\"`";
-    key.refuse_if(is_mesos && own.privileged, "privileged", why);
     key.refuse_if(
         is_mesos && !own.docker_options.is_empty(),
         "docker_options",
@@ -206,6 +216,8 @@ pub(super) fn resources(key: &Key, amounts: &[(&str, f64)]) -> Resources {
 }
 
 fn environment(key: &Key, own: &Container, secrets: &mut Vec<Secret>) -> Vec<(Arc<str>, Arc<str>)> {
+    let why = "only the command line reads files; send the variables as `env`";
+    key.refuse_if(!own.env_file.0.is_empty(), "env_file", why);
     let mut plain = Vec::new();
     for (name, value) in &own.env {
         let (key, name) = (key.at("env").item(name), Arc::<str>::from(name.as_str()));

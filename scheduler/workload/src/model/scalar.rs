@@ -263,7 +263,7 @@ impl Forms for Mode {
 
     fn text<E: Error>(text: &str) -> Result<Self, E> {
         let bits = u32::from_str_radix(text, 8).ok();
-        let bits = bits.filter(|bits| *bits <= 0o777);
+        let bits = bits.filter(|bits| *bits <= 0o1777);
         bits.map(Mode).ok_or_else(|| Self::invalid(text))
     }
 }

@@ -41,8 +41,8 @@ pub(super) fn templates(extension: &Extension) -> BTreeMap<String, Template> {
     let templates = extension.templates.iter().map(|(path, text)| {
         let template = Template {
             content: Some(text.content.clone()),
-            source: None,
             mode: text.mode.map(Mode),
+            ..Template::default()
         };
         (path.clone(), template)
     });

@@ -1,4 +1,4 @@
-//! Signal names and numbers, as an image's `STOPSIGNAL` writes them.
+//! Signal names and numbers, as in `stop_signal` and an image's `STOPSIGNAL`.
 
 /// In the order of their numbers, from 1. Source: signal(7).
 const NAMES: [&str; 31] = [

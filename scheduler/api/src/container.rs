@@ -1,0 +1,198 @@
+//! The container settings of a task that Mesos lacks. All of them need format level 3.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::isolation::CapabilitySet;
+use crate::task::{Demand, Limited, ProcessLimit, TaskSpec};
+
+/// In `extra_hosts`, the address of the agent. Source: Docker.
+pub const HOST_GATEWAY: &str = "host-gateway";
+
+/// The sysctls that cannot affect other tasks. Source: Kubernetes' safe set, and `somaxconn`.
+const SAFE_SYSCTLS: [&str; 11] = [
+    "kernel.shm_rmid_forced",
+    "net.core.somaxconn",
+    "net.ipv4.ip_local_port_range",
+    "net.ipv4.ip_local_reserved_ports",
+    "net.ipv4.ip_unprivileged_port_start",
+    "net.ipv4.ping_group_range",
+    "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl",
+    "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_syncookies",
+];
+/// The sysctls below `kernel` that belong to an IPC namespace. Source: ipc_namespaces(7).
+const IPC_SYSCTLS: [&str; 8] = [
+    "msgmax",
+    "msgmnb",
+    "msgmni",
+    "sem",
+    "shmall",
+    "shmmax",
+    "shmmni",
+    "shm_rmid_forced",
+];
+
+/// One setting, as it is stored. Variants are only ever appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Setting {
+    /// Replaces the image's `WORKDIR`.
+    WorkingDir(Arc<str>),
+    /// A name for `/etc/hosts`, and its IP address or [`HOST_GATEWAY`].
+    ExtraHost(Arc<str>, Arc<str>),
+    /// The root file system is read-only.
+    ReadOnly,
+    /// Replaces SIGTERM and the image's `STOPSIGNAL`.
+    StopSignal(u8),
+    /// A kernel parameter.
+    Sysctl(Sysctl),
+    /// Changes to the default capabilities, which depend on the agent and the user.
+    Capabilities(CapabilityChange),
+    /// A device of the host.
+    Device(Device),
+    /// The permissions of a secret file, a template or a tmpfs.
+    Access(Access),
+}
+
+/// A kernel parameter of one of the task's namespaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sysctl {
+    /// Its name, with dots.
+    pub name: Arc<str>,
+    /// What is written to its file.
+    pub value: Arc<str>,
+}
+
+/// A kind of namespace that has sysctls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Namespace {
+    /// The network namespace.
+    Network,
+    /// The IPC namespace.
+    Ipc,
+}
+
+impl Sysctl {
+    /// Its namespace. `None` if the name is malformed, or if it applies to the whole host.
+    pub fn namespace(&self) -> Option<Namespace> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+        let parts: Vec<&str> = self.name.split('.').collect();
+        match parts[..] {
+            _ if parts
+                .iter()
+                .any(|it| it.is_empty() || !it.chars().all(is_plain)) =>
+            {
+                None
+            }
+            ["net", _, ..] => Some(Namespace::Network),
+            ["fs", "mqueue", _] => Some(Namespace::Ipc),
+            ["kernel", name] if IPC_SYSCTLS.contains(&name) => Some(Namespace::Ipc),
+            _ => None,
+        }
+    }
+
+    /// Whether any task may set it.
+    pub fn is_safe(&self) -> bool {
+        SAFE_SYSCTLS.contains(&&*self.name)
+    }
+}
+
+/// Changes to a set of capabilities.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CapabilityChange {
+    /// Removed first.
+    pub drop: CapabilitySet,
+    /// Added afterwards.
+    pub add: CapabilitySet,
+}
+
+/// A device of the host, or a directory of devices.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Device {
+    /// Its path on the host.
+    pub host: Arc<str>,
+    /// Its path in the container, below `/dev`.
+    pub path: Arc<str>,
+    /// Whether the task can only read it.
+    pub read_only: bool,
+}
+
+/// The permissions of a file or directory that the agent creates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    /// Where the task sees it.
+    pub path: Arc<str>,
+    /// Its permission bits.
+    pub mode: Option<u32>,
+    /// `USER[:GROUP]`. The default is the task's user.
+    pub owner: Option<Arc<str>>,
+}
+
+/// The settings of one task, by kind.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Settings<'a> {
+    /// See [`Setting::WorkingDir`].
+    pub working_dir: Option<&'a str>,
+    /// See [`Setting::ExtraHost`].
+    pub extra_hosts: Vec<(&'a str, &'a str)>,
+    /// See [`Setting::ReadOnly`].
+    pub read_only: bool,
+    /// See [`Setting::StopSignal`].
+    pub stop_signal: Option<u8>,
+    /// See [`Setting::Sysctl`].
+    pub sysctls: Vec<&'a Sysctl>,
+    /// See [`Setting::Capabilities`].
+    pub capabilities: Option<CapabilityChange>,
+    /// See [`Setting::Device`].
+    pub devices: Vec<&'a Device>,
+    /// See [`Setting::Access`].
+    pub access: Vec<&'a Access>,
+    /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.
+    pub raises_priority: bool,
+}
+
+impl<'a> Settings<'a> {
+    /// Collects them from the demands of a task.
+    pub fn among(demands: &'a [Demand]) -> Settings<'a> {
+        let is_priority = |it: &ProcessLimit| {
+            matches!(it.of, Limited::Nice | Limited::RealtimePriority) && it.hard != Some(0)
+        };
+        let raises = |it: &Demand| matches!(it, Demand::Limits(all) if all.iter().any(is_priority));
+        let mut found = Settings::default();
+        for demand in demands {
+            if let Demand::Container(all) = demand {
+                found.raises_priority = demands.iter().any(raises);
+                all.iter().for_each(|setting| found.add(setting));
+            }
+        }
+        found
+    }
+
+    fn add(&mut self, setting: &'a Setting) {
+        match setting {
+            Setting::WorkingDir(path) => self.working_dir = Some(path),
+            Setting::ExtraHost(name, address) => self.extra_hosts.push((name, address)),
+            Setting::ReadOnly => self.read_only = true,
+            Setting::StopSignal(number) => self.stop_signal = Some(*number),
+            Setting::Sysctl(sysctl) => self.sysctls.push(sysctl),
+            Setting::Capabilities(change) => self.capabilities = Some(*change),
+            Setting::Device(device) => self.devices.push(device),
+            Setting::Access(access) => self.access.push(access),
+        }
+    }
+}
+
+impl TaskSpec {
+    /// Its container settings.
+    pub fn settings(&self) -> Settings<'_> {
+        Settings::among(&self.demands)
+    }
+
+    /// Whether it is a privileged container.
+    pub fn is_privileged(&self) -> bool {
+        self.image().is_some_and(|it| it.daemon.is_privileged)
+    }
+}
