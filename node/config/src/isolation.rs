@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use shoal_agent_shell::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
+use shoal_agent_shell::settings::isolation::{
+    HostPath, Isolator, SandboxAccess, SysctlPattern, UserName,
+};
 use shoal_api::isolation::CapabilitySet;
 
 use crate::key::{Setting, Shape};
@@ -31,6 +33,29 @@ impl Setting for Vec<Isolator> {
 
     fn texts(&self) -> Vec<String> {
         self.iter().map(Isolator::to_string).collect()
+    }
+}
+
+impl Setting for Vec<SysctlPattern> {
+    const SHAPE: Shape = Shape::List;
+    const RANGE: &'static str = "names of sysctls; a final `*` matches any suffix";
+    const PLACEHOLDER: &'static str = "NAME,...";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        let pattern =
+            |item: &str| match item.strip_suffix('*').unwrap_or(item).chars().all(is_plain) {
+                true => Ok(SysctlPattern(item.to_owned())),
+                false => Err(format!(
+                    "'{item}' is not a name such as net.ipv4.ip_forward or net.*"
+                )),
+            };
+        let items = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
+        items.filter(|item| !item.is_empty()).map(pattern).collect()
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.iter().map(|it| it.0.clone()).collect()
     }
 }
 

@@ -359,6 +359,11 @@ fn holding(settings: &Settings) -> Holding {
         sandbox_access: settings.sandbox_access,
         core_bytes: settings.task_core_size.map(|size| size.0),
         host_paths: settings.host_paths.clone(),
+        host_access: shoal_agent_shell::settings::isolation::HostAccess {
+            privileged: settings.allow_privileged,
+            devices: settings.allowed_devices.clone(),
+            sysctls: settings.allowed_sysctls.clone(),
+        },
         gpus: settings.gpu_devices.clone(),
         secrets: settings.secrets_dir.clone(),
         seccomp_profiles: settings.seccomp_config_dir.clone(),

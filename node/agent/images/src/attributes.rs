@@ -18,7 +18,7 @@ const CAPABILITY: &[u8] = b"security.capability";
 /// On a layer's directory: the union of its file capabilities.
 const SUMMARY: &str = "trusted.shoal.capabilities";
 /// The capabilities that a file can grant. Source: Docker's default set.
-const GRANTABLE: [&str; 14] = [
+pub const DEFAULT_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -79,7 +79,9 @@ fn restrict(value: &[u8]) -> Option<(Vec<u8>, CapabilitySet)> {
     let (&[flags, permitted, inheritable, ..], _) = value.as_chunks::<4>() else {
         return None;
     };
-    let grantable = GRANTABLE.into_iter().filter_map(CapabilitySet::named);
+    let grantable = DEFAULT_CAPABILITIES
+        .into_iter()
+        .filter_map(CapabilitySet::named);
     let grantable = grantable.fold(0, |all, one| all | one.0);
     let grantable = u32::try_from(grantable).expect("their numbers are below 32");
     let [permitted, inheritable] =

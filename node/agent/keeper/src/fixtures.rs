@@ -15,7 +15,7 @@ use rustix::mount::{
 use crate::protocol::Fixture;
 use crate::remount::{self, attach_restricted};
 use crate::resolve::openat2;
-use crate::rights::{NO_OWNERS, READ_ONLY};
+use crate::rights::{NO_OWNERS, READ_ONLY, Step};
 
 /// All of a process, ready for the kernel.
 #[derive(Debug, Default)]
@@ -36,6 +36,11 @@ enum Ready {
         path: CString,
         bytes: Vec<u8>,
         owner: Option<(Uid, Gid)>,
+        mode: Mode,
+    },
+    Sysctl {
+        path: CString,
+        value: String,
     },
 }
 
@@ -44,6 +49,14 @@ impl Fixtures {
     /// A path has a NUL byte.
     pub fn new(fixtures: &[Fixture]) -> Result<Fixtures, NulError> {
         let text = |text: &String| CString::new(text.as_str());
+        let file = |path, bytes: &[u8], owner: Option<(u32, u32)>, mode: u32| {
+            text(path).map(|path| Ready::File {
+                path,
+                bytes: bytes.to_vec(),
+                owner: owner.map(|(uid, gid)| (Uid::from_raw(uid), Gid::from_raw(gid))),
+                mode: Mode::from_raw_mode(mode & 0o777),
+            })
+        };
         let ready = fixtures.iter().map(|fixture| {
             Ok(match fixture {
                 Fixture::Bind {
@@ -62,10 +75,16 @@ impl Fixtures {
                         .map(|(name, value)| Ok::<_, NulError>((text(name)?, text(value)?)))
                         .collect::<Result<_, _>>()?,
                 },
-                Fixture::File { path, bytes, owner } => Ready::File {
-                    path: text(path)?,
-                    bytes: bytes.clone(),
-                    owner: owner.map(|(uid, gid)| (Uid::from_raw(uid), Gid::from_raw(gid))),
+                Fixture::File { path, bytes, owner } => file(path, bytes, *owner, 0o400)?,
+                Fixture::FileWithMode {
+                    path,
+                    bytes,
+                    owner,
+                    mode,
+                } => file(path, bytes, *owner, *mode)?,
+                Fixture::Sysctl { name, value } => Ready::Sysctl {
+                    path: text(&format!("/proc/sys/{}", name.replace('.', "/")))?,
+                    value: value.clone(),
                 },
             })
         });
@@ -78,14 +97,20 @@ impl Fixtures {
     }
 
     /// Sets them up, in order.
-    pub fn set_up(&self) -> Result<(), Errno> {
+    pub fn set_up(&self) -> Result<(), (Step, Errno)> {
         if self.0.is_empty() {
             return Ok(());
         }
         // What the machine takes away goes here, too; nothing that is mounted here is seen there.
         let private = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-        rustix::mount::mount_change(c"/", private)?;
-        self.0.iter().try_for_each(Ready::set_up)
+        rustix::mount::mount_change(c"/", private).map_err(|error| (Step::Fixture, error))?;
+        self.0.iter().try_for_each(|one| {
+            let step = match one {
+                Ready::Sysctl { .. } => Step::Sysctl,
+                Ready::Bind { .. } | Ready::Memory { .. } | Ready::File { .. } => Step::Fixture,
+            };
+            one.set_up().map_err(|error| (step, error))
+        })
     }
 }
 
@@ -116,10 +141,20 @@ impl Ready {
                 let mount = rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, plain)?;
                 attach(&mount, target)
             }
-            Ready::File { path, bytes, owner } => {
+            Ready::Sysctl { path, value } => {
+                let flags = OFlags::WRONLY | OFlags::CLOEXEC;
+                let file = openat2(CWD, path.as_c_str(), flags, Mode::empty(), NO_LINKS)?;
+                rustix::io::write(&file, value.as_bytes()).map(drop)
+            }
+            Ready::File {
+                path,
+                bytes,
+                owner,
+                mode,
+            } => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                let mode = Mode::from_raw_mode(0o400);
-                let file = openat2(CWD, path.as_c_str(), flags, mode, NO_LINKS)?;
+                let file = openat2(CWD, path.as_c_str(), flags, Mode::RUSR, NO_LINKS)?;
+                rustix::fs::fchmod(&file, *mode)?;
                 let mut rest = &bytes[..];
                 while !rest.is_empty() {
                     let written = rustix::io::write(&file, rest)?;

@@ -211,6 +211,9 @@ fn root() -> Root {
             },
             Part::Fixed { path: path() },
             Part::Hidden { path: path() },
+            Part::ReadOnly {
+                except: vec![path()],
+            },
         ],
     }
 }

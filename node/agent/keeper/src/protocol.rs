@@ -32,6 +32,8 @@ pub const TERMINATES: u32 = 8;
 pub const LAUNCHES: u32 = 8;
 /// Since this version there is [`Part::Cgroup`].
 pub const CGROUP_NAMESPACES: u32 = 9;
+/// Since this version there are devices, hostnames, read-only roots, sysctls and file modes.
+pub const CONTAINER_SETTINGS: u32 = 9;
 /// Where cgroups are mounted, on the host and in a container.
 pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 /// The name of the socket in the keeper's folder.
@@ -147,6 +149,11 @@ impl Request {
             | Request::Forget { .. }
             | Request::Shutdown { .. } => 1,
             Request::Confine { .. } => CONFINES,
+            Request::Seclude { seclusion, .. } | Request::Launch { seclusion, .. }
+                if seclusion.has_container_settings() =>
+            {
+                CONTAINER_SETTINGS
+            }
             // An older one would not see them, and leave the process the machine's files and network.
             Request::Seclude { seclusion, .. }
                 if seclusion.root.is_some() || seclusion.network.is_some() =>
@@ -302,6 +309,21 @@ pub struct Seclusion {
     pub network: Option<OwnNetwork>,
 }
 
+impl Seclusion {
+    fn has_container_settings(&self) -> bool {
+        let is_new =
+            |it: &Fixture| matches!(it, Fixture::FileWithMode { .. } | Fixture::Sysctl { .. });
+        let mut parts = self.root.iter().flat_map(|root| &root.parts);
+        self.fixtures.iter().any(is_new)
+            || parts.any(|it| {
+                matches!(
+                    it,
+                    Part::Device { .. } | Part::Hostname(_) | Part::ReadOnly { .. }
+                )
+            })
+    }
+}
+
 /// A network that was made for a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnNetwork {
@@ -381,6 +403,24 @@ pub enum Part {
         /// Its directory on the host.
         source: String,
     },
+    /// A new device node, which replaces a file at its path.
+    Device {
+        /// Its path.
+        path: String,
+        /// Its file type and permissions, as in `st_mode`.
+        mode: u32,
+        /// Its major and minor number, as in `st_rdev`.
+        number: u64,
+        /// Its user and group.
+        owner: (u32, u32),
+    },
+    /// The hostname in the process' own UTS namespace.
+    Hostname(String),
+    /// Makes the root's own files read-only, so it comes last. Mounts stay as they are.
+    ReadOnly {
+        /// The directories that stay writable.
+        except: Vec<String>,
+    },
 }
 
 impl Part {
@@ -422,6 +462,24 @@ pub enum Fixture {
         bytes: Vec<u8>,
         /// User and group; the keeper's own where absent.
         owner: Option<(u32, u32)>,
+    },
+    /// A [`Fixture::File`] with other permissions.
+    FileWithMode {
+        /// A path that does not exist.
+        path: String,
+        /// Its content.
+        bytes: Vec<u8>,
+        /// Its user and group, or else the keeper's.
+        owner: Option<(u32, u32)>,
+        /// Its permission bits.
+        mode: u32,
+    },
+    /// A kernel parameter. The client ensures that it belongs to a namespace of the process.
+    Sysctl {
+        /// Its name, with dots.
+        name: String,
+        /// What is written to its file.
+        value: String,
     },
 }
 

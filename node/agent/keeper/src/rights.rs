@@ -40,10 +40,11 @@ pub(crate) enum Step {
     Filter,
     Exec,
     Root,
+    Sysctl,
 }
 
 impl Step {
-    const ALL: [Step; 15] = [
+    const ALL: [Step; 16] = [
         Step::Clone,
         Step::Group,
         Step::Mount,
@@ -59,6 +60,7 @@ impl Step {
         Step::Filter,
         Step::Exec,
         Step::Root,
+        Step::Sysctl,
     ];
 
     /// The one with this number.
@@ -76,6 +78,7 @@ impl Step {
             Step::Network => "cannot set up the task's network namespace",
             Step::Output => "cannot redirect the task's output",
             Step::Directory => "cannot enter the working directory",
+            Step::Sysctl => "the kernel refuses a name or a value in the task's `sysctls`",
             Step::Limit => "cannot set a resource limit",
             Step::User => "cannot switch to the task's user",
             Step::Capabilities => "cannot set the task's capabilities",

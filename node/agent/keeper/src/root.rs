@@ -19,7 +19,7 @@ use rustix::mount::{
 
 use crate::fixtures::find;
 use crate::protocol::{self, Confinement, Part};
-use crate::remount::{attach, attach_restricted};
+use crate::remount::{attach, attach_restricted, remount};
 use crate::resolve::openat2;
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
 use crate::{spawn, stack};
@@ -71,6 +71,9 @@ enum What {
     Fixed,
     Hidden,
     Cgroup(CString),
+    Device(u32, Dev, (Uid, Gid)),
+    Hostname(String),
+    ReadOnly(Vec<Target>),
 }
 
 /// A path in a root, with all that is on the way to it: each path from the root, and its last name.
@@ -129,6 +132,27 @@ impl Target {
         let made = rustix::fs::mknodat(folder, name, kind, mode, device);
         rustix::process::umask(umask);
         made
+    }
+
+    fn replace_with_device(
+        &self,
+        root: &OwnedFd,
+        mode: u32,
+        number: Dev,
+        (uid, gid): (Uid, Gid),
+    ) -> Result<(), Errno> {
+        let (folder, name) = self.parent(root)?;
+        let (kind, mode) = (FileType::from_raw_mode(mode), Mode::from_raw_mode(mode));
+        rustix::fs::unlinkat(&folder, name, AtFlags::empty())?;
+        rustix::fs::mknodat(&folder, name, kind, mode, number)?;
+        rustix::fs::chmodat(&folder, name, mode, AtFlags::empty())?;
+        rustix::fs::chownat(
+            &folder,
+            name,
+            Some(uid),
+            Some(gid),
+            AtFlags::SYMLINK_NOFOLLOW,
+        )
     }
 
     /// The folder that it is in, and its name there.
@@ -290,6 +314,20 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
         Part::Folder { path, mode } => (path, What::Folder(Mode::from_raw_mode(*mode))),
         Part::Fixed { path } => (path, What::Fixed),
         Part::Hidden { path } => (path, What::Hidden),
+        Part::Device {
+            path,
+            mode,
+            number,
+            owner,
+        } => {
+            let owner = (Uid::from_raw(owner.0), Gid::from_raw(owner.1));
+            (path, What::Device(*mode, *number, owner))
+        }
+        Part::Hostname(name) => (&String::new(), What::Hostname(name.clone())),
+        Part::ReadOnly { except } => {
+            let except: Result<_, _> = except.iter().map(|path| Target::new(path)).collect();
+            (&String::new(), What::ReadOnly(except?))
+        }
         Part::Cgroup { source } => (
             &protocol::CGROUP_MOUNT.to_owned(),
             What::Cgroup(text(source)?),
@@ -354,6 +392,12 @@ impl Ready {
                 }
                 found => found.map(drop),
             },
+            What::Device(mode, number, user) => {
+                self.target.make(root, false, owner)?;
+                self.target.replace_with_device(root, *mode, *number, *user)
+            }
+            What::Hostname(name) => rustix::system::sethostname(name.as_bytes()),
+            What::ReadOnly(except) => make_read_only(root, except),
             What::Fixed => self.cover(root, |there| rustix::mount::open_tree(there, c"", CLONE)),
             What::Hidden => self.cover(root, |there| {
                 let kind = FileType::from_raw_mode(rustix::fs::fstat(there)?.st_mode);
@@ -377,6 +421,19 @@ impl Ready {
             Ok(there) => attach_restricted(&by(&there)?, &there, READ_ONLY),
         }
     }
+}
+
+/// Each exception becomes a mount of its own, which the change to the root's mount does not reach.
+fn make_read_only(root: &OwnedFd, except: &[Target]) -> Result<(), Errno> {
+    for target in except {
+        match target.find(root) {
+            // A mount above it hides it.
+            Err(Errno::NOENT) => {}
+            Err(error) => return Err(error),
+            Ok(there) => attach(&rustix::mount::open_tree(&there, c"", CLONE)?, &there)?,
+        }
+    }
+    remount(root, READ_ONLY)
 }
 
 fn system(

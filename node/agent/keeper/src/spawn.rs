@@ -165,7 +165,7 @@ impl Prepared {
         } else if self.no_network {
             namespaces |= libc::CLONE_NEWNET;
         }
-        if self.network.is_some() {
+        if self.network.is_some() || self.root.is_some() {
             namespaces |= libc::CLONE_NEWUTS;
         }
         if self.has_new_ipc {
@@ -396,8 +396,8 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
             give_up_by(child, Step::Mount, error);
         }
-        if let Err(error) = child.fixtures.set_up() {
-            give_up_by(child, Step::Fixture, error);
+        if let Err((step, error)) = child.fixtures.set_up() {
+            give_up_by(child, step, error);
         }
         if child.raises_loopback
             && let Err(error) = raise_loopback()

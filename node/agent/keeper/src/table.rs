@@ -789,6 +789,7 @@ fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
         | Step::Root
         | Step::Output
         | Step::Limit
+        | Step::Sysctl
         | Step::Capabilities
         | Step::Privileges
         | Step::Places

@@ -166,7 +166,11 @@ impl Networks {
             // It was being made when the agent was killed, or the machine started anew.
             self.leases.remove(&lease)?;
         }
-        let hostname = task.spec.hostname();
+        // The containers of a pod share the lease, and each sets its own hostname.
+        let hostname = task
+            .spec
+            .hostname()
+            .filter(|_| task.pod_container().is_none());
         let mut lease = Lease {
             container,
             tasks: vec![task.key.clone()],

@@ -11,7 +11,9 @@ use std::path::PathBuf;
 use layers::Layers;
 use shoal_agent_shell::settings::docker::{DockerClient, DockerSocket};
 use shoal_agent_shell::settings::gpus::Gpu;
-use shoal_agent_shell::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
+use shoal_agent_shell::settings::isolation::{
+    HostPath, Isolator, SandboxAccess, SysctlPattern, UserName,
+};
 use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet};
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use shoal_api::agent::HostPort;
@@ -191,6 +193,12 @@ settings! {
         "which users of the host can read the sandbox, the logs and the persistent volumes of a task";
     host_paths: Vec<HostPath>, Unset("none"), Restart,
         "the host paths, including everything below them, that tasks may mount as volumes";
+    allowed_devices: Vec<HostPath>, Unset("none"), Restart,
+        "the devices, or directories of devices, that tasks may list in `devices`; a final `*` matches any suffix";
+    allowed_sysctls: Vec<SysctlPattern>, Unset("only the safe ones"), Restart,
+        "the further sysctls that tasks may set in their own namespaces";
+    allow_privileged: bool, Value("false"), Restart,
+        "whether tasks may be privileged without a Docker daemon, add any capability, and set the ulimits `nice` and `rtprio`";
     gpu_devices: Vec<Gpu>, Unset("GPUs are not isolated"), Restart,
         "the GPUs that the agent offers as `gpus`; a task can access only the devices that are allocated to it";
     secrets_dir: Option<PathBuf>, Unset("tasks use only cluster secrets"), Restart,

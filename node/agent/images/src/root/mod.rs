@@ -269,8 +269,15 @@ impl Root {
         if matches!(user, "" | "root" | "0" | "0:0") {
             return Ok(None);
         }
-        let (users, groups) = (self.text(store, "passwd"), self.text(store, "group"));
-        find_user(user, &users, &groups).map(Some)
+        self.user(store, user).map(Some)
+    }
+
+    pub(crate) fn user(&self, store: &Layers, name: &str) -> Result<Owner, String> {
+        find_user(
+            name,
+            &self.text(store, "passwd"),
+            &self.text(store, "group"),
+        )
     }
 
     /// The home directory of a user of the image.

@@ -8,6 +8,7 @@ use shoal_client::exec::Wanted;
 use shoal_keeper::protocol::Place;
 
 use super::beside::Hold;
+use super::file_access::FileAccess;
 use super::prepare::Surroundings;
 use super::private::View;
 use super::sandbox::Sandboxes;
@@ -47,9 +48,10 @@ pub fn entry(
     let own = around.isolation.run_as.identity(task)?;
     let identity = means.owner(own.clone())?;
     // They are mounted where the command goes; it only has to know where it may write.
-    let mut mounts = around
-        .isolation
-        .mounts(&task.spec, &view, identity.as_ref())?;
+    let mut mounts =
+        around
+            .isolation
+            .mounts(&task.spec, &view, identity.as_ref(), &FileAccess::default())?;
     mounts.fixtures.clear();
     let gpus = around.gpus.devices(&task.key);
     mounts.writes.extend(gpus.into_iter().map(Place::File));
@@ -73,6 +75,7 @@ pub fn entry(
         leaves: None,
     };
     image::visit(&mut entry, task, around, &means, own)?;
+    (around.isolation).grant(&task.spec, entry.identity.as_ref(), &mut entry.seclusion)?;
     Ok(entry)
 }
 

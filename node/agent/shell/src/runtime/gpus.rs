@@ -202,7 +202,10 @@ mod tests {
             let mounts = gpus.give(&key(launch), &resources, false)?;
             let hidden = mounts.fixtures.iter().filter_map(|fixture| match fixture {
                 Fixture::Bind { target, .. } => Some(target.clone()),
-                Fixture::Memory { .. } | Fixture::File { .. } => None,
+                Fixture::Memory { .. }
+                | Fixture::File { .. }
+                | Fixture::FileWithMode { .. }
+                | Fixture::Sysctl { .. } => None,
             });
             Ok::<_, String>(hidden.collect::<Vec<String>>().join(" "))
         };

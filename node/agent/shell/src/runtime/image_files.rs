@@ -1,11 +1,13 @@
 //! What Docker adds to the files of an image: private copies of the name resolution files, and `VOLUME` directories.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{PermissionsExt as _, fchown, lchown};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use shoal_agent::image::Process;
+use shoal_api::container::HOST_GATEWAY;
+use shoal_api::{HostPort, TaskSpec};
 use shoal_keeper::protocol::Part;
 
 use super::{private, resolv_conf};
@@ -22,6 +24,8 @@ pub fn host_name() -> String {
 /// # Errors
 /// The sandbox cannot be written.
 pub fn name_files(
+    spec: &TaskSpec,
+    agent: &HostPort,
     sandbox: &Path,
     has_network: bool,
     root: u32,
@@ -32,26 +36,65 @@ pub fn name_files(
     let mut files = Vec::new();
     for name in ["resolv.conf", "hosts", "hostname"] {
         let source = own.join(name);
+        let mut text = Vec::new();
         if has_network {
-            lchown(&source, Some(root), Some(root))?;
-        } else {
-            // A fetched archive may have put a link there.
-            let _absent = fs::remove_file(&source);
             let mut options = OpenOptions::new();
-            let mut file = options.write(true).create_new(true).open(&source)?;
-            file.write_all(&of_host(name))?;
-            file.set_permissions(fs::Permissions::from_mode(0o644))?;
-            fchown(&file, Some(root), Some(root))?;
+            let options = options.read(true).custom_flags(libc::O_NOFOLLOW);
+            options.open(&source)?.read_to_end(&mut text)?;
+        } else {
+            text = of_host(name, spec.hostname().map(|it| &**it));
         }
+        // A fetched archive may have put a link there.
+        let _absent = fs::remove_file(&source);
+        let mut options = OpenOptions::new();
+        let mut file = options.write(true).create_new(true).open(&source)?;
+        if name == "hosts" {
+            // The first entry of a name wins.
+            file.write_all(extra_hosts(spec, agent, has_network)?.as_bytes())?;
+        }
+        file.write_all(&text)?;
+        file.set_permissions(fs::Permissions::from_mode(0o644))?;
+        fchown(&file, Some(root), Some(root))?;
         files.push((format!("etc/{name}"), source.display().to_string()));
     }
     Ok(files)
 }
 
-fn of_host(name: &str) -> Vec<u8> {
+fn extra_hosts(spec: &TaskSpec, agent: &HostPort, has_network: bool) -> io::Result<String> {
+    let gateway = match has_network {
+        true => agent
+            .ip()
+            .filter(|ip| !ip.is_loopback())
+            .map(|ip| ip.to_string()),
+        false => Some("127.0.0.1".to_owned()),
+    };
+    let own = spec
+        .hostname()
+        .filter(|_| !has_network)
+        .map(|name| (&**name, "127.0.1.1"));
+    let lines = spec
+        .settings()
+        .extra_hosts
+        .into_iter()
+        .chain(own)
+        .map(|(name, address)| {
+            let address = if address == HOST_GATEWAY {
+                gateway.as_deref()?
+            } else {
+                address
+            };
+            Some(format!("{address} {name}\n"))
+        });
+    let why = "host-gateway needs an agent that advertises an IP address other than loopback; set advertise_agent_http";
+    lines
+        .collect::<Option<_>>()
+        .ok_or_else(|| io::Error::other(why))
+}
+
+fn of_host(name: &str, hostname: Option<&str>) -> Vec<u8> {
     let text = fs::read(Path::new("/etc").join(name));
     match name {
-        "hostname" => format!("{}\n", host_name()).into_bytes(),
+        "hostname" => format!("{}\n", hostname.map_or_else(host_name, str::to_owned)).into_bytes(),
         "hosts" => text.unwrap_or_else(|_| b"127.0.0.1 localhost\n::1 localhost\n".to_vec()),
         _ => resolv_conf::stamped(&String::from_utf8_lossy(&text.unwrap_or_default())).into_bytes(),
     }

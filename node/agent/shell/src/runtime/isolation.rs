@@ -24,7 +24,7 @@ use super::private::View;
 use super::run_as::RunAs;
 use crate::settings::docker::Daemon;
 use crate::settings::gpus::Gpu;
-use crate::settings::isolation::{HostPath, Isolator, SandboxAccess, UserName};
+use crate::settings::isolation::{HostAccess, HostPath, Isolator, SandboxAccess, UserName};
 use crate::settings::network::Networking;
 
 /// What holds the tasks of an agent.
@@ -45,6 +45,7 @@ pub struct Isolation {
     core_bytes: Option<u64>,
     /// What of the machine tasks may mount.
     pub(super) host_paths: Vec<HostPath>,
+    pub(super) host_access: HostAccess,
     /// The GPUs that they have for themselves.
     pub(super) gpus: Vec<Gpu>,
     /// Where the secrets are that they have by name.

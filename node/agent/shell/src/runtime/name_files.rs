@@ -5,16 +5,29 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use shoal_api::TaskSpec;
 use shoal_keeper::protocol::Fixture;
-use shoal_network::{NameFile, RESOLV_CONF};
+use shoal_network::{NameFile, Place, RESOLV_CONF};
 
 use super::{private, resolv_conf};
+
+/// The files of a task's network, with the task's own hostname in place of its pod's.
+pub fn of_network(place: &Place, spec: &TaskSpec, sandbox: &Path) -> Result<Vec<Fixture>, String> {
+    let mut files = place.files.clone();
+    if let Some(name) = spec.hostname() {
+        for file in &mut files {
+            file.text = file.text.replace(&place.network.hostname, name);
+        }
+    }
+    fixtures(&files, sandbox)
+        .map_err(|error| format!("cannot set up name resolution for the task's network: {error}"))
+}
 
 /// Puts the files into a sandbox, and says how the task sees them where the machine has its own.
 ///
 /// # Errors
 /// The disk's, or something else stands in their place.
-pub fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
+fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
     let own = sandbox.join(private::FOLDER);
     private::folder(&own, 0o755)?;
     let mut fixtures = Vec::new();

@@ -18,6 +18,9 @@ const BUILT_IN: [&str; 4] = [
     shoal_api::site::PINS_FRAMEWORK,
 ];
 
+/// Reads the host's files for a user that only an image has, because the image chooses that user's ids freely.
+const NOBODY: &str = "65534:65534";
+
 /// What an agent does with the user of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunAs {
@@ -58,6 +61,13 @@ impl RunAs {
         }
     }
 
+    /// The task's own user, if the host lacks it and the task has an image that may have it. It may block.
+    pub fn image_user<'a>(&self, task: &'a Assignment) -> Option<&'a str> {
+        let name = task.spec.image().and(self.own_user(task))?;
+        let is_unknown = || matches!(user::find(name), Err(user::LookupError::Unknown { .. }));
+        (!matches!(name, "" | "root") && is_unknown()).then_some(name)
+    }
+
     /// The ids of a task's processes, unless its image chooses others; `None` for the agent's own. It may block.
     ///
     /// # Errors
@@ -68,6 +78,7 @@ impl RunAs {
         if !self.switches() || matches!(name, "" | "root") {
             return Ok(None);
         }
+        let name = self.image_user(task).map_or(name, |_| NOBODY);
         let found = user::find(name).map_err(|error| match default {
             Some(_) => format!("cannot run as the agent's `default_user`: {error}"),
             None => error.to_string(),

@@ -22,6 +22,8 @@ impl Workshop {
         let (task, around) = (&spawn.assignment, &self.around);
         let means = around.isolation.means(&task.spec)?;
         around.isolation.run_as.check(task)?;
+        around.isolation.check_host_access(&task.spec, &means)?;
+        around.isolation.devices(&task.spec)?;
         let root = image::provide(self, spawn, &means, cancel)?;
         let own = around.isolation.run_as.identity(task);
         let own = own.and_then(|own| image::identity(own, task, around, root.as_ref()));

@@ -17,6 +17,7 @@ use shoal_builtin::extension::template::{Piece, parse};
 use shoal_builtin::services::INDEX_VARIABLE;
 use shoal_keeper::protocol::Identity;
 
+use super::file_access::FileAccess;
 use super::volumes::inside;
 use super::{mounts, private};
 use crate::limits::RENDERED_BYTES;
@@ -52,6 +53,7 @@ pub fn provide(
     values: &Values<'_>,
     sandbox: &Path,
     owner: Option<&Identity>,
+    access: &FileAccess,
 ) -> Result<Vec<Mounted>, String> {
     let (mut mounted, mut room) = (Vec::new(), RENDERED_BYTES);
     for (number, template) in templates.iter().enumerate() {
@@ -61,7 +63,7 @@ pub fn provide(
         room -= bytes.len();
         let what = match is_secret {
             true => Some(Mount::Secret(bytes.into())),
-            false => store(template, number, &bytes, sandbox, owner).map_err(failed)?,
+            false => store(template, number, &bytes, sandbox, owner, access).map_err(failed)?,
         };
         mounted.extend(what.map(|what| Mounted {
             at: Arc::clone(&template.path),
@@ -124,6 +126,7 @@ fn store(
     bytes: &[u8],
     sandbox: &Path,
     owner: Option<&Identity>,
+    access: &FileAccess,
 ) -> Result<Option<Mount>, String> {
     let describe = |error: io::Error| error.to_string();
     let (path, mount) = if template.path.starts_with('/') {
@@ -140,6 +143,7 @@ fn store(
     made.map_err(|why| format!("{why}; its path must not lead through a link or a volume"))?;
     let mut file = create(sandbox, &path).map_err(describe)?;
     file.write_all(bytes).map_err(describe)?;
+    let owner = access.owner(&template.path).or(owner);
     let (uid, gid) = owner.map(|owner| (owner.uid, owner.gid)).unzip();
     fchown(&file, uid, gid).map_err(describe)?;
     let mode = Permissions::from_mode(template.mode & 0o777);
@@ -189,7 +193,7 @@ mod tests {
             content,
             mode,
         };
-        provide(&[template], &values, sandbox, None)
+        provide(&[template], &values, sandbox, None, &FileAccess::default())
     }
 
     #[test]

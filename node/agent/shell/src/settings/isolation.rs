@@ -32,6 +32,8 @@ pub struct Holding {
     pub core_bytes: Option<u64>,
     /// What of the machine they may have as volumes.
     pub host_paths: Vec<HostPath>,
+    /// Their other access to the host.
+    pub host_access: HostAccess,
     /// The GPUs that they may have for themselves.
     pub gpus: Vec<Gpu>,
     /// Where the secrets are that they have by name.
@@ -45,6 +47,21 @@ pub struct Holding {
     /// Who runs containers of the type DOCKER; the agent itself without it.
     pub daemon: Option<Daemon>,
 }
+
+/// The access to the host that an agent allows its tasks to request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostAccess {
+    /// `allow_privileged`.
+    pub privileged: bool,
+    /// `allowed_devices`.
+    pub devices: Vec<HostPath>,
+    /// `allowed_sysctls`.
+    pub sysctls: Vec<SysctlPattern>,
+}
+
+/// The name of a sysctl, or a prefix followed by `*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SysctlPattern(pub String);
 
 /// `USER[:GROUP]`, each a name or a number.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,54 @@
+//! Resolves the `mode` and `owner` of a task's secret files, templates and tmpfs mounts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::task::Assignment;
+use shoal_keeper::protocol::Identity;
+
+use super::prepare::Surroundings;
+use super::{docker, image_user, user};
+
+/// The mode and the owner that replace the defaults, by the path at which the task sees the file.
+#[derive(Debug, Default)]
+pub struct FileAccess(BTreeMap<Arc<str>, (Option<u32>, Option<Identity>)>);
+
+impl FileAccess {
+    /// Looks up the owners. It may block.
+    pub(super) fn of(task: &Assignment, around: &Surroundings) -> Result<FileAccess, String> {
+        let all = task.spec.settings().access.into_iter().map(|access| {
+            let other = access
+                .owner
+                .as_ref()
+                .filter(|it| Some(*it) != task.spec.user.as_ref());
+            let owner = other.map_or(Ok(None), |name| find(name, task, around));
+            let owner =
+                owner.map_err(|why| format!("cannot set the owner of '{}': {why}", access.path))?;
+            Ok((Arc::clone(&access.path), (access.mode, owner)))
+        });
+        all.collect::<Result<_, String>>().map(FileAccess)
+    }
+
+    pub(super) fn mode(&self, path: &str) -> Option<u32> {
+        self.0.get(path)?.0
+    }
+
+    pub(super) fn owner(&self, path: &str) -> Option<&Identity> {
+        self.0.get(path)?.1.as_ref()
+    }
+}
+
+/// A name is that of the image, because an entrypoint switches to a user of the image.
+fn find(name: &str, task: &Assignment, around: &Surroundings) -> Result<Option<Identity>, String> {
+    let found = if docker::of(around, task).is_some() {
+        let numeric = shoal_agent::image::find_user(name, "", "");
+        image_user::ids(numeric.or(Err("with a Docker daemon, `owner` must be numeric"))?)
+    } else if task.spec.image().is_some() {
+        let root = around.images.root(task.container());
+        let root = root.ok_or("the files of the task's image are missing")?;
+        image_user::ids(around.images.user(&root, name)?)
+    } else {
+        user::find(name).map_err(|error| error.to_string())?
+    };
+    around.isolation.means(&task.spec)?.owner(Some(found))
+}
