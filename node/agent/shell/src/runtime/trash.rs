@@ -322,6 +322,68 @@ mod tests {
         })
     }
 
+    struct Stopped;
+
+    impl shoal_trash::copy::Quiesce for Stopped {
+        fn limit(&self) -> Option<Duration> {
+            None
+        }
+
+        fn during(&self, capture: &mut dyn FnMut() -> io::Result<()>) -> io::Result<Duration> {
+            capture().map(|()| Duration::ZERO)
+        }
+    }
+
+    #[test]
+    fn a_copy_needs_source_data_and_is_installed_only_into_an_unused_volume() {
+        let home = tempfile::tempdir().unwrap();
+        let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::from_secs(60));
+        let [old, new, unused, still_unused] = [1, 2, 3, 4].map(|created| OwnedVolume {
+            terms: volume("data", created)
+                .iter()
+                .next()
+                .unwrap()
+                .terms
+                .clone()
+                .unwrap(),
+            owner: VolumeOwner::default(),
+        });
+        let source = copy::Source::Volumes(vec![old.clone(), unused]);
+        assert!(trash.origin(&source).is_err());
+        let file = |volume| trash.directory(volume).unwrap().join("file");
+        for (volume, text) in [(&old, "rows"), (&new, "previous")] {
+            fs::create_dir_all(trash.directory(volume).unwrap()).unwrap();
+            fs::write(file(volume), text).unwrap();
+        }
+        let fence = Fence {
+            transfer: 1,
+            attempt: 1,
+        };
+        let target = Target::Volumes(fence, vec![new.clone(), still_unused.clone()]);
+        let (origin, target) = (
+            trash.origin(&source).unwrap(),
+            trash.target(target).unwrap(),
+        );
+        let (copies, mut hashes, mut sent) = (&trash.copies, Vec::new(), Vec::new());
+        copies.describe(&target, &mut hashes).unwrap();
+        copies
+            .send(&origin, Some(&Stopped), &mut &hashes[..], &mut sent)
+            .unwrap();
+        copies
+            .receive(&target, copy::Pass::Final, &mut &sent[..], &mut |_| Ok(()))
+            .unwrap();
+
+        let install =
+            |target, state| trash.install(fence, target, || view(volume("data", 2), state));
+        assert!(install(&new, TaskState::Running).is_err());
+        assert_eq!(fs::read(file(&new)).unwrap(), b"previous");
+        install(&new, TaskState::Killed).unwrap();
+        assert_eq!(fs::read(file(&new)).unwrap(), b"rows");
+        assert_eq!(trash.store.list().unwrap().len(), 1);
+        install(&still_unused, TaskState::Killed).unwrap();
+        assert!(!trash.directory(&still_unused).unwrap().exists());
+    }
+
     #[test]
     fn a_discarded_volume_is_restored_only_into_a_volume_that_no_task_uses() {
         let home = tempfile::tempdir().unwrap();
