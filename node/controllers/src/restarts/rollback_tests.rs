@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use shoal_api::{AgentId, FormatLevel, Instant, Origin, TaskState};
-use shoal_builtin::services::{Claim, Fate, Moment, Seen};
+use shoal_builtin::services::{Cancel, Claim, Fate, Moment, Seen};
 
 use super::*;
 
@@ -175,4 +175,16 @@ fn a_version_that_is_set_during_a_restart_falls_back_to_the_result_of_that_resta
         assert_eq!(world.reconcile() == ["/app"], expected == 2);
         assert_eq!(world.restored(), [Some(expected); 2]);
     }
+}
+
+#[test]
+fn an_operator_can_roll_back_a_rotation() {
+    let mut world = World::new();
+    world.replace(1);
+    world.reconcile();
+    let (deployment, _) = locking(&world.services, &id("/db")).unwrap();
+    let how = Cancel::Revert;
+    world.apply(ServicesCommand::Cancel { deployment, how });
+    assert_eq!(world.reconcile(), [""; 0]);
+    assert_eq!(world.restored(), [Some(1); 2]);
 }

@@ -107,6 +107,23 @@ impl Services {
         !locks.is_empty() && locks.iter().all(is_replaceable)
     }
 
+    /// Whether a deployment only restarts one service, so that reverting it returns to the old instances and secrets.
+    pub fn is_revertible_restart(
+        &self,
+        deployment: DeploymentId,
+        level: shoal_api::FormatLevel,
+    ) -> bool {
+        let row = self
+            .deployment(deployment)
+            .filter(|_| !super::level2::completes_reverted_restarts(level));
+        let Some((version, [(id, Some(before))])) = row.map(|it| (it.version, &it.before[..]))
+        else {
+            return false;
+        };
+        self.service(id)
+            .is_some_and(|it| it.configured == version && it.spec.config == before.config)
+    }
+
     /// Marks as failed the versions that a deployment brings to `culprit`, or to all of its services.
     pub(super) fn mark_deployment(&mut self, number: u64, culprit: Option<u64>, why: &str) {
         let Some(row) = self.deployments.get(&number) else {

@@ -96,8 +96,11 @@ impl Services {
     pub fn restored_secret(&self, records: &Records, id: &ServiceId, secret: &str) -> Option<u64> {
         let row = self.service(id)?;
         let record = SecretFallback::of(records, (id, row), secret)?;
-        let is_undone =
-            record.earlier.last()?.until < row.version.as_nanos() && self.is_rolled_back(id, row);
+        let until = record.earlier.last()?.until;
+        let was_tried = self
+            .versions(id)
+            .any(|(_, it)| until < it.configured.as_nanos());
+        let is_undone = was_tried || until < row.version.as_nanos() && self.is_rolled_back(id, row);
         record.pinned.or(record.in_use(row).filter(|_| is_undone))
     }
 }

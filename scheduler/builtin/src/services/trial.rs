@@ -330,6 +330,14 @@ impl Services {
                 self.fail(deployment, why, out);
                 Ok(None)
             }
+            Cancel::Revert if self.is_revertible_restart(deployment, now.level) => {
+                // A refusal must change nothing.
+                let mut reverted = self.clone();
+                reverted.aim_rollback(deployment.0);
+                let rollback = reverted.revert(now, deployment.0, why, out)?;
+                *self = reverted;
+                Ok(Some(rollback))
+            }
             Cancel::Revert => self.revert(now, deployment.0, why, out).map(Some),
         }
     }

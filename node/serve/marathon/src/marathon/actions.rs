@@ -9,7 +9,7 @@ use shoal_api::ServiceId;
 use shoal_api::service::Deployed;
 use shoal_auth::authorize::Caller;
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Revision, ServiceChange, ServiceRow, Steer, Wanted};
+use shoal_builtin::services::{Cancel, Revision, ServiceChange, ServiceRow, Steer, Wanted};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
 use shoal_master::View;
@@ -132,6 +132,26 @@ impl Call<'_> {
             let hint = format!("`shoal history {id}` lists the versions");
             reply::problem(StatusCode::NOT_FOUND, error, "", hint)
         })?;
+        // A restart has the definition of the version before it, so writing that again would change nothing.
+        if let Some((deployment, _)) = changes::locking(services, id).next()
+            && services.is_revertible_restart(deployment, view.state.level())
+            && past.spec.config == row.spec.config
+            && past.configured < row.configured
+        {
+            allowed(authorization::deployment(
+                &self.api.policy,
+                self.caller,
+                services,
+                deployment,
+            ))?;
+            let how = Cancel::Revert;
+            if let Some(made) = self
+                .order(ServicesCommand::Cancel { deployment, how })
+                .await?
+            {
+                return Ok(changed(made, false));
+            }
+        }
         // The target may be older than the service's automatic rollback.
         let labels = stored(&row.spec).remove("labels").unwrap_or_default();
         let (guarded, force) = (labels[AUTO_ROLLBACK] == "true", request.force);
