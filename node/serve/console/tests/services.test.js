@@ -59,3 +59,19 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   await page.getByRole("heading", { level: 1, name: "Services" }).waitFor();
   await cluster.until("services?q=edited", ({ total }) => total === 0);
 });
+
+browserTest("a volume gets a snapshot and moves", async ({ page, cluster, open, checkViews }) => {
+  const db = { command: WORKING, cpus: 0.01, memory: "32MiB", volumes: [{ path: "data", size: "16MiB" }] };
+  const { deployment } = await cluster.post("apply", { service: { moved: db } });
+  await cluster.until(`deployments/${deployment}`, ({ state }) => state !== "running");
+  await open("#/services/moved?tab=volumes");
+  await page.getByRole("button", { name: "Take snapshot" }).click();
+  const { snapshots } = await cluster.until("volumes/snapshots?name=moved", (list) => list.snapshots.length > 0);
+  await page.getByRole("button", { name: "Move", exact: true }).click();
+  await page.getByLabel("Target agent").fill(snapshots[0].agent);
+  await page.getByLabel("Target agent").press("Enter");
+  await page.getByRole("table", { name: "Moves and restores" }).getByText("done").waitFor();
+  await page.getByRole("table", { name: "Snapshots" }).getByText(snapshots[0].id).waitFor();
+  await checkViews();
+  await cluster.post("services/moved/stop", { force: true });
+});

@@ -10,7 +10,7 @@ const toneOf = ({ severity }) => (severity === "error" ? "bad" : "warning");
 
 /** @param {Api<"Problem">} problem */
 function causeOf({ kind, object }) {
-  if (kind === "service" || kind === "rollout" || kind === "port") return object ? link.service(object) : href("services");
+  if (["service", "rollout", "port", "volume"].includes(kind)) return object ? link.service(object) : href("services");
   if (kind === "job") return object ? link.job(object) : href("jobs");
   if (kind === "site") return object ? link.site(object) : href("sites");
   if (kind === "agents") return object ? link.agent(object) : href("agents");

@@ -16,6 +16,7 @@ import { Reasons } from "./placement.js";
 import { Rollout } from "./rollout.js";
 import { Ports, Summary } from "./summary.js";
 import { Versions } from "./versions.js";
+import { Volumes } from "./volumes.js";
 
 const PARENT = { title: "Services", href: href("services") };
 
@@ -44,6 +45,7 @@ function Service({ service, problems }) {
     { id: "overview", title: "Overview", content: () => html`<${Overview} service=${service} entry=${entry} />` },
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${InstanceLogs} service=${service} />` },
     { id: "versions", title: "Versions", content: () => html`<${Versions} service=${service} />` },
+    /\bvolumes( =|]])/.test(spec.data?.toml ?? "") && { id: "volumes", title: "Volumes", content: () => html`<${Volumes} name=${id} />` },
     { id: "tasks", title: "Tasks", content: () => html`<${TaskTable} filters=${{ name: id }} />` },
     { id: "definition", title: "Definition", content: () => html`<${Definition} id=${id} />` },
   ];

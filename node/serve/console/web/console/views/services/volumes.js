@@ -1,0 +1,78 @@
+// The volumes of a service: their moves, restores and snapshots.
+import { post, request } from "../../lib/api.js";
+import { bytes, duration, number } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { useResource } from "../../lib/live.js";
+import { Action } from "../../ui/actions.js";
+import { Card, Empty, Loaded } from "../../ui/layout.js";
+import { Table } from "../../ui/table.js";
+import { Badge, Time } from "../../ui/values.js";
+
+/** @param {{name: string, index?: number | null}} volume */
+const owner = ({ name, index }) => (typeof index === "number" ? `${name} #${index}` : name);
+
+/** @type {Column<Api<"VolumeTransfer">>[]} */
+const TRANSFERS = [
+  { title: "Volumes", cell: owner },
+  { title: "From", cell: ({ from, snapshot }) => (snapshot ? `snapshot ${snapshot}` : from) },
+  { title: "To", cell: ({ to }) => to },
+  { title: "State", cell: ({ phase }) => html`<${Badge} state=${phase} />` },
+  { title: "Progress", class: "wide", cell: (row) => row.error ?? (row.ended ? "" : `${bytes(row.copied_bytes)} of ${bytes(row.total_bytes)}`) },
+  { title: "Started", class: "number", cell: ({ started }) => html`<${Time} at=${started} />` },
+  {
+    title: "Actions",
+    cell: ({ name, index, ended }) => !ended && html`
+      <${Action} label="Cancel" small needs="POST volumes/cancel" done="Cancelled" run=${() => post("volumes/cancel", { name, index })} />
+    `,
+  },
+];
+
+/** @type {Column<Api<"VolumeSnapshot">>[]} */
+const SNAPSHOTS = [
+  { title: "Snapshot", cell: ({ id }) => html`<code>${id}</code>` },
+  { title: "Volumes", class: "wide", cell: ({ volumes }) => [...new Set(volumes.map(owner))].join(", ") },
+  { title: "Stored on", cell: ({ agent, available }) => (available ? agent : `${agent} (unavailable)`) },
+  { title: "Size", class: "number", cell: (row) => bytes(row.size_bytes) },
+  { title: "Frozen", class: "number", cell: (row) => `${number(row.frozen_ms)} ms` },
+  { title: "Age", class: "number", cell: (row) => duration(row.age_seconds) },
+];
+
+/** @param {{name: string}} props */
+export function Volumes({ name }) {
+  /** @type {Resource<Api<"VolumeTransferList">>} */
+  const moves = useResource("volumes/transfers", { name }, { every: 2000 });
+  /** @type {Resource<Api<"VolumeSnapshotList">>} */
+  const taken = useResource("volumes/snapshots", { name }, { every: 2000 });
+  const move = (/** @type {FormData} */ form) => {
+    return post("volumes/move", { name, to: form.get("to"), index: form.get("index") ? Number(form.get("index")) : null });
+  };
+  const snapshot = async () => {
+    const response = await request("volumes/snapshot", { method: "POST", body: { name }, signal: new AbortController().signal });
+    /** @type {{error?: string}} A slow request reports its error with status 200. */
+    const { error } = await response.json();
+    if (error) throw new Error(error);
+  };
+  const moveAction = html`
+    <${Action} label="Move" small needs="POST volumes/move" confirm="Move the volumes of ${name}" run=${move} done="Move of ${name} started">
+      <p>The data is copied while the service runs. The instance then stops briefly, and starts on the target.</p>
+      <label class="field">Target agent<input name="to" required /></label>
+      <label class="field">Instance index, if several have volumes<input type="number" name="index" min="0" /></label>
+    <//>
+  `;
+  const snapshotAction = html`<${Action} label="Take snapshot" small needs="POST volumes/snapshot" run=${snapshot} done="Snapshot of ${name} stored" />`;
+  const rowKey = (/** @type {{id: string | number}} */ { id }) => id;
+  return html`
+    <${Loaded} resource=${taken}>${(/** @type {Api<"VolumeSnapshotList">} */ { snapshots }) => html`
+      <${Card} title="Snapshots" actions=${snapshotAction} flush>
+        <${Table} label="Snapshots" columns=${SNAPSHOTS} rows=${[...snapshots].reverse()} rowKey=${rowKey}
+          empty=${html`<${Empty} title="No snapshots" />`} />
+      <//>
+    `}<//>
+    <${Loaded} resource=${moves}>${(/** @type {Api<"VolumeTransferList">} */ { transfers }) => html`
+      <${Card} title="Moves and restores" actions=${moveAction} flush>
+        <${Table} label="Moves and restores" columns=${TRANSFERS} rows=${[...transfers].reverse()} rowKey=${rowKey}
+          empty=${html`<${Empty} title="No recent moves" />`} />
+      <//>
+    `}<//>
+  `;
+}
