@@ -14,5 +14,6 @@ mod secrets;
 mod shutdown;
 mod tokens;
 mod upgrade;
+mod volumes;
 
 pub use shoal_fixture::secure::{FIRST, SecureCluster};
