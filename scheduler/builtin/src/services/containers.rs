@@ -223,7 +223,34 @@ impl Services {
             self.ended(id, &row, &whole, now, out);
             return true;
         }
-        self.changed(id, placed, &whole, now, out)
+        let restarts = !is_main && rules.restart_sidecars.is_some();
+        let is_counted = restarts && self.count_sidecar_exit(id, &row, seen, now);
+        self.changed(id, placed, &whole, now, out) || is_counted
+    }
+
+    /// During an update, the exit of a new instance's sidecar counts as a failure. Returns whether `seen` is one.
+    fn count_sidecar_exit(
+        &mut self,
+        id: InstanceId,
+        one: &InstanceRow,
+        seen: &Seen<'_>,
+        now: Moment,
+    ) -> bool {
+        // The result of a check has a reason.
+        let is_exit = seen.state == TaskState::Running
+            && seen.findings.healthy == Some(false)
+            && seen.reason.is_none();
+        let updated = self.service_of(id).filter(|(_, row)| {
+            is_exit && row.goal.former.is_some() && row.goal.configured == one.configured
+        });
+        let Some(service) = updated.map(|(service, _)| service.clone()) else {
+            return false;
+        };
+        self.services.update(&service, |row| {
+            row.goal.failures = row.goal.failures.saturating_add(1);
+        });
+        self.record_crash(&service, seen, now);
+        true
     }
 }
 

@@ -189,7 +189,10 @@ fn the_reservation_beside_a_volume_follows_the_sidecars() {
 
 /// A ready pod with a rule, and its tasks.
 fn supervised(rule: Rule) -> (World, Vec<Arc<str>>) {
-    let (mut world, mut pod) = (World::new(1), with_sidecar(spec(1, 1)));
+    let (mut world, mut pod) = (World::new(2), with_sidecar(spec(1, 1)));
+    for (_, info) in &mut world.agents.list {
+        info.version = Arc::from("0.3.0");
+    }
     pod.readiness = Some(readiness());
     pod.restarts.finished = shoal_api::standing::Finished::Done;
     pod.pod.as_mut().unwrap().containers[0].demands = vec![rule.into()];
@@ -243,4 +246,17 @@ fn a_pod_does_not_serve_while_a_sidecar_restarts_and_finishes_with_its_main_proc
         world.place().is_empty(),
         "a finished instance is not replaced"
     );
+}
+
+#[test]
+fn the_exit_of_a_restarting_sidecar_rolls_an_update_back() {
+    let (mut world, _) = supervised(Rule::StopSidecarsLast);
+    let mut pod = with_sidecar(spec(1, 2));
+    (pod.trial.failures, pod.trial.watch) = (Some(0), SECOND);
+    pod.pod.as_mut().unwrap().containers[0].demands =
+        vec![Rule::RestartSidecars(pod.backoff).into()];
+    world.set(&[("/web", pod)]).unwrap();
+    let (tasks, healthy, check) = (world.place(), Some(false), None);
+    world.hear_findings(&tasks[1], TaskState::Running, Findings { healthy, check });
+    assert_eq!(world.services.service(&id("/web")).unwrap().spec.config, 1);
 }
