@@ -68,11 +68,13 @@ impl Workload {
             kind: ServiceKind::Everywhere,
             ..with_volume(system.clone())
         };
+        let wiki = whole::with_named(web.clone(), "/pages");
         let services = [
             ("/web", web, Feature::Services),
             ("/db", database, Feature::Volumes),
             ("/logs", system, Feature::Services),
             ("/cache", cache, Feature::Combinations),
+            ("/wiki", wiki, Feature::Combinations),
         ];
         let services = services.into_iter().filter(|(.., it)| features.has(*it));
         let services =
@@ -106,7 +108,8 @@ impl Workload {
         }
         let combines = level >= FormatLevel(3);
         let mut all = self.services.iter().filter(|(_, spec)| {
-            combines || !(spec.is_resident() && spec.kind == ServiceKind::Everywhere)
+            let is_cache = spec.is_resident() && spec.kind == ServiceKind::Everywhere;
+            combines || !(is_cache || spec.named_volumes().next().is_some())
         });
         if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
             return Some(change(id, None, Wanted::Spec(Box::new(spec.clone()))));
@@ -121,7 +124,10 @@ impl Workload {
             0 => return Some(change(id, Some(row), Wanted::Nothing)),
             1..8 => return Some(kill(dice, services, row)),
             8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + dice.below(4) as u32,
-            16.. if combines && self.toggles_sidecars => {
+            14..16 if combines && self.toggles_sidecars && spec.is_resident() => {
+                whole::resize(dice, &mut spec)
+            }
+            16.. if combines && self.toggles_sidecars && spec.named_volumes().next().is_none() => {
                 spec = toggle_sidecar(spec);
                 spec.config += 1;
             }

@@ -26,7 +26,7 @@ pub(in crate::cluster) enum Feature {
     Upgrade,
     /// The clocks of masters, agents or both jump ahead and are corrected.
     WrongClock,
-    /// From level 3, updates add and remove sidecars, and a system service has volumes.
+    /// From level 3, updates change sidecars and volumes, a system service has volumes, and services share named ones.
     Combinations,
     /// Agents restart at other addresses, including those that other agents had.
     Moves,

@@ -64,9 +64,13 @@ impl Cluster {
         }
         let file = format!("file{}", dice.next_u64());
         let (services, job) = names(&file);
+        let is_shared = whole.features.has(super::Feature::Volumes);
         let mut steps = Vec::from(services.map(|id| {
             let mut spec = steady_service(dice, 1);
             spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+            if is_shared {
+                spec = super::with_named(spec, &format!("/{file}"));
+            }
             Step::Services(change(&id, None, Wanted::Spec(Box::new(spec))))
         }));
         let spec = alone::spec(dice, alone::trigger(now, Duration::from_secs(30)));

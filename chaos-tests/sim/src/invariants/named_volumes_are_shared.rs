@@ -1,0 +1,39 @@
+//! Source: docs/how-to/volumes.md: all users of a named volume see one directory on one agent.
+//!
+//! Tasks that the ledger did not launch, is stopping or cannot reach may still have an earlier copy.
+
+use shoal_offers::Standing;
+
+use super::{Fact, Invariant};
+
+#[derive(Debug)]
+pub(super) struct NamedVolumesAreShared;
+
+impl Invariant for NamedVolumesAreShared {
+    fn name(&self) -> &'static str {
+        "the users of a named volume share one copy"
+    }
+
+    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        let Fact::Ledger { state, .. } = fact else {
+            return Ok(());
+        };
+        for (agent, _) in state.offers.agents().filter(|(_, row)| row.is_connected()) {
+            let tasks = state.offers.held_on(agent).filter(|it| it.row.holds());
+            for task in
+                tasks.filter(|it| it.row.kill.is_none() && it.row.standing != Standing::Orphan)
+            {
+                for mount in task.row.assignment.spec.named_volumes() {
+                    let binding = state.services.named.get(&mount.name);
+                    if binding.map(|it| (it.agent, it.created)) != Some((agent, mount.created)) {
+                        return Err(format!(
+                            "{} on {agent} has {mount:?}, but the volume is {binding:?}",
+                            task.key
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
