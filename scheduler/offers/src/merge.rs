@@ -102,10 +102,8 @@ impl Offers {
             hold(&mut held, &report.assignment.spec.resources)?;
         }
         let configured = &hello.info.resources.lasting();
-        let before = row.map_or_else(
-            || down.map_or(configured, |row| &row.resources),
-            |row| &row.info.resources,
-        );
+        let before = down.map_or(configured, |row| &row.resources);
+        let before = row.map_or(before, |row| &row.info.resources);
         let (lasting, borrowed) = (held.lasting(), held.revocable());
         check_amounts(&borrowed)?;
         let before = &operate::without_resized(before, &lasting, context.header.level());

@@ -38,7 +38,6 @@ fn a_token_stays_within_its_prefix_until_it_is_revoked() {
     cluster.run(&["apply", &app(&cluster, "/shopping/db", json!({}))]);
     let applied = as_ci(&cluster, &["apply", &app(&cluster, "/shop/web", json!({}))]);
     assert!(applied.status.success(), "{}", said(&applied));
-
     let secret = json!({ "secrets": { "s": { "source": "shopping/key" } }, "env": { "S": { "secret": "s" } } });
     for (id, fields, reason) in [
         ("/shopping/db", json!({}), "may not change /shopping/db"),
