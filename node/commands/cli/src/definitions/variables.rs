@@ -1,10 +1,10 @@
 //! `--var` and `--var-file`: the values of the variables in native files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use shoal_document::{Content, Format, nearest};
-use shoal_spec::read::Variables;
+use shoal_spec::read::{Variables, env_file};
 
 use super::report::Report;
 use super::sources;
@@ -15,7 +15,7 @@ pub struct VariableFlags {
     /// Set the variable that files refer to as ${var.NAME}. Can be repeated, and overrides --var-file.
     #[arg(long = "var", value_name = "NAME=VALUE", value_parser = assignment)]
     pub values: Vec<(String, String)>,
-    /// Read variables from a TOML, YAML or JSON file. Can be repeated; later files override earlier ones.
+    /// Read variables from a TOML, YAML, JSON or .env file. Can be repeated; later files override earlier ones.
     #[arg(long = "var-file", value_name = "FILE")]
     pub variable_files: Vec<PathBuf>,
 }
@@ -24,6 +24,12 @@ fn assignment(text: &str) -> Result<(String, String), &'static str> {
     let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = pair.ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Whether a file is named like `.env`, `prod.env` or `.env.local`.
+fn is_env_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    Format::of_path(path).is_none() && name.split(['.', '-', '_']).any(|part| part == "env")
 }
 
 impl VariableFlags {
@@ -35,6 +41,18 @@ impl VariableFlags {
             };
             let format = Format::of_path(path).unwrap_or_else(|| Format::of_text(&text));
             let documents = format.parse(&text);
+            // Release 0.2.0 reads a file that is also TOML or YAML as that, whatever its name.
+            let has_tables = documents
+                .as_ref()
+                .is_ok_and(|all| all.iter().all(|it| it.members().is_some()));
+            if !has_tables && is_env_file(path) {
+                let read =
+                    env_file::parse(&text).map_err(|it| report.errors.push(format!("{file}:{it}")));
+                for (name, value) in read.unwrap_or_default() {
+                    variables.set(&name, Content::String(value));
+                }
+                continue;
+            }
             let documents = documents.map_err(|it| report.errors.push(format!("{file}:{it}")));
             for document in documents.unwrap_or_default() {
                 let table = document.get("variables").unwrap_or(&document);
