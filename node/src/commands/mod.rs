@@ -157,6 +157,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
         Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command),
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
+        Command::Team { command } => shoal_cli::teams::run(&client()?, form, command),
         Command::Token { command } => shoal_cli::tokens::run(&client()?, form, command),
         Command::Completions(flags) => pages::completions(flags),
         Command::Man(flags) => pages::man(flags),

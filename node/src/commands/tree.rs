@@ -115,6 +115,12 @@ pub enum Command {
         #[command(subcommand)]
         command: shoal_cli::tokens::TokenCommand,
     },
+    /// Limit the roles, priorities and keys of a prefix.
+    Team {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_cli::teams::TeamCommand,
+    },
     /// Read, write and watch the key-value store.
     Kv {
         /// What to do.

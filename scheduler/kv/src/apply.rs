@@ -193,6 +193,7 @@ impl Kv {
             time: 0,
             session: 0,
             quota: 0,
+            shares: &[],
         };
         paths.iter().for_each(|path| editor.unlink(path));
     }
@@ -230,6 +231,10 @@ impl Kv {
             }
             self.set_zxid(write.source_zxid);
         }
+        write
+            .shares
+            .iter()
+            .for_each(|share| self.track(&share.path));
         let verdicts = write
             .transactions
             .iter()
@@ -260,6 +265,7 @@ impl Kv {
             time: wall.as_nanos() / 1_000_000,
             session: write.session,
             quota: write.quota,
+            shares: &write.shares,
         };
         let mut done = Vec::new();
         let result = match operations.len() > limits::OPERATIONS {

@@ -114,6 +114,20 @@ pub struct Write {
     /// For an import, the source's latest zxid. The store's is raised to it.
     #[prost(int64, tag = "6")]
     pub source_zxid: i64,
+    /// The size limits of the subtrees that it changes, from format level 3. The proposing master sets them too.
+    #[prost(message, repeated, tag = "7")]
+    pub shares: Vec<Share>,
+}
+
+/// The size limit of a subtree.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Share {
+    /// Its top node.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    /// The limit in bytes.
+    #[prost(uint64, tag = "2")]
+    pub quota: u64,
 }
 
 impl Write {

@@ -45,4 +45,7 @@ pub enum Error {
     /// The client has seen a later state than this cluster has.
     #[error("the client has used another cluster")]
     ClientAhead = -1_002,
+    /// A subtree is full. ZooKeeper clients see [`Error::QuotaExceeded`].
+    #[error("the team has used its share of the store")]
+    ShareExceeded = -1_003,
 }

@@ -19,8 +19,8 @@ mod tests;
 pub use access::{Acl, Caller, Id, Permission, Scope};
 pub use apply::{Applied, Audience, Change, NodeEvent};
 pub use command::{
-    Action, Attach, Close, Command, Done, Expire, Kind, Mode, Open, Operation, Outcome, Stat,
-    Transaction, Verdict, Write,
+    Action, Attach, Close, Command, Done, Expire, Kind, Mode, Open, Operation, Outcome, Share,
+    Stat, Transaction, Verdict, Write,
 };
 pub use error::Error;
 pub use expiry::Expiry;

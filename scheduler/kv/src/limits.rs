@@ -30,3 +30,6 @@ pub const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 pub const SWEPT_NODES: usize = 10_000;
 /// A write counts once more in `kv_write_rate` for each this many bytes. Ours.
 pub const BYTES_PER_WRITE: usize = 1 << 10;
+
+/// Segments of the path of a subtree that has its own size limit. More: refused. Ours.
+pub const SHARE_DEPTH: usize = 8;

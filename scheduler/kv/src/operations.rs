@@ -22,6 +22,7 @@ pub(crate) struct Editor<'a> {
     pub time: i64,
     pub session: i64,
     pub quota: u64,
+    pub shares: &'a [crate::Share],
 }
 
 fn require(holds: bool, error: Error) -> Result<(), Error> {
@@ -63,10 +64,16 @@ impl Editor<'_> {
         })
     }
 
-    fn check_quota(&self, added: u64, freed: u64) -> Result<(), Error> {
+    fn check_quota(&self, path: &str, added: u64, freed: u64) -> Result<(), Error> {
+        let fits = |used: u64, quota| added <= freed || used + added - freed <= quota;
+        require(fits(self.kv.bytes(), self.quota), Error::QuotaExceeded)?;
+        let mut shares = self
+            .shares
+            .iter()
+            .filter(|it| path::is_within(path, &it.path));
         require(
-            added <= freed || self.kv.bytes() + added - freed <= self.quota,
-            Error::QuotaExceeded,
+            shares.all(|it| fits(self.kv.subtree_bytes(&it.path), it.quota)),
+            Error::ShareExceeded,
         )
     }
 
@@ -146,7 +153,7 @@ impl Editor<'_> {
         let parent = path::parent(path).ok_or(Error::BadArguments)?;
         let owner = self.kv.node(parent).ok_or(Error::NoNode)?.stat.owner;
         require(owner == 0, Error::NoChildrenForEphemerals)?;
-        self.check_quota(node.size(path), 0)?;
+        self.check_quota(path, node.size(path), 0)?;
         self.kv.update(parent, |parent| {
             parent.stat.children += 1;
             count(parent);
@@ -210,7 +217,7 @@ impl Editor<'_> {
         let node = self.writable(&operation.path, Permission::Write)?;
         check_version(operation, node.stat.version)?;
         let length = operation.data.as_ref().map_or(0, Bytes::len);
-        self.check_quota(length as u64, node.stat.length as u64)?;
+        self.check_quota(&operation.path, length as u64, node.stat.length as u64)?;
         let (zxid, time) = (self.zxid, self.time);
         let (path, stat) = self.kv.update(&operation.path, |node| {
             node.data = value(operation);
@@ -232,7 +239,7 @@ impl Editor<'_> {
             ..node.clone()
         };
         changed.stat.aversion = changed.stat.aversion.wrapping_add(1);
-        self.check_quota(changed.size(path), node.size(path))?;
+        self.check_quota(path, changed.size(path), node.size(path))?;
         Ok(self.kv.update(path, |node| *node = changed).1)
     }
 

@@ -25,6 +25,12 @@ pub fn parent(path: &str) -> Option<&str> {
     Some(if parent.is_empty() { ROOT } else { parent })
 }
 
+/// A path and its ancestors below the root, shortest first, down to [`crate::limits::SHARE_DEPTH`].
+pub fn prefixes(path: &str) -> impl Iterator<Item = &str> {
+    let ancestors = path.match_indices('/').skip(1).map(|(end, _)| &path[..end]);
+    ancestors.chain([path]).take(crate::limits::SHARE_DEPTH)
+}
+
 /// The part after the last slash.
 pub fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()

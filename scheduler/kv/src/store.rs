@@ -111,11 +111,25 @@ struct Indexes {
     by_expiry: Sorted<(i64, Arc<str>), ()>,
     by_address: Sorted<(Arc<str>, i64), ()>,
     bytes: u64,
+    /// The sizes of the subtrees that a write has limited. It is a cache, so replicas may track different ones.
+    subtrees: Sorted<Arc<str>, u64>,
 }
 
 impl Indexes {
+    fn resize(&mut self, path: &str, change: impl Fn(u64) -> u64) {
+        self.bytes = change(self.bytes);
+        if self.subtrees.is_empty() {
+            return;
+        }
+        for top in path::prefixes(path) {
+            if let Some(bytes) = self.subtrees.get_mut(&Arc::from(top)) {
+                *bytes = change(*bytes);
+            }
+        }
+    }
+
     fn add(&mut self, path: &Arc<str>, node: &Node) {
-        self.bytes += node.size(path);
+        self.resize(path, |bytes| bytes + node.size(path));
         if node.stat.owner != 0 {
             self.by_owner
                 .insert((node.stat.owner, Arc::clone(path)), ());
@@ -126,7 +140,7 @@ impl Indexes {
     }
 
     fn remove(&mut self, path: &Arc<str>, node: &Node) {
-        self.bytes -= node.size(path);
+        self.resize(path, |bytes| bytes - node.size(path));
         if node.stat.owner != 0 {
             self.by_owner.remove(&(node.stat.owner, Arc::clone(path)));
         }
@@ -171,6 +185,24 @@ impl Kv {
     /// The size that the quota limits.
     pub fn bytes(&self) -> u64 {
         self.indexes.bytes
+    }
+
+    /// The size of a node and its descendants.
+    pub fn subtree_bytes(&self, top: &str) -> u64 {
+        let tracked = self.indexes.subtrees.get(&Arc::from(top)).copied();
+        tracked.unwrap_or_else(|| {
+            let below = self.descendants(top).map(|(path, node)| node.size(path));
+            below.chain(self.node(top).map(|node| node.size(top))).sum()
+        })
+    }
+
+    /// Keeps the size of a subtree up to date from now on, so that a write need not add it up.
+    pub(crate) fn track(&mut self, top: &str) {
+        if top != path::ROOT && path::prefixes(top).last() == Some(top) {
+            self.indexes
+                .subtrees
+                .insert(Arc::from(top), self.subtree_bytes(top));
+        }
     }
 
     /// The number of nodes.
@@ -325,7 +357,16 @@ impl Kv {
     }
 
     fn index(&self) -> Indexes {
-        let mut indexes = Indexes::default();
+        let subtrees = self
+            .indexes
+            .subtrees
+            .iter()
+            .map(|(top, _)| (Arc::clone(top), 0))
+            .collect();
+        let mut indexes = Indexes {
+            subtrees,
+            ..Indexes::default()
+        };
         self.nodes
             .iter()
             .for_each(|((_, path), row)| indexes.add(path, &row.0));

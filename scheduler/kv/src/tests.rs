@@ -228,3 +228,40 @@ fn an_ip_acl_matches_its_network() {
         );
     }
 }
+
+#[test]
+fn a_share_limits_only_its_subtree() {
+    let mut kv = Kv::default();
+    let put = |path, length| Operation {
+        data: Some(vec![0; length].into()),
+        inherits_acl: true,
+        ..Operation::new(Kind::Put, path)
+    };
+    write(&mut kv, admin(vec![put("/shop", 0), put("/shop/a", 1_000)])).unwrap();
+    let (path, quota) = ("/shop".to_owned(), kv.subtree_bytes("/shop") + 500);
+    let shares = vec![crate::Share { path, quota }];
+    for (operations, fits) in [
+        (vec![put("/shop/a", 1_501)], false),
+        (vec![put("/shop/b", 0), put("/shop/b/c", 0)], false),
+        (vec![put("/shop/a", 1_500), put("/shopping", 9_000)], true),
+        (vec![put("/shop", 1)], false),
+        (
+            vec![
+                Operation::new(Kind::Delete, "/shop/a"),
+                put("/shop/b", 1_500),
+            ],
+            true,
+        ),
+    ] {
+        let limited = Write {
+            quota: u64::MAX,
+            shares: shares.clone(),
+            ..admin(operations)
+        };
+        assert_eq!(
+            write(&mut kv, limited).err(),
+            (!fits).then_some(Error::ShareExceeded)
+        );
+    }
+    assert_eq!(kv.subtree_bytes("/shop"), quota);
+}

@@ -45,6 +45,7 @@ impl Master {
         let is_admitted = match &mut action {
             Action::Write(write) => {
                 write.quota = tuning.kv_quota;
+                write.shares = crate::teams::shares(&self.state.records, write);
                 kv.writes
                     .admit(self.now, write.cost(), tuning.kv_write_rate)
             }

@@ -204,7 +204,7 @@ pub fn serve(
     use_role(policy, caller, lists, role.as_str())
 }
 
-/// Whether these ACLs allow a caller the role of a service. A token that may manage the service may use any role.
+/// Whether these ACLs allow a caller the role of a service. [`crate::teams`] limits the roles of a token.
 ///
 /// # Errors
 /// [`Denied`].
@@ -223,14 +223,16 @@ pub fn use_role(
 ///
 /// # Errors
 /// [`Denied`].
-pub fn define(caller: &Caller, new: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), Denied> {
+pub fn define(
+    caller: &Caller,
+    state: &State,
+    new: &ServiceSpec,
+    old: Option<&ServiceSpec>,
+) -> Result<(), Denied> {
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
     publish(caller, new, old)?;
-    let highest = old.map_or(0, ServiceSpec::level).max(0);
-    let action = "raise a priority above 0, which preempts the tasks of other prefixes";
-    let grant = caller.grant.as_ref().filter(|_| new.level() > highest);
-    grant.map_or(Ok(()), |grant| grant.require_unscoped(action))
+    crate::teams::may_define(caller, state, new, old)
 }
 
 /// Whether the caller may publish the ports of a definition, apart from those that `old` has on the same agents.

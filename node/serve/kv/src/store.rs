@@ -37,6 +37,10 @@ pub(crate) fn refusal(what: &str, error: Error) -> Box<Reply> {
             StatusCode::INSUFFICIENT_STORAGE,
             "delete nodes, or raise `kv_quota` on every master",
         ),
+        Error::ShareExceeded => (
+            StatusCode::INSUFFICIENT_STORAGE,
+            "delete nodes, or ask an admin to run `shoal team set PREFIX --kv-quota SIZE`",
+        ),
         Error::RateExceeded => (
             StatusCode::TOO_MANY_REQUESTS,
             "try again, or raise `kv_write_rate`",

@@ -307,8 +307,8 @@ impl Call<'_> {
             Some(_) => return Err(self.bad("`apply` must be true or false")),
         };
         let view = self.view().await?;
-        let (policy, jobs) = (&self.api.policy, &view.state.jobs);
-        allowed(changes::may_write_job(policy, self.caller, jobs, &job))?;
+        let (policy, state) = (&self.api.policy, &view.state);
+        allowed(changes::may_write_job(policy, self.caller, state, &job))?;
         if let Some(old) = view.state.jobs.job(&job.name) {
             shoal_chronos::keep_extension(given, Some(&old.spec));
             job = shoal_chronos::read(given, self.dialect, now).map_err(|why| self.bad(&why))?;

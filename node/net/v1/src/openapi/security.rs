@@ -6,6 +6,7 @@ use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 use super::Operation;
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, Enforce, NodeEntry, NodeList};
+use crate::teams::{Team, TeamChange, TeamList};
 use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -23,6 +24,11 @@ fn tokens() -> Vec<Operation> {
             .takes::<NewToken>()
             .responds::<CreatedToken>(201, "application/json"),
         Operation::post("tokens/{token}/revoke", "Revoke an API token").returns::<RevokedToken>(),
+        Operation::get("teams", "List teams").returns::<TeamList>(),
+        Operation::post("teams/{team}/set", "Set the limits of a team")
+            .takes::<TeamChange>()
+            .returns::<Team>(),
+        Operation::post("teams/{team}/remove", "Remove the limits of a team").returns::<Team>(),
         Operation::get("cluster/join-tokens", "List join tokens").returns::<JoinTokenList>(),
         Operation::post("cluster/join-tokens/create", "Create a join token")
             .takes::<CreateJoinToken>()

@@ -9,6 +9,8 @@ pub enum SecurityRoute {
     JoinTokens(JoinTokenRoute),
     /// API tokens.
     Tokens(TokenRoute),
+    /// Teams.
+    Teams(TeamRoute),
     /// Secrets.
     Secrets(SecretRoute),
     /// The audit log.
@@ -69,4 +71,15 @@ pub enum SecretRoute {
     Set(String),
     /// Deletes all versions.
     Delete(String),
+}
+
+/// The routes below `teams`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TeamRoute {
+    /// Lists the teams.
+    List,
+    /// Creates or changes the team of a prefix.
+    Set(String),
+    /// Removes it.
+    Remove(String),
 }

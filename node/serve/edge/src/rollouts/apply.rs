@@ -22,7 +22,7 @@ pub(super) fn plan(
     let (wanted, state) = (&request.wanted, &*view.state);
     let (name, kind) = (&wanted.name, wanted.kind.table());
     permit.name(wanted)?;
-    permit.define(&samples(wanted)?)?;
+    permit.define(state, &samples(wanted)?)?;
     let mut rollout = state.records.get::<Rollout>(name).unwrap_or_default();
     let old = rollout.target.read();
     match &old {
@@ -120,7 +120,7 @@ fn compare(
                 "",
             ))
         })?;
-        permit.define(std::slice::from_ref(&member))?;
+        permit.define(state, std::slice::from_ref(&member))?;
         if let Member::Service(app) = member {
             changes.push(change_to(view, *app));
         }

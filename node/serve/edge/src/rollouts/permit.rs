@@ -66,14 +66,18 @@ impl Permit<'_> {
     }
 
     /// Checks that the caller could write each of these itself.
-    pub fn define(self, members: &[Member]) -> Result<(), Box<Reply>> {
+    pub fn define(self, state: &State, members: &[Member]) -> Result<(), Box<Reply>> {
         members.iter().try_for_each(|member| {
             self.manage(member)?;
             match member {
                 Member::Service(app) => {
-                    allowed(authorization::define(self.caller, &app.spec, None))
+                    allowed(authorization::define(self.caller, state, &app.spec, None))
                 }
-                Member::Job(_) => Ok(()),
+                Member::Job(job) => allowed(shoal_serve_core::teams::may_demand(
+                    self.caller,
+                    state,
+                    &job.demands,
+                )),
             }
         })
     }

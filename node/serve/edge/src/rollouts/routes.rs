@@ -210,7 +210,7 @@ impl Call {
         if verb == RolloutVerb::Rollback {
             let unreadable = || conflict("cannot read the earlier version".to_owned(), "");
             target = rollout.target.read().ok_or_else(unreadable)?;
-            self.permit().define(&samples(&target)?)?;
+            self.permit().define(state, &samples(&target)?)?;
         }
         let name = target.name.clone();
         Ok((json(&rollout.describe(target)), Some((name, rollout))))

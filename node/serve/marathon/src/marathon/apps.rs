@@ -132,7 +132,7 @@ impl Call<'_> {
         let mut given = self.object()?;
         keep_extension(&mut given, None);
         let app = App::read_named(&given).map_err(|problem| refused(&problem))?;
-        self.may_define(&app.id, &app.spec, None)?;
+        self.may_define(&app.id, &app.spec).await?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
                 service: app.id.clone(),

@@ -130,7 +130,7 @@ impl Call<'_> {
             allowed(changes::may_change_service(
                 &self.api.policy,
                 self.caller,
-                services,
+                &view.state,
                 one,
             ))?;
         }

@@ -113,7 +113,7 @@ impl Call<'_> {
 
     async fn create_pod(&self) -> Outcome {
         let pod = read_pod(self.object()?, None)?;
-        self.may_define(&pod.id, &pod.spec, None)?;
+        self.may_define(&pod.id, &pod.spec).await?;
         let command = ServicesCommand::Change {
             changes: vec![ServiceChange {
                 service: pod.id.clone(),

@@ -68,15 +68,18 @@ impl Call<'_> {
         }
     }
 
-    /// Checks a new definition, which replaces `old`.
-    pub(super) fn may_define(
+    /// Checks the definition of a new service.
+    pub(super) async fn may_define(
         &self,
         id: &ServiceId,
         spec: &ServiceSpec,
-        old: Option<&ServiceSpec>,
     ) -> Result<(), Box<Reply>> {
         self.may(id, spec)?;
-        allowed(authorization::define(self.caller, spec, old))
+        if self.caller.prefix().is_none() {
+            return Ok(());
+        }
+        let view = self.view().await?;
+        allowed(authorization::define(self.caller, &view.state, spec, None))
     }
 
     /// Checks that the caller may cancel the deployments that a forced command cancels. They can span other services.

@@ -184,6 +184,14 @@ impl Call<'_> {
             ..Workload::of_user(user)
         }))?;
         allowed(demanded_role(&self.api.policy, self.caller, &demands))?;
+        if self.caller.prefix().is_some() && !demands.is_empty() {
+            let view = self.view().await?;
+            allowed(shoal_serve_core::teams::may_demand(
+                self.caller,
+                &view.state,
+                &demands,
+            ))?;
+        }
         let (name, count) = (Arc::clone(&spec.name), spec.count);
         let request = match secrets.is_empty() && demands.is_empty() {
             true => Request::CreateRun(Box::new(spec)),

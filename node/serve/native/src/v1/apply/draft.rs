@@ -145,7 +145,7 @@ impl Planner {
 
     fn add_job(&self, job: Job, draft: &mut Draft) -> Result<(), Refusal> {
         let (jobs, name) = (&self.view.state.jobs, job.name.to_string());
-        changes::may_write_job(&self.api.policy, &self.caller, jobs, &job)
+        changes::may_write_job(&self.api.policy, &self.caller, &self.view.state, &job)
             .map_err(about("job", &name))?;
         let old = jobs.job(&job.name);
         let outcome = Outcome::of(old.map(|old| is_same_job(&old.spec, &job.spec)));
@@ -171,6 +171,12 @@ impl Planner {
                 lanes::may_manage(&self.api, &self.caller, name, spec)
                     .map_err(about("lane", name))?;
             }
+            shoal_serve_core::teams::may_take_role(
+                &self.caller,
+                &self.view.state,
+                spec.role.as_str(),
+            )
+            .map_err(about("lane", name))?;
             let outcome = Outcome::of(old.map(|old| old.as_ref() == Some(&spec)));
             count += usize::from(outcome == Outcome::Created);
             if outcome == Outcome::Created && count > LANES {

@@ -134,7 +134,7 @@ impl Planner {
                 known: services.service(id).map(|row| row.version),
                 wanted: Wanted::Nothing,
             };
-            changes::may_change_service(&self.api.policy, &self.caller, services, &change)?;
+            changes::may_change_service(&self.api.policy, &self.caller, &self.view.state, &change)?;
             changes.extend(change.known.map(|_| change));
         }
         // The ledger takes each service once, and several files can name the same one.

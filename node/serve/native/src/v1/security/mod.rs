@@ -5,6 +5,7 @@ mod backups;
 mod cluster;
 mod join_tokens;
 mod secrets;
+mod teams;
 mod tokens;
 
 use http::StatusCode;
@@ -25,6 +26,7 @@ impl Call<'_> {
             SecurityRoute::Cluster(route) => self.cluster(route).await,
             SecurityRoute::JoinTokens(route) => self.join_tokens(route).await,
             SecurityRoute::Tokens(route) => self.tokens(route).await,
+            SecurityRoute::Teams(route) => self.teams(route).await,
             SecurityRoute::Secrets(route) => self.secrets(route).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,

@@ -2,6 +2,7 @@
 import { path, post } from "../../lib/api.js";
 import { mebibytes, number } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
+import { useResource } from "../../lib/live.js";
 import { can } from "../../lib/session.js";
 import { Action } from "../../ui/actions.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
@@ -68,6 +69,24 @@ function actionsOf(row) {
   `;
 }
 
+/** @type {Column<Api<"Team">>[]} */
+const TEAM_COLUMNS = [
+  { title: "Prefix", cell: (team) => team.prefix },
+  { title: "Roles", cell: (team) => team.roles.join(", ") },
+  { title: "Highest priority", cell: (team) => number(team.max_priority) },
+  { title: "Key-value bytes", cell: (team) => number(team.kv_bytes) + (team.kv_quota_bytes ? ` of ${number(team.kv_quota_bytes)}` : "") },
+];
+
+function Teams() {
+  /** @type {Resource<Api<"TeamList">>} */
+  const list = useResource("teams");
+  return list.data?.teams.length ? html`
+    <${Card} title="Teams" flush>
+      <${Table} label="Teams" columns=${TEAM_COLUMNS} rows=${list.data.teams} rowKey=${(/** @type {Api<"Team">} */ team) => team.prefix} />
+    <//>
+  ` : null;
+}
+
 export function Roles() {
   /** @type {Resource<Api<"RoleList">>} */
   const list = usePage("roles");
@@ -81,6 +100,7 @@ export function Roles() {
           <${Pager} total=${total} />
         `}<//>
       <//>
+      ${can("GET teams") && html`<${Teams} />`}
     <//>
   `;
 }

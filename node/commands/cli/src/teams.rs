@@ -1,0 +1,92 @@
+//! `shoal team`: binds a prefix to its roles, its highest priority and its share of the key-value store.
+
+use clap::Subcommand;
+use shoal_client::client::Client;
+use shoal_host::failure::Failure;
+use shoal_v1::teams::{LIST_PATH, Team, TeamChange, TeamList, path};
+use shoal_workload::model::Size;
+
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, optional, print_rows};
+use crate::response::{read, to_json};
+
+/// `shoal team`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum TeamCommand {
+    /// Create a team, or change the limits that you name.
+    Set {
+        /// The prefix of the team's tokens, such as /shop.
+        prefix: String,
+        /// The roles that the team may use, separated by commas. Tokens of other prefixes may not use them.
+        #[arg(long, value_delimiter = ',')]
+        roles: Option<Vec<String>>,
+        /// The highest priority of its services. A new team has 0.
+        #[arg(long, value_name = "N")]
+        max_priority: Option<u32>,
+        /// Its share of the key-value store, such as 8MiB, or `unlimited`.
+        #[arg(long, value_name = "SIZE", value_parser = quota)]
+        kv_quota: Option<u64>,
+    },
+    /// List the teams, with their use of the key-value store.
+    List,
+    /// Remove the limits of a team. Its tokens, workloads and keys stay.
+    Remove {
+        /// The team's prefix.
+        prefix: String,
+    },
+}
+
+fn quota(text: &str) -> Result<u64, String> {
+    if text == "unlimited" {
+        return Ok(0);
+    }
+    let Size(mebibytes) = serde_json::from_value(text.into()).map_err(|why| why.to_string())?;
+    Ok(((mebibytes * f64::from(1 << 20)) as u64).max(1))
+}
+
+const COLUMNS: [ColumnOf<Team>; 5] = [
+    ColumnOf::new("PREFIX", |row| row.prefix.clone()),
+    ColumnOf::new("ROLES", |row| {
+        optional((!row.roles.is_empty()).then(|| row.roles.join(",")))
+    }),
+    ColumnOf::new("MAX PRIORITY", |row| row.max_priority.to_string()),
+    ColumnOf::new("KV BYTES", |row| row.kv_bytes.to_string()),
+    ColumnOf::new("KV QUOTA", |row| optional(row.kv_quota_bytes)),
+];
+
+/// Runs `shoal team`.
+///
+/// # Errors
+/// The API refuses.
+pub fn run(client: &Client, form: OutputForm, command: &TeamCommand) -> Result<(), Failure> {
+    match command.clone() {
+        TeamCommand::Set {
+            prefix,
+            roles,
+            max_priority,
+            kv_quota,
+        } => {
+            let roles = roles.map(|all| all.into_iter().filter(|it| !it.is_empty()).collect());
+            let change = to_json(&TeamChange {
+                roles,
+                max_priority,
+                kv_quota_bytes: kv_quota,
+            });
+            let document = client.send("POST", &path(&prefix, "set"), Some(&change))?;
+            print_rows(form, &document, &[read(&document)?], &COLUMNS)
+        }
+        TeamCommand::List => {
+            let document = client.get(LIST_PATH)?;
+            let TeamList { teams } = read(&document)?;
+            print_rows(form, &document, &teams, &COLUMNS)
+        }
+        TeamCommand::Remove { prefix } => {
+            let document = client.send("POST", &path(&prefix, "remove"), None)?;
+            confirm(
+                form,
+                &document,
+                &format!("removed the limits of {prefix}\n"),
+            )
+        }
+    }
+}

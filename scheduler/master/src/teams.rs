@@ -1,0 +1,58 @@
+//! The record that binds a prefix to its roles, its highest priority and its share of the key-value store.
+
+use std::collections::BTreeSet;
+
+use shoal_api::FormatLevel;
+pub use shoal_kv::limits::SHARE_DEPTH;
+use shoal_kv::{Share, Write, path};
+use shoal_ledger::records::{Record, Records};
+
+/// The first level at which every master enforces teams.
+pub const LEVEL: FormatLevel = FormatLevel(3);
+
+/// The limits of a team. The name of the record is its prefix, such as `/shop`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TeamRecord {
+    /// Its roles. Each includes the roles below it.
+    #[prost(string, repeated, tag = "1")]
+    pub roles: Vec<String>,
+    /// The highest priority of its services.
+    #[prost(uint32, tag = "2")]
+    pub max_priority: u32,
+    /// The size limit of its subtree in the store, in bytes.
+    #[prost(uint64, optional, tag = "3")]
+    pub kv_quota: Option<u64>,
+}
+
+impl Record for TeamRecord {
+    const KIND: u32 = 22;
+}
+
+impl TeamRecord {
+    /// The team with the longest prefix that covers a path.
+    pub fn of(records: &Records, path: &str) -> Option<TeamRecord> {
+        path::prefixes(path).filter_map(|it| records.get(it)).last()
+    }
+
+    /// Whether a role is one of its roles, or below one.
+    pub fn has_role(&self, role: &str) -> bool {
+        let mut rests = self.roles.iter().filter_map(|own| role.strip_prefix(own));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+}
+
+/// The size limits that apply to a write.
+pub(crate) fn shares(records: &Records, write: &Write) -> Vec<Share> {
+    if records.list::<TeamRecord>().next().is_none() {
+        return Vec::new();
+    }
+    let operations = write.transactions.iter().flat_map(|it| &it.operations);
+    let prefixes: BTreeSet<&str> = operations.flat_map(|it| path::prefixes(&it.path)).collect();
+    let share = |path: &str| {
+        Some(Share {
+            quota: records.get::<TeamRecord>(path)?.kv_quota?,
+            path: path.to_owned(),
+        })
+    };
+    prefixes.into_iter().filter_map(share).collect()
+}
