@@ -221,3 +221,5 @@ pub const REDACTED_LINE_BYTES: usize = 4;
 
 /// The device nodes of one container. A task that requests more fails. Ours.
 pub const TASK_DEVICES: usize = 4096;
+/// Volumes that an agent remembers after they went to its trash. More: it forgets the oldest.
+pub const VOLUME_TOMBSTONES: usize = 10_000;

@@ -73,6 +73,7 @@ mod store;
 mod task_connection;
 mod templates;
 pub mod tokens;
+mod tombstones;
 pub mod trash;
 mod turns;
 mod usage;

@@ -65,6 +65,7 @@ impl VolumeTrash {
         let folders = self.sandboxes.folders.lock();
         let held = folders.unwrap_or_else(PoisonError::into_inner);
         if directory.try_exists()? {
+            super::tombstones::record(&self.sandboxes.root, &directory)?;
             let id = self
                 .store_for(volume)
                 .put(&directory, entry(volume, Reason::Removed))?;
@@ -382,6 +383,42 @@ mod tests {
         assert_eq!(trash.store.list().unwrap().len(), 1);
         install(&still_unused, TaskState::Killed).unwrap();
         assert!(!trash.directory(&still_unused).unwrap().exists());
+    }
+
+    #[test]
+    fn a_discarded_volume_is_never_created_again_empty() {
+        let home = tempfile::tempdir().unwrap();
+        let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::from_secs(60));
+        let [old, new] = [1, 2].map(|created| OwnedVolume {
+            terms: volume("data", created)
+                .iter()
+                .next()
+                .unwrap()
+                .terms
+                .clone()
+                .unwrap(),
+            owner: VolumeOwner::default(),
+        });
+        let launch = |volume| {
+            trash
+                .sandboxes
+                .make_volume(&trash.directory(volume).unwrap(), None)
+        };
+        launch(&old).unwrap();
+        trash.discard(&old).unwrap();
+        assert!(
+            launch(&old)
+                .unwrap_err()
+                .to_string()
+                .contains("moved or removed")
+        );
+        launch(&new).unwrap();
+
+        let entry = Source::<io::Empty>::Entry(trash.store.list().unwrap().remove(0).id);
+        trash
+            .restore(entry, &old, || view(volume("data", 1), TaskState::Failed))
+            .unwrap();
+        launch(&old).unwrap();
     }
 
     #[test]

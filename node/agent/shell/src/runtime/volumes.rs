@@ -198,6 +198,7 @@ impl Sandboxes {
         if folder.is_dir() {
             return Ok(());
         }
+        super::tombstones::check(&self.root, folder)?;
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o755);
         builder.create(folder)?;
