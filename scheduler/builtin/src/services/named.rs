@@ -30,6 +30,9 @@ struct NamedVolumeRow {
     users: Vec<String>,
     #[prost(bool, tag = "5")]
     was_moved: bool,
+    /// The `created` of its first copy.
+    #[prost(uint64, tag = "6")]
+    origin: u64,
 }
 
 impl NamedVolumeRow {
@@ -76,6 +79,11 @@ impl NamedVolumes {
             .is_some_and(|row| row.0.was_moved)
     }
 
+    /// Distinguishes a volume from earlier ones of the same name. A move or a restore keeps it.
+    pub fn origin(&self, name: &str) -> Option<u64> {
+        self.rows.get(&name.to_owned()).map(|row| row.0.origin)
+    }
+
     /// Whether the cluster has reached its limit.
     pub fn is_full(&self) -> bool {
         self.rows.len() >= NAMED_VOLUMES
@@ -105,6 +113,7 @@ impl NamedVolumes {
                 created,
                 is_locked: false,
                 was_moved: false,
+                origin: created,
                 users,
             };
             self.rows.insert(name.to_owned(), Proto(row));

@@ -60,6 +60,9 @@ pub struct Part {
     pub index: Option<u32>,
     #[prost(string, repeated, tag = "5")]
     pub users: Vec<String>,
+    /// Distinguishes a named volume from earlier and later ones of the same name.
+    #[prost(uint64, optional, tag = "6")]
+    pub origin: Option<u64>,
 }
 
 /// Why the latest scheduled snapshot failed, named by the key of its [`Subject`].
@@ -85,6 +88,7 @@ impl Part {
             name: volume.owner.service.clone(),
             index: volume.owner.index,
             users: volume.owner.users.clone(),
+            origin: None,
         }
     }
 
@@ -109,6 +113,13 @@ impl SnapshotRecord {
     /// Whether it has the volumes of a subject.
     pub fn covers(&self, subject: &Subject) -> bool {
         self.subjects().any(|it| it == *subject)
+    }
+
+    /// Whether it has a copy of the same volume, and not only of one with the same name.
+    pub(super) fn has_copy_of(&self, part: &Part) -> bool {
+        self.parts
+            .iter()
+            .any(|it| it.subject == part.subject && it.origin == part.origin)
     }
 
     /// The agent that stores it.
@@ -158,7 +169,7 @@ pub(super) fn expired(
     new: &SnapshotRecord,
     keep: u32,
 ) -> Vec<SnapshotRecord> {
-    older.retain(|old| old.subjects().all(|it| new.covers(&it)));
+    older.retain(|old| old.parts.iter().all(|it| new.has_copy_of(it)));
     older.truncate((older.len() + 1).saturating_sub(keep as usize));
     older
 }
@@ -217,6 +228,13 @@ mod tests {
             parts: names.iter().map(part).collect(),
             ..SnapshotRecord::default()
         }
+    }
+
+    #[test]
+    fn retention_spares_the_snapshots_of_an_earlier_volume_of_the_same_name() {
+        let mut new = snapshot("2", &["/a"]);
+        new.parts[0].origin = Some(7);
+        assert_eq!(expired(vec![snapshot("1", &["/a"])], &new, 1), []);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
+use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentId, FormatLevel};
 use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::{FREEZE, Snapshot};
@@ -111,16 +112,22 @@ fn is_removable(state: &State, record: &SnapshotRecord) -> bool {
 /// Whether one of its volumes has neither its original nor another snapshot on a connected agent.
 fn is_only_copy(state: &State, record: &SnapshotRecord) -> bool {
     let all = SnapshotRecord::all(state);
-    record.subjects().any(|subject| {
-        let others = all
-            .iter()
-            .filter(|it| it.id != record.id && it.covers(&subject));
-        let original = select::name_of(state, &subject).and(state.services.agent_of(&subject));
-        !others
-            .map(SnapshotRecord::agent)
-            .chain(original)
-            .any(|it| state.has_session(it))
-    })
+    record
+        .parts
+        .iter()
+        .zip(record.subjects())
+        .any(|(part, subject)| {
+            let others = all
+                .iter()
+                .filter(|it| it.id != record.id && it.has_copy_of(part));
+            let original = select::name_of(state, &subject).and(state.services.agent_of(&subject));
+            !others
+                .map(SnapshotRecord::agent)
+                .chain(
+                    original.filter(|_| state.services.named.origin(&part.subject) == part.origin),
+                )
+                .any(|it| state.has_session(it))
+        })
 }
 
 /// Takes and records a snapshot of a subject and of all that move with it, and deletes those that it replaces.
@@ -136,13 +143,7 @@ async fn take_uncounted(copier: &Copier, subject: &Subject) -> Result<VolumeSnap
         select::settled_agent(&state, subject)?,
         state.moves_with(subject),
     );
-    let (mut parts, mut volumes) = (Vec::new(), Vec::new());
-    for one in &group {
-        for volume in state.services.volumes_of(one, &state.fleet()) {
-            parts.push(Part::of(one, &volume));
-            volumes.push(volume);
-        }
-    }
+    let (parts, volumes) = contents(&state, &group);
     let (keep, all) = (kept(&state, &group), SnapshotRecord::all(&state));
     let own = Vec::from_iter(all.iter().filter(|it| it.covers(subject)));
     if all.len() >= VOLUME_SNAPSHOTS && own.len() < keep as usize {
@@ -198,6 +199,22 @@ async fn take_uncounted(copier: &Copier, subject: &Subject) -> Result<VolumeSnap
         "took a snapshot of volumes"
     );
     Ok(new.describe(&state))
+}
+
+/// The volumes of a group, and their descriptions in a snapshot.
+fn contents(state: &State, group: &BTreeSet<Subject>) -> (Vec<Part>, Vec<OwnedVolume>) {
+    let (mut parts, mut volumes) = (Vec::new(), Vec::new());
+    for one in group {
+        for volume in state.services.volumes_of(one, &state.fleet()) {
+            let origin = state.services.named.origin(&one.key());
+            parts.push(Part {
+                origin,
+                ..Part::of(one, &volume)
+            });
+            volumes.push(volume);
+        }
+    }
+    (parts, volumes)
 }
 
 /// The highest `snapshots.keep` of the services that mount these volumes.
