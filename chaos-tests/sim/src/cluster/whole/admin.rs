@@ -16,6 +16,7 @@ use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::{Record, Transaction};
+use shoal_master::teams::{self, TeamRecord};
 use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
 use shoal_offers::{AgentOrder, QuotaChange};
 
@@ -48,6 +49,14 @@ pub(in crate::cluster) fn secret() -> Secret {
     Secret {
         name: Arc::from(SECRET),
         place: SecretPlace::Variable(Arc::from("PASSWORD")),
+    }
+}
+
+/// The team that owns the lock of the ZooKeeper clients. With a share of 0, they cannot create it.
+fn team(state: &State) -> TeamRecord {
+    TeamRecord {
+        kv_quota: Some(state.records.revision() % 3 * 4096),
+        ..TeamRecord::default()
     }
 }
 
@@ -198,6 +207,10 @@ impl Cluster {
             13 => {
                 let (service, _) = state.services.services().nth(dice.below(4) as usize)?;
                 Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))
+            }
+            14 if features.has(Feature::Store) && state.level() >= teams::LEVEL => {
+                records.put("/lock", &team(state));
+                Request::ChangeRecords(records)
             }
             _ => return None,
         })
