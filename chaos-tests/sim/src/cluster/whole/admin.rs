@@ -32,6 +32,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const SECRET: &str = "/db";
 /// The lane that names no site.
 const LANE: &str = "anywhere";
+const TEAM: &str = "/lock";
 
 /// A stand-in for an encrypted secret. Apply does not interpret records.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -84,6 +85,7 @@ impl Cluster {
         self.move_volumes();
         let mut requests = self.removals();
         requests.extend(self.teardowns());
+        requests.extend(self.remove_team());
         requests.extend(self.remove_volumes());
         requests.extend(self.operate_gates());
         requests.extend(self.maintain_jobs());
@@ -209,11 +211,22 @@ impl Cluster {
                 Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))
             }
             14 if features.has(Feature::Store) && state.level() >= teams::LEVEL => {
-                records.put("/lock", &team(state));
+                records.put(TEAM, &team(state));
                 Request::ChangeRecords(records)
             }
             _ => return None,
         })
+    }
+
+    /// A full share is a fault, so it ends with the others.
+    fn remove_team(&self) -> Option<Request> {
+        self.whole
+            .as_ref()
+            .filter(|it| it.phase != Phase::Operating)?;
+        self.newest.1.records.get::<TeamRecord>(TEAM)?;
+        let mut records = Transaction::new(&self.newest.1.records);
+        records.delete::<TeamRecord>(TEAM);
+        Some(Request::ChangeRecords(records))
     }
 
     /// After the faults, removes the work that need not converge, and at last the lane.
