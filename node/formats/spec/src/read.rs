@@ -203,7 +203,10 @@ impl File<'_> {
         };
         let inlined = match &mut spec {
             Workload::Service(service) => self.inline_service(service),
-            Workload::Job(job) => self.inline(&[], &mut job.templates),
+            Workload::Job(job) => {
+                prerequisites::normalize(job);
+                self.inline(&[], &mut job.templates)
+            }
             Workload::Lane(_) => Ok(()),
         };
         let checked = inlined

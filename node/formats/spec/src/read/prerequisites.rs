@@ -7,6 +7,13 @@ use shoal_workload::Workload;
 use super::Object;
 use crate::apply::{dependencies, dependency_path};
 
+/// Spells the paths in a job's `depends_on` as job names, which have an underscore for each slash.
+pub(super) fn normalize(job: &mut crate::model::Job) {
+    for name in &mut job.depends_on {
+        *name = name.trim_start_matches('/').replace('/', "_");
+    }
+}
+
 /// Moves those services to the `depends_on` of each service that needs the job. The ledger runs a job after the other
 /// dependencies of such a service. A name that is both a job and a service keeps its usual meaning.
 pub(super) fn hoist(objects: &mut [Object]) {

@@ -218,7 +218,7 @@ fn a_verbatim_source_keeps_its_references() {
 #[test]
 fn a_service_inherits_the_services_that_its_jobs_depend_on() {
     let text = "service.'shop/db' = { command = 'x' }\n\
-                job.shop_migrate = { command = 'x', depends_on = ['shop_db'] }\n\
+                job.shop_migrate = { command = 'x', depends_on = ['shop/db'] }\n\
                 job.seed = { command = 'x', depends_on = ['shop_migrate'] }\n\
                 service.web = { command = 'x', depends_on = ['seed'] }";
     let all = objects(text, &[]);
