@@ -137,7 +137,10 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
         column("PATH", |row| row.path.clone()),
         column("SHARED", |row| row.shared.to_string()),
     ];
-    let document = json!({ "volumes": document["volumes"], "named_volumes": named });
+    let mut document = json!({ "volumes": document["volumes"] });
+    if !named.is_empty() {
+        document["named_volumes"] = json!(named);
+    }
     let sized = sized.unwrap_or_default();
     let mut tables =
         Vec::from_iter((!sized.is_empty() || named.is_empty()).then(|| table(&sized, &columns)));
