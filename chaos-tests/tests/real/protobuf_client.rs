@@ -138,10 +138,19 @@ impl Framework {
             }
             match event["type"].as_str() {
                 Some("OFFERS") => self.offers.push_back(event["offers"].clone()),
+                // An agent that moves to its preferred master loses its offers.
+                Some("RESCIND") if self.drop_offer(&event["rescind"]["offer_id"]) => {}
                 Some("HEARTBEAT") if beats < BEATS => beats += 1,
                 _ => panic!("{event} for {kind}"),
             }
         }
+    }
+
+    /// Drops an offer that the test has not seen yet. Returns false if there is none with this id.
+    fn drop_offer(&mut self, id: &Value) -> bool {
+        let before = self.offers.len();
+        self.offers.retain(|it| it["offers"][0]["id"] != *id);
+        self.offers.len() < before
     }
 
     /// The next status update, which is of that task and state; acknowledged if it has to be.
