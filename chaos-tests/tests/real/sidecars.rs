@@ -51,9 +51,8 @@ fn a_system_service_keeps_its_volumes_when_a_sidecar_comes_and_goes() {
     apply(SERVICE);
     until_started(1);
     fs::write(&file, format!("{SERVICE}{SIDECAR}sidecars.web.cpus = 900")).unwrap();
-    let plan = cluster.output(&["plan", file.to_str().unwrap()]);
-    let plan = String::from_utf8_lossy(&plan.stderr);
-    assert!(plan.contains("lacks cpus:"), "{plan}");
+    let plan = said(&cluster.output(&["plan", file.to_str().unwrap()]));
+    assert!(plan.contains("needs 900 CPUs"), "{plan}");
     // Both agents are on this host, so the two sidecars can bind the port only in separate networks.
     apply(&format!("{SERVICE}{SIDECAR}"));
     until_started(2);

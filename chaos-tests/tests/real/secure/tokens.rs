@@ -143,8 +143,8 @@ fn a_team_keeps_to_its_roles_its_priority_and_its_share_of_the_store() {
     cluster.run(&words("team set /shop --roles=shop --max-priority=10"));
     cluster.run(&words("team set /shop --kv-quota=1KiB"));
     apply(web, "role = 'banking'", "use one of its roles (shop)");
-    apply(web, "priority = 11", "above 10");
-    apply(web, "role = 'shop'\npriority = 10\ninstances = 0", "");
+    apply(web, "priority.level = 11", "above 10");
+    apply(web, "role = 'shop'\npriority.level = 10\ninstances = 0", "");
     expect(&words("stop /shop/old"), "");
     let listed = said(&as_ci(&cluster, &words("team list")));
     assert!(
