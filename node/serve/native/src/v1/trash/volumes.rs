@@ -128,4 +128,3 @@ fn home(
     };
     Err(problem(StatusCode::NOT_FOUND, why, &hint))
 }
-
