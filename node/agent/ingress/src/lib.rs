@@ -1,0 +1,1 @@
+//! The HTTP and HTTPS reverse proxy of the ingress.

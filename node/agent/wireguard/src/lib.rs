@@ -1,0 +1,1 @@
+//! WireGuard tunnels between agents, in the kernel or in user space.

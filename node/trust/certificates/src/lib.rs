@@ -1,0 +1,1 @@
+//! Certificates of the ingress, from ACME, a secret or a private CA.
