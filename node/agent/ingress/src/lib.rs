@@ -1,1 +1,25 @@
 //! The HTTP and HTTPS reverse proxy of the ingress.
+//!
+//! [`Ingress`] owns the listeners. `connection` serves one client, `forward` one request, and `backend` pools the
+//! connections to one instance. This crate knows nothing of the cluster: it serves a [`config::Config`].
+
+mod backend;
+mod certificates;
+pub mod config;
+mod connection;
+mod counters;
+mod download;
+mod forward;
+mod headers;
+mod ingress;
+pub mod limits;
+mod refusal;
+mod table;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod watchdog;
+
+pub use backend::{Dial, dial_directly};
+pub use counters::{CLASSES, REASONS};
+pub use ingress::Ingress;

@@ -1,0 +1,148 @@
+//! The HTTP/1.1 connections to one instance.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::limits;
+use crate::upload::Upload;
+
+type Dialing = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
+/// Opens a connection to an instance, whose address may be in another network namespace.
+pub type Dial = fn(SocketAddr) -> Dialing;
+
+/// Connects from the namespace of this process.
+pub fn dial_directly(address: SocketAddr) -> Dialing {
+    Box::pin(TcpStream::connect(address))
+}
+
+/// Disables Nagle's algorithm and enables keepalive. Accepted sockets inherit both from their listener.
+pub(crate) fn tune(socket: SockRef<'_>) -> io::Result<()> {
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(limits::INGRESS_KEEPALIVE))
+}
+
+/// One instance. Dropping it closes its idle connections.
+#[derive(Debug)]
+pub(crate) struct Backend {
+    address: String,
+    pool: Mutex<Pool>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    /// Oldest first, each with the time of its return.
+    idle: Vec<(SendRequest<Upload>, Instant)>,
+    is_swept: bool,
+    /// When the instance last failed to accept a connection.
+    failed: Option<Instant>,
+}
+
+impl Backend {
+    pub fn new(address: String) -> Arc<Backend> {
+        let pool = Mutex::default();
+        Arc::new(Backend { address, pool })
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        (self.pool().failed).is_some_and(|at| at.elapsed() < limits::INGRESS_SUSPENSION)
+    }
+
+    /// Takes the idle connection that was used last.
+    pub fn reuse(&self) -> Option<SendRequest<Upload>> {
+        let mut pool = self.pool();
+        let Some(at) = pool.idle.iter().rposition(|(it, _)| it.is_ready()) else {
+            pool.idle.retain(|(sender, _)| !sender.is_closed());
+            return None;
+        };
+        let (sender, since) = pool.idle.remove(at);
+        (since.elapsed() < limits::INGRESS_POOL_IDLE).then_some(sender)
+    }
+
+    /// Opens a connection, which holds `slot` until it closes or is upgraded. A failure suspends the instance.
+    pub async fn connect(
+        &self,
+        dial: Dial,
+        slot: OwnedSemaphorePermit,
+    ) -> Option<SendRequest<Upload>> {
+        let stream = timeout(limits::INGRESS_CONNECT, self.open(dial)).await;
+        let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let failed = stream.is_err().then(Instant::now);
+        let previous = std::mem::replace(&mut self.pool().failed, failed);
+        if let (Err(error), None) = (&stream, previous) {
+            tracing::warn!(address = self.address, %error, "the ingress cannot connect to an instance");
+        }
+        let mut builder = Builder::new();
+        builder.max_buf_size(limits::INGRESS_BUFFER_BYTES);
+        let (sender, connection) = builder.handshake(TokioIo::new(stream.ok()?)).await.ok()?;
+        tokio::spawn(async move {
+            let _reported_to_the_request = connection.with_upgrades().await;
+            drop(slot);
+        });
+        Some(sender)
+    }
+
+    async fn open(&self, dial: Dial) -> io::Result<TcpStream> {
+        let mut last = io::ErrorKind::NotFound.into();
+        for address in lookup_host(&self.address).await? {
+            match dial(address).await {
+                Ok(stream) => return tune(SockRef::from(&stream)).map(|()| stream),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A connection in use. Dropping it returns it to the pool; after an incomplete exchange it never becomes ready there.
+#[derive(Debug)]
+pub(crate) struct Lease(Arc<Backend>, Option<SendRequest<Upload>>);
+
+impl Lease {
+    pub fn new(backend: Arc<Backend>, sender: SendRequest<Upload>) -> Lease {
+        Lease(backend, Some(sender))
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Some(sender) = self.1.take().filter(|it| !it.is_closed()) else {
+            return;
+        };
+        let mut pool = self.0.pool();
+        if pool.idle.len() < limits::INGRESS_POOL {
+            pool.idle.push((sender, Instant::now()));
+        }
+        if !std::mem::replace(&mut pool.is_swept, true) {
+            tokio::spawn(sweep(Arc::downgrade(&self.0)));
+        }
+    }
+}
+
+/// Closes expired connections until the pool is empty.
+async fn sweep(backend: Weak<Backend>) {
+    loop {
+        sleep(limits::INGRESS_POOL_IDLE).await;
+        let Some(backend) = backend.upgrade() else {
+            return;
+        };
+        let mut pool = backend.pool();
+        (pool.idle).retain(|(_, since)| since.elapsed() < limits::INGRESS_POOL_IDLE);
+        if pool.idle.is_empty() {
+            pool.is_swept = false;
+            return;
+        }
+    }
+}

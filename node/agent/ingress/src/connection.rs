@@ -1,0 +1,81 @@
+//! Serves one client connection: TLS, the version of HTTP, time limits and draining.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::counters::Reason;
+use crate::forward::Client;
+use crate::limits;
+use crate::watchdog::{Verdict, Watchdog};
+
+pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: TlsAcceptor) {
+    let Ok(Ok(stream)) = timeout(limits::INGRESS_FIRST_REQUEST, acceptor.accept(stream)).await
+    else {
+        return client.shared.counters.error(Reason::Handshake);
+    };
+    if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
+        return serve_http1(client, stream).await;
+    }
+    let own = Arc::clone(&client);
+    let service = service_fn(move |request| Box::pin(Arc::clone(&own).answer(request)));
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .max_concurrent_streams(limits::INGRESS_STREAMS)
+        .max_header_list_size(limits::INGRESS_HEADER_BYTES as u32)
+        .max_send_buf_size(limits::INGRESS_BUFFER_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    supervise(&client, pin!(connection), |it, _| it.graceful_shutdown()).await;
+}
+
+pub(crate) async fn serve_http1(
+    client: Arc<Client>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) {
+    let own = Arc::clone(&client);
+    let service = service_fn(move |request| Arc::clone(&own).answer(request));
+    let connection = http1::Builder::new()
+        .header_read_timeout(None)
+        .max_header_size(limits::INGRESS_HEADER_BYTES)
+        .max_buf_size(limits::INGRESS_BUFFER_BYTES)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    supervise(&client, pin!(connection), |connection, verdict| {
+        // An active client may have a request under way. Its next response has `Connection: close`.
+        if verdict != Verdict::Active {
+            connection.graceful_shutdown();
+        }
+    })
+    .await;
+}
+
+/// Drives a connection until it ends or expires. Calls `close` at each tick at which it should end gracefully.
+async fn supervise<C: Future<Output = hyper::Result<()>>>(
+    client: &Client,
+    mut connection: Pin<&mut C>,
+    close: impl Fn(Pin<&mut C>, Verdict),
+) {
+    let mut watchdog = Watchdog::new();
+    loop {
+        if let Ok(result) = timeout(limits::INGRESS_TICK, &mut connection).await {
+            if result.is_err_and(|error| error.is_parse()) {
+                client.shared.counters.error(Reason::BadRequest);
+            }
+            return;
+        }
+        let verdict = watchdog.tick(&client.activity);
+        if verdict == Verdict::Expired {
+            return client.shared.counters.error(Reason::BadRequest);
+        }
+        if verdict == Verdict::Expiring || client.is_draining.load(Relaxed) {
+            close(connection.as_mut(), verdict);
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The listeners of an ingress, and changes of its configuration.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+use crate::backend::{Dial, tune};
+use crate::config::{Certificate, Config, Problem, Status};
+use crate::counters::{Counters, Reason};
+use crate::forward::{Client, Shared};
+use crate::headers::{Peer, Scheme};
+use crate::table::Table;
+use crate::{connection, limits};
+
+/// A reverse proxy. Its methods must be called inside a Tokio runtime.
+#[derive(Debug)]
+pub struct Ingress {
+    shared: Arc<Shared>,
+    max_connections: usize,
+    listeners: BTreeMap<(String, Scheme), Listener>,
+    listener_problems: Vec<Problem>,
+    /// Routes change far more often than certificates, which are slow to parse.
+    certificates: Vec<Certificate>,
+    certificate_problems: Vec<Problem>,
+}
+
+/// Dropping it closes the socket and drains its connections.
+#[derive(Debug)]
+struct Listener {
+    socket: Arc<TcpListener>,
+    accepting: JoinHandle<()>,
+    is_draining: Arc<AtomicBool>,
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.accepting.abort();
+        self.is_draining.store(true, Relaxed);
+    }
+}
+
+impl Ingress {
+    /// An ingress without listeners. It serves `max_connections` clients, and opens as many connections to instances.
+    pub fn new(max_connections: usize, dial: Dial) -> Ingress {
+        Ingress {
+            shared: Arc::new(Shared {
+                table: RwLock::default(),
+                certificates: Arc::default(),
+                counters: Counters::default(),
+                client_slots: Arc::new(Semaphore::new(max_connections)),
+                backend_slots: Arc::new(Semaphore::new(max_connections)),
+                dial,
+            }),
+            max_connections,
+            listeners: BTreeMap::new(),
+            listener_problems: Vec::new(),
+            certificates: Vec::new(),
+            certificate_problems: Vec::new(),
+        }
+    }
+
+    /// Switches to a configuration without interrupting any request. It takes listening sockets from `inherited`,
+    /// the result of a predecessor's [`Ingress::hand_over`], before it binds new ones.
+    pub fn apply(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
+        if self.certificates != config.certificates {
+            self.certificate_problems = self.shared.certificates.set(&config.certificates);
+            self.certificates.clone_from(&config.certificates);
+        }
+        let table = Arc::new(Table::new(config, &self.shared.table()));
+        *(self.shared.table.write()).unwrap_or_else(PoisonError::into_inner) = table;
+
+        let mut old = std::mem::take(&mut self.listeners);
+        self.listener_problems.clear();
+        let http = config.http.iter().map(|it| (it.clone(), Scheme::Http));
+        for key in http.chain(config.https.iter().map(|it| (it.clone(), Scheme::Https))) {
+            let (address, scheme) = &key;
+            let open =
+                || listen(address, inherited.remove(address)).map(|it| self.start(it, *scheme));
+            match old.remove(&key).map_or_else(open, Ok) {
+                Ok(listener) => drop(self.listeners.insert(key, listener)),
+                Err(error) => self.listener_problems.push(explain(address, &error)),
+            }
+        }
+    }
+
+    /// Whether a port could not be bound. Each [`Ingress::apply`] tries again.
+    pub fn needs_retry(&self) -> bool {
+        !self.listener_problems.is_empty()
+    }
+
+    /// Stops accepting, and returns the listening sockets by address. Connections close after their open requests.
+    pub fn hand_over(&mut self) -> BTreeMap<String, OwnedFd> {
+        let listeners = std::mem::take(&mut self.listeners).into_iter();
+        let sockets = listeners.filter_map(|((address, _), listener)| {
+            Some((address, listener.socket.as_fd().try_clone_to_owned().ok()?))
+        });
+        sockets.collect()
+    }
+
+    /// Its problems and counters.
+    pub fn status(&self) -> Status {
+        let open = self.max_connections - self.shared.client_slots.available_permits();
+        Status {
+            problems: [&self.listener_problems[..], &self.certificate_problems].concat(),
+            open_connections: open as u64,
+            ..self.shared.counters.status()
+        }
+    }
+
+    fn start(&self, socket: TcpListener, scheme: Scheme) -> Listener {
+        let (socket, is_draining) = (Arc::new(socket), Arc::default());
+        let shared = Arc::clone(&self.shared);
+        let accepting = accept(
+            Arc::clone(&socket),
+            scheme,
+            shared,
+            Arc::clone(&is_draining),
+        );
+        Listener {
+            socket,
+            accepting: tokio::spawn(accepting),
+            is_draining,
+        }
+    }
+}
+
+fn listen(address: &str, inherited: Option<OwnedFd>) -> io::Result<TcpListener> {
+    if let Some(socket) = inherited.map(std::net::TcpListener::from) {
+        socket.set_nonblocking(true)?;
+        return TcpListener::from_std(socket);
+    }
+    let address = address.parse().map_err(io::Error::other)?;
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4(),
+        SocketAddr::V6(_) => TcpSocket::new_v6(),
+    }?;
+    socket.set_reuseaddr(true)?;
+    tune(SockRef::from(&socket))?;
+    socket.bind(address)?;
+    socket.listen(limits::INGRESS_BACKLOG)
+}
+
+fn explain(address: &str, error: &io::Error) -> Problem {
+    Problem {
+        port: address.parse().map_or(0, |it: SocketAddr| it.port().into()),
+        error: match error.kind() {
+            io::ErrorKind::AddrInUse => format!("{address} is already in use"),
+            io::ErrorKind::PermissionDenied => {
+                format!("listening on {address} needs root or CAP_NET_BIND_SERVICE")
+            }
+            _ => format!("cannot listen on {address}: {error}"),
+        },
+    }
+}
+
+async fn accept(
+    socket: Arc<TcpListener>,
+    scheme: Scheme,
+    shared: Arc<Shared>,
+    is_draining: Arc<AtomicBool>,
+) {
+    let acceptor = Arc::clone(&shared.certificates).acceptor();
+    loop {
+        let (stream, from) = match socket.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "the ingress cannot accept a connection");
+                tokio::time::sleep(limits::INGRESS_ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let Ok(slot) = Arc::clone(&shared.client_slots).try_acquire_owned() else {
+            shared.counters.error(Reason::Overload);
+            continue;
+        };
+        let client = Arc::new(Client {
+            shared: Arc::clone(&shared),
+            peer: Peer::new(from.ip(), scheme),
+            activity: Arc::default(),
+            is_draining: Arc::clone(&is_draining),
+            _slot: slot,
+        });
+        match scheme {
+            Scheme::Http => tokio::spawn(connection::serve_http1(client, stream)),
+            Scheme::Https => tokio::spawn(connection::serve_tls(client, stream, acceptor.clone())),
+        };
+    }
+}

@@ -1,0 +1,51 @@
+//! The limits of this crate, each with what happens when it is reached.
+
+use std::time::Duration;
+
+/// Open client connections. More: closed and counted. Connections to instances have the same limit. More: 503.
+pub const INGRESS_CONNECTIONS: usize = 16_384;
+/// Connections that the kernel queues for one port. More: the client's handshake is delayed.
+pub const INGRESS_BACKLOG: u32 = 4096;
+/// The pause after a listener fails to accept a connection.
+pub const INGRESS_ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Concurrent requests on one HTTP/2 connection. More: the stream is refused.
+pub const INGRESS_STREAMS: u32 = 100;
+/// Bytes in the request line and the headers. More: 431.
+pub const INGRESS_HEADER_BYTES: usize = 32 * 1024;
+/// Bytes buffered in each direction of a request. Full: the sender waits.
+pub const INGRESS_BUFFER_BYTES: usize = 64 * 1024;
+/// Bytes in a request body, by default. More: 413.
+pub const INGRESS_BODY_BYTES: u64 = 1024 * 1024 * 1024;
+/// The bytes per second that a request body must average.
+pub const INGRESS_BODY_RATE_BYTES: u32 = 1024;
+/// How far a request body may fall behind that rate. Further: 408.
+pub const INGRESS_BODY_LAG: Duration = Duration::from_secs(30);
+/// How long a client may take for the TLS handshake, and then for its first request's headers. Longer: closed.
+pub const INGRESS_FIRST_REQUEST: Duration = Duration::from_secs(10);
+/// How long a client may take to send its next request's headers, or to read more of a response. Longer: closed.
+pub const INGRESS_IDLE: Duration = Duration::from_secs(75);
+/// How often a connection checks those two limits, and whether its listener has closed.
+pub const INGRESS_TICK: Duration = Duration::from_secs(1);
+/// How long a connection is idle before the kernel probes the other end. No answer: closed.
+pub const INGRESS_KEEPALIVE: Duration = Duration::from_secs(60);
+/// How long a WebSocket stays open after one end has closed. Longer: closed.
+pub const INGRESS_HALF_CLOSED: Duration = Duration::from_secs(5);
+
+/// How long an instance may take to read more of a request or to begin its response, by default. Longer: 504.
+pub const INGRESS_RESPONSE: Duration = Duration::from_secs(60);
+/// How long an instance may take to accept a connection. Longer: the ingress tries another one.
+pub const INGRESS_CONNECT: Duration = Duration::from_secs(2);
+/// How long the ingress looks for an instance that accepts a request. Longer: 502.
+pub const INGRESS_ALL_ATTEMPTS: Duration = Duration::from_secs(5);
+/// The pause between attempts while all instances fail.
+pub const INGRESS_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How often an idempotent request without a body is sent again if it gets no response. More: 502.
+pub const INGRESS_REPLAYS: u32 = 2;
+/// How long the ingress prefers other instances to one that failed to accept a connection.
+pub const INGRESS_SUSPENSION: Duration = Duration::from_secs(5);
+/// Idle connections to one instance. More: closed.
+pub const INGRESS_POOL: usize = 1024;
+/// How long such a connection is reused. Servers keep theirs for longer, so they do not close one under a request.
+pub const INGRESS_POOL_IDLE: Duration = Duration::from_secs(1);
+
+const _: () = assert!(INGRESS_HEADER_BYTES <= INGRESS_BUFFER_BYTES);

@@ -1,0 +1,107 @@
+//! A request body on its way to an instance, with limits on its size and speed.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::limits;
+use crate::refusal::Refusal;
+
+/// Since when an upload has waited for the instance. `None` while it waits for the client.
+#[derive(Debug)]
+pub(crate) struct Progress(Mutex<Option<Instant>>);
+
+impl Progress {
+    pub fn waited(&self) -> Duration {
+        let since = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    fn set(&self, since: Option<Instant>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = since;
+    }
+}
+
+/// A request body. The default is empty.
+#[derive(Debug, Default)]
+pub(crate) struct Upload(Option<Box<Stream>>);
+
+#[derive(Debug)]
+struct Stream {
+    body: Incoming,
+    bytes_left: u64,
+    /// How long the client may still pause. Each byte adds to it.
+    credit: Duration,
+    pause: Option<Pin<Box<Sleep>>>,
+    progress: Arc<Progress>,
+}
+
+impl Upload {
+    pub fn new(body: Incoming, max_bytes: u64) -> Result<Upload, Refusal> {
+        if body.size_hint().lower() > max_bytes {
+            return Err(Refusal::LargeBody);
+        }
+        Ok(Upload((!body.is_end_stream()).then(|| {
+            Box::new(Stream {
+                body,
+                bytes_left: max_bytes,
+                credit: limits::INGRESS_BODY_LAG,
+                pause: None,
+                progress: Arc::new(Progress(Mutex::new(Some(Instant::now())))),
+            })
+        })))
+    }
+
+    pub fn progress(&self) -> Option<Arc<Progress>> {
+        self.0.as_ref().map(|stream| Arc::clone(&stream.progress))
+    }
+}
+
+impl Stream {
+    fn account(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Refusal> {
+        let frame = frame.map_err(|_| Refusal::Malformed("the request body is incomplete"))?;
+        let bytes = frame.data_ref().map_or(0, Bytes::len) as u64;
+        self.bytes_left = (self.bytes_left.checked_sub(bytes)).ok_or(Refusal::LargeBody)?;
+        if let Some(pause) = self.pause.take() {
+            self.credit = pause.deadline().saturating_duration_since(Instant::now());
+        }
+        let earned = Duration::from_secs(bytes) / limits::INGRESS_BODY_RATE_BYTES;
+        self.credit = limits::INGRESS_BODY_LAG.min(self.credit + earned);
+        Ok(frame)
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = Refusal;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Refusal>>> {
+        let Some(stream) = self.0.as_deref_mut() else {
+            return Poll::Ready(None);
+        };
+        if let Poll::Ready(frame) = Pin::new(&mut stream.body).poll_frame(context) {
+            stream.progress.set(Some(Instant::now()));
+            return Poll::Ready(frame.map(|frame| stream.account(frame)));
+        }
+        stream.progress.set(None);
+        let pause = (stream.pause).get_or_insert_with(|| Box::pin(sleep(stream.credit)));
+        ready!(pause.as_mut().poll(context));
+        Poll::Ready(Some(Err(Refusal::SlowBody)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(|it| it.body.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        (self.0.as_ref()).map_or(SizeHint::with_exact(0), |it| it.body.size_hint())
+    }
+}
