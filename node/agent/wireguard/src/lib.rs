@@ -1,1 +1,29 @@
 //! WireGuard tunnels between agents, in the kernel or in user space.
+//!
+//! [`WireGuard`] keeps one network device equal to a [`Config`]. It uses the kernel's WireGuard if
+//! there is one, and otherwise boringtun on a persistent TUN device. Both kinds of device keep their
+//! address and routes when the process exits, and the next process adopts them.
+//!
+//! The tunnels carry IPv4, over IPv4 or IPv6. Forwarding and firewall rules are the caller's.
+
+mod backend;
+mod config;
+mod device;
+mod kernel;
+mod key;
+pub mod limits;
+mod link;
+mod namespace;
+mod netlink;
+mod probe;
+mod status;
+mod supervisor;
+mod userspace;
+mod worker;
+
+pub use config::{Config, DEFAULT_PORT, Peer, Subnet};
+pub use key::{Key, generate_key, public_key};
+pub use link::{OVERHEAD_BYTES, mtu_towards};
+pub use probe::{PROBE_PORT, Probe, probe};
+pub use status::{PeerStatus, Status};
+pub use supervisor::WireGuard;

@@ -1,0 +1,31 @@
+//! The operations that the kernel's WireGuard and the user-space one have in common.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::config::{Identity, Subnet};
+use crate::key::Key;
+
+/// An implementation of WireGuard, attached to one device.
+pub trait Backend: Send {
+    /// Sets the private key and the port. A change may remove all peers.
+    fn listen(&mut self, identity: Identity) -> io::Result<()>;
+    fn peers(&self) -> io::Result<BTreeMap<Key, Observed>>;
+    /// Adds or updates a peer. A new peer starts a handshake. `None` keeps the current endpoint.
+    fn set(&self, key: &Key, endpoint: Option<SocketAddr>, allowed: &[Subnet]) -> io::Result<()>;
+    /// Removes a peer with its sessions.
+    fn remove(&self, key: &Key) -> io::Result<()>;
+    fn dropped_packets(&self) -> u64;
+}
+
+/// What a backend knows about a peer.
+#[derive(Clone, Copy, Default)]
+pub struct Observed {
+    pub endpoint: Option<SocketAddr>,
+    /// `None` without a valid session.
+    pub session_age: Option<Duration>,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+}

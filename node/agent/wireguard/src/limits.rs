@@ -1,0 +1,44 @@
+//! Bounds and intervals of the tunnels.
+
+use std::time::Duration;
+
+/// Peers of one device. Further peers are skipped and reported.
+pub const PEERS: usize = 65_536;
+/// Allowed subnets of one peer. They must fit into one netlink attribute.
+pub const ALLOWED_IPS: usize = 1024;
+/// The smallest MTU of a device.
+pub const MTU_MIN: u32 = 576;
+/// The largest MTU of a device.
+pub const MTU_MAX: u32 = 9000;
+/// The interval at which the device is compared with its configuration.
+pub const RECONCILE: Duration = Duration::from_secs(5);
+/// The same interval during the first [`FAST_RETRIES`] failures in a row.
+pub const RETRY: Duration = Duration::from_millis(50);
+/// Covers the time in which a previous process releases the device and the ports.
+pub const FAST_RETRIES: u32 = 200;
+/// The keepalive interval. Many NAT gateways forget a UDP flow after 30 s.
+pub const KEEPALIVE_SECONDS: u16 = 25;
+/// The lifetime of a session. *Source*: `Reject-After-Time` in the WireGuard paper.
+pub const SESSION: Duration = Duration::from_secs(180);
+/// The earliest age at which an idle user-space session is renewed.
+pub const RENEW: Duration = Duration::from_secs(125);
+/// A peer without a session is down once it is this old, and is then recreated at this interval.
+pub const DOWN: Duration = Duration::from_secs(30);
+/// The resolution of the user-space timers.
+pub const TICK: Duration = Duration::from_millis(500);
+/// The least time between two handshakes that packets of a lost session trigger for one peer.
+pub const RECOVERY: Duration = Duration::from_secs(1);
+/// Above this rate, a sender of handshakes must prove its address with a cookie.
+pub const HANDSHAKES_PER_SECOND: u64 = 1000;
+/// Each buffer of the UDP socket. A full buffer drops packets.
+pub const SOCKET_BYTES: usize = 4 << 20;
+/// Packets that one read or write of the TUN device handles.
+pub const BATCH: usize = 128;
+/// The wait for a netlink response.
+pub const NETLINK: Duration = Duration::from_secs(10);
+/// Attempts to probe a peer.
+pub const PROBE_ROUNDS: u32 = 4;
+/// The wait for the replies to one round of probes.
+pub const PROBE_WAIT: Duration = Duration::from_millis(750);
+
+const _: () = assert!(RENEW.as_secs() + DOWN.as_secs() < SESSION.as_secs());

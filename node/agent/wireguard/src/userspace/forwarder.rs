@@ -1,0 +1,135 @@
+//! The thread that moves packets between the TUN device and the UDP socket.
+//!
+//! With offloads, one system call carries up to 64 KiB of a flow in either direction.
+
+use std::io;
+use std::os::fd::AsFd as _;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use tun_rs::{GROTable, SyncDevice, VIRTIO_NET_HDR_LEN as HEADROOM};
+
+use super::peers::{BUFFER_BYTES, Peers};
+use super::transport::Transport;
+use crate::limits::{self, BATCH};
+use crate::worker::{Stop, lock};
+
+/// The largest IP packet with its virtio header. tun-rs coalesces packets up to a buffer's capacity.
+const COALESCED_BYTES: usize = HEADROOM + u16::MAX as usize;
+
+/// The files and the buffers of the thread.
+pub struct Forwarder {
+    tun: Arc<SyncDevice>,
+    transport: Arc<Transport>,
+    peers: Arc<Mutex<Peers>>,
+    input: Vec<u8>,
+    segments: Vec<Vec<u8>>,
+    encrypted: Vec<u8>,
+    decrypted: Vec<Vec<u8>>,
+    flows: GROTable,
+}
+
+impl Forwarder {
+    pub fn new(tun: Arc<SyncDevice>, transport: Arc<Transport>, peers: Arc<Mutex<Peers>>) -> Self {
+        Self {
+            tun,
+            transport,
+            peers,
+            input: vec![0; COALESCED_BYTES],
+            segments: (0..BATCH)
+                .map(|_| vec![0; limits::MTU_MAX as usize])
+                .collect(),
+            encrypted: vec![0; BATCH * BUFFER_BYTES],
+            decrypted: (0..BATCH)
+                .map(|_| Vec::with_capacity(COALESCED_BYTES))
+                .collect(),
+            flows: GROTable::default(),
+        }
+    }
+
+    /// Runs until it is stopped or the device is deleted.
+    pub fn run(mut self, stop: &Stop) {
+        // boringtun logs a warning for every repeated handshake, without naming the peer.
+        let _silence = tracing::dispatcher::set_default(&tracing::Dispatch::none());
+        let mut tick = Instant::now();
+        loop {
+            let now = Instant::now();
+            if now >= tick {
+                lock(&self.peers).tick();
+                tick = now + limits::TICK;
+            }
+            let files = [self.tun.as_fd(), self.transport.socket.as_fd()];
+            let Some([outbound, inbound]) = stop.wait(files, Some(tick - now)) else {
+                return;
+            };
+            if inbound {
+                self.receive();
+            }
+            if outbound && self.send().is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Encrypts and sends about one batch.
+    fn send(&mut self) -> io::Result<()> {
+        let (mut sizes, mut total) = ([0; BATCH], 0);
+        while total < BATCH {
+            let count =
+                match self
+                    .tun
+                    .recv_multiple(&mut self.input, &mut self.segments, &mut sizes, 0)
+                {
+                    Ok(count) => count,
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(error) if error.raw_os_error() == Some(libc::EBADFD) => return Err(error),
+                    Err(_) => {
+                        self.transport.count_drop();
+                        break;
+                    }
+                };
+            total += count.max(1);
+            let packets = self.segments.iter().zip(&sizes[..count]);
+            let packets = packets.map(|(packet, size)| &packet[..*size]);
+            let batch = lock(&self.peers).encrypt(packets, &mut self.encrypted);
+            if let Some((path, datagrams, stride)) = batch {
+                self.transport.send_all(path, datagrams, stride);
+            }
+        }
+        Ok(())
+    }
+
+    /// Receives and decrypts about half a batch, which leaves room for the last read.
+    fn receive(&mut self) {
+        let (mut count, mut total) = (0, 0);
+        while total < BATCH / 2
+            && let Some((path, datagrams)) = self.transport.receive(&mut self.input)
+        {
+            total += datagrams.len().max(1);
+            let mut peers = lock(&self.peers);
+            for datagram in datagrams {
+                let Some(packet) = self.decrypted.get_mut(count) else {
+                    self.transport.count_drop();
+                    continue;
+                };
+                packet.resize(HEADROOM + datagram.len(), 0);
+                match peers.decrypt(path, datagram, &mut packet[HEADROOM..]) {
+                    None => self.transport.count_drop(),
+                    Some(0) => {}
+                    Some(length) => {
+                        packet.truncate(HEADROOM + length);
+                        count += 1;
+                    }
+                }
+            }
+        }
+        let packets = &mut self.decrypted[..count];
+        if self
+            .tun
+            .send_multiple(&mut self.flows, packets, HEADROOM)
+            .is_err()
+        {
+            self.transport.count_drop();
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! The peers of a user-space device: sessions, endpoints and allowed IPs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use boringtun::noise::handshake::parse_handshake_anon;
+use boringtun::noise::rate_limiter::RateLimiter;
+use boringtun::noise::{Packet, Tunn, TunnResult};
+use boringtun::x25519::{PublicKey, StaticSecret};
+
+use super::transport::{Path, Transport};
+use crate::backend::Observed;
+use crate::config::Subnet;
+use crate::key::Key;
+use crate::limits;
+
+/// Holds any encrypted packet.
+pub const BUFFER_BYTES: usize = limits::MTU_MAX as usize + 32;
+/// The first byte of a data message.
+const DATA: u8 = 4;
+/// boringtun's session ids consist of a peer's index and this many bits of a counter.
+const COUNTER_BITS: u32 = 8;
+const INDEXES: u32 = 1 << (32 - COUNTER_BITS);
+const MIN_PACKET_BYTES: usize = 20;
+
+/// The state that the forwarder shares with the reconciler.
+pub struct Peers {
+    private: StaticSecret,
+    public: PublicKey,
+    transport: Arc<Transport>,
+    limiter: RateLimiter,
+    /// For the tunnels, whose packets have already passed `limiter`.
+    unlimited: Arc<RateLimiter>,
+    indexes: BTreeMap<Key, u32>,
+    tunnels: BTreeMap<u32, Tunnel>,
+    allowed: AllowedIps,
+    scratch: Vec<u8>,
+}
+
+struct Tunnel {
+    noise: Box<Tunn>,
+    path: Option<Path>,
+    recovered: Option<Instant>,
+}
+
+/// Maps an address to the index of the peer with the longest matching prefix.
+#[derive(Default)]
+struct AllowedIps {
+    owners: BTreeMap<Subnet, u32>,
+    prefixes: BTreeSet<u8>,
+}
+
+impl Peers {
+    pub fn new(key: Key, transport: Arc<Transport>) -> Self {
+        let private = StaticSecret::from(key);
+        let public = PublicKey::from(&private);
+        Self {
+            private,
+            public,
+            transport,
+            limiter: RateLimiter::new(&public, limits::HANDSHAKES_PER_SECOND),
+            unlimited: Arc::new(RateLimiter::new(&public, u64::MAX)),
+            indexes: BTreeMap::new(),
+            tunnels: BTreeMap::new(),
+            allowed: AllowedIps::default(),
+            scratch: vec![0; BUFFER_BYTES],
+        }
+    }
+
+    pub fn set(&mut self, key: &Key, endpoint: Option<SocketAddr>, allowed: &[Subnet]) {
+        let index = *self.indexes.entry(*key).or_insert_with(|| {
+            // The next process derives the same index, which `Tunnel::recover` relies on.
+            let preferred = u32::from_le_bytes([key[0], key[1], key[2], 0]);
+            let mut candidates = (preferred..INDEXES).chain(0..preferred);
+            candidates
+                .find(|it| !self.tunnels.contains_key(it))
+                .expect("peers are limited")
+        });
+        self.allowed.set(index, allowed);
+        let tunnel = self.tunnels.entry(index).or_insert_with(|| {
+            let (private, limiter) = (self.private.clone(), Some(self.unlimited.clone()));
+            let keepalive = Some(limits::KEEPALIVE_SECONDS);
+            let noise = Tunn::new(private, (*key).into(), None, keepalive, index, limiter);
+            Tunnel {
+                noise: Box::new(noise),
+                path: None,
+                recovered: None,
+            }
+        });
+        if let Some(remote) = endpoint {
+            tunnel.path = Some(Path {
+                remote,
+                local: None,
+            });
+            let handshake = tunnel
+                .noise
+                .format_handshake_initiation(&mut self.scratch, true);
+            send(&self.transport, tunnel.path, handshake);
+        }
+    }
+
+    pub fn remove(&mut self, key: &Key) {
+        if let Some(index) = self.indexes.remove(key) {
+            self.tunnels.remove(&index);
+            self.allowed.set(index, &[]);
+        }
+    }
+
+    pub fn observe(&self) -> BTreeMap<Key, Observed> {
+        let peers = self.indexes.iter().map(|(key, index)| {
+            let tunnel = &self.tunnels[index];
+            let (session_age, sent, received, ..) = tunnel.noise.stats();
+            let observed = Observed {
+                endpoint: tunnel.path.map(|it| it.remote),
+                session_age,
+                received_bytes: received as u64,
+                sent_bytes: sent as u64,
+            };
+            (*key, observed)
+        });
+        peers.collect()
+    }
+
+    /// Sends the keepalives and the handshakes that are due.
+    pub fn tick(&mut self) {
+        self.limiter.reset_count();
+        for (index, Tunnel { noise, path, .. }) in &mut self.tunnels {
+            send(
+                &self.transport,
+                *path,
+                noise.update_timers(&mut self.scratch),
+            );
+            // boringtun lets a session expire that carries only keepalives.
+            let jitter = Duration::from_secs(u64::from(*index) % limits::DOWN.as_secs());
+            if noise.time_since_last_handshake() > Some(limits::RENEW + jitter) {
+                let handshake = noise.format_handshake_initiation(&mut self.scratch, false);
+                send(&self.transport, *path, handshake);
+            }
+        }
+    }
+
+    /// Encrypts the segments of one packet, and returns the arguments of [`Transport::send_all`].
+    /// Without a session, boringtun queues up to 256 segments.
+    pub fn encrypt<'a, 'b>(
+        &mut self,
+        segments: impl Iterator<Item = &'a [u8]>,
+        output: &'b mut [u8],
+    ) -> Option<(Path, &'b [u8], usize)> {
+        let mut segments = segments.peekable();
+        let IpAddr::V4(destination) = Tunn::dst_address(segments.peek()?)? else {
+            return None;
+        };
+        let Some(index) = self.allowed.owner(destination) else {
+            self.transport.count_drop();
+            return None;
+        };
+        let tunnel = self.tunnels.get_mut(&index)?;
+        let (mut length, mut stride) = (0, None);
+        for segment in segments {
+            match tunnel.noise.encapsulate(segment, &mut output[length..]) {
+                TunnResult::WriteToNetwork(datagram) if datagram[0] == DATA => {
+                    length += datagram.len();
+                    stride.get_or_insert(datagram.len());
+                }
+                handshake => send(&self.transport, tunnel.path, handshake),
+            }
+        }
+        Some((tunnel.path?, &output[..length], stride?))
+    }
+
+    /// Handles a datagram, and returns the length of the packet in `output`: 0 for a handshake or a
+    /// keepalive, and `None` if the datagram is refused. `output` is as long as `datagram`.
+    pub fn decrypt(&mut self, path: Path, datagram: &[u8], output: &mut [u8]) -> Option<usize> {
+        let sender = Some(path.remote.ip());
+        let packet = self
+            .limiter
+            .verify_packet(sender, datagram, &mut self.scratch);
+        let packet = packet
+            .map_err(|cookie| send(&self.transport, Some(path), cookie))
+            .ok()?;
+        let index = self.index_of(&packet)?;
+        let tunnel = self.tunnels.get_mut(&index)?;
+        let length = match tunnel.noise.decapsulate(sender, datagram, output) {
+            TunnResult::Err(_) => {
+                if matches!(packet, Packet::PacketData(_)) {
+                    send(
+                        &self.transport,
+                        Some(path),
+                        tunnel.recover(&mut self.scratch),
+                    );
+                }
+                return None;
+            }
+            // A cookie does not authenticate its sender.
+            TunnResult::Done if matches!(packet, Packet::PacketCookieReply(_)) => return Some(0),
+            TunnResult::Done => Some(0),
+            TunnResult::WriteToNetwork(reply) => {
+                self.transport.send(path, reply);
+                Some(0)
+            }
+            TunnResult::WriteToTunnelV4(plain, source) => {
+                let is_allowed = self.allowed.owner(source) == Some(index);
+                (is_allowed && plain.len() >= MIN_PACKET_BYTES).then_some(plain.len())
+            }
+            TunnResult::WriteToTunnelV6(..) => None,
+        };
+        tunnel.path = Some(path);
+        // A responder may send its queued packets only after the initiator has used the session.
+        if !matches!(packet, Packet::HandshakeInit(_)) {
+            while let TunnResult::WriteToNetwork(queued) =
+                tunnel.noise.decapsulate(None, &[], &mut self.scratch)
+            {
+                self.transport.send(path, queued);
+            }
+        }
+        length
+    }
+
+    fn index_of(&self, packet: &Packet<'_>) -> Option<u32> {
+        let session = match packet {
+            Packet::HandshakeInit(initiation) => {
+                let sender = parse_handshake_anon(&self.private, &self.public, initiation).ok()?;
+                return self.indexes.get(&sender.peer_static_public).copied();
+            }
+            Packet::HandshakeResponse(it) => it.receiver_idx,
+            Packet::PacketCookieReply(it) => it.receiver_idx,
+            Packet::PacketData(it) => it.receiver_idx,
+        };
+        Some(session >> COUNTER_BITS)
+    }
+}
+
+impl Tunnel {
+    /// Answers a packet of a previous process's session with a handshake. This finds a peer behind
+    /// NAT again. The endpoint changes only when an authentic response arrives.
+    fn recover<'a>(&mut self, buffer: &'a mut [u8]) -> TunnResult<'a> {
+        let is_due = self
+            .recovered
+            .is_none_or(|it| it.elapsed() >= limits::RECOVERY);
+        if !is_due || self.noise.time_since_last_handshake().is_some() {
+            return TunnResult::Done;
+        }
+        self.recovered = Some(Instant::now());
+        self.noise.format_handshake_initiation(buffer, true)
+    }
+}
+
+impl AllowedIps {
+    fn set(&mut self, index: u32, subnets: &[Subnet]) {
+        self.owners.retain(|_, owner| *owner != index);
+        self.owners.extend(subnets.iter().map(|it| (*it, index)));
+        self.prefixes
+            .extend(subnets.iter().map(|it| it.prefix as u8));
+    }
+
+    fn owner(&self, address: Ipv4Addr) -> Option<u32> {
+        let mut prefixes = self.prefixes.iter().rev();
+        prefixes.find_map(|it| self.owners.get(&Subnet::new(address, *it)).copied())
+    }
+}
+
+fn send(transport: &Transport, path: Option<Path>, result: TunnResult<'_>) {
+    if let (Some(path), TunnResult::WriteToNetwork(datagram)) = (path, result) {
+        transport.send(path, datagram);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_owns_an_address() {
+        let (mut allowed, address) = (AllowedIps::default(), Ipv4Addr::new(10, 1, 2, 3));
+        allowed.set(1, &[Subnet::new(address, 24)]);
+        allowed.set(2, &[Subnet::new(address, 16)]);
+        assert_eq!(allowed.owner(address), Some(1));
+        assert_eq!(allowed.owner([10, 2, 2, 3].into()), None);
+        allowed.set(1, &[]);
+        assert_eq!(allowed.owner(address), Some(2));
+    }
+}
