@@ -15,6 +15,7 @@ def between_experiments(cluster: Cluster) -> set[str]:
     ledger = {(task["agent"], task["id"]) for task in cluster.get("tasks")["tasks"] if not task["terminal"]}
     expected = {1, os.getpid(), cluster.dev.pid, *(cluster.starts(node)[-1] for node in NODES)}
     keepers: Counter[str] = Counter()
+    dataplanes: Counter[str] = Counter()
     sessions: dict[str, set[int]] = {}
     for process in host.processes():
         if process.state == "T":
@@ -25,11 +26,14 @@ def between_experiments(cluster: Cluster) -> set[str]:
         task = environment.get("MESOS_TASK_ID", "")
         if process.subcommand() == "keeper":
             keepers.update(process.arguments()[3:4])
+        elif process.subcommand() == "dataplane":
+            dataplanes.update(process.arguments()[2:3])
         elif (environment.get("MESOS_SLAVE_ID"), task) in ledger:
             sessions.setdefault(task, set()).add(process.session)
         else:
             found.add(f"orphan {process} {task}")
     found |= {f"{count} keepers in {directory}" for directory, count in keepers.items() if count > 1}
+    found |= {f"{count} data planes in {directory}" for directory, count in dataplanes.items() if count > 1}
     return found | {f"task {task} runs as {sorted(pids)}" for task, pids in sessions.items() if len(pids) > 1}
 
 

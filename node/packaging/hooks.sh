@@ -51,6 +51,12 @@ after_install() {
   fi
 }
 
+# The data plane outlives the node, and exits when its lock file is gone.
+stop_dataplane() {
+  data=$(sed -n "s/^data *= *[\"']\([^\"']*\).*/\1/p" /etc/shoal/shoal.toml 2>/dev/null) || true
+  rm -f "${data:-/var/lib/shoal}/agent/dataplane/dataplane.lock"
+}
+
 before_removal() {
   if has_systemd; then
     control_node stop || true
@@ -59,6 +65,7 @@ before_removal() {
     fi
     systemctl --quiet disable shoal.service || true
   fi
+  stop_dataplane
 }
 
 after_removal() {

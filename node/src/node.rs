@@ -75,6 +75,9 @@ pub async fn run(
     let for_guards = for_guards.map(Arc::new);
     crate::chaos::start(&node.api, &node.config, for_guards.as_ref());
     let outcome = node.live(lifeline, stop).await;
+    if node.leaving.is_wanted() || outcome.as_ref().is_err_and(|it| it.exit == Exit::Gone) {
+        shoal_dataplane::dismiss(&node.data.agent());
+    }
     node.close().await;
     outcome
 }
@@ -385,6 +388,7 @@ impl Node {
         // Set once; a second value would be another cluster's, which the data refuses.
         let _known = self.me.cluster.set(cluster);
         let (security, for_security) = mpsc::channel(limits::PEER_HANDSHAKES);
+        let (ingress, for_ingress) = mpsc::channel(shoal_proxy::limits::ROUTES_ARRIVALS);
         let parts = MasterParts {
             settings: self.config.master_settings(),
             me: &self.me,
@@ -398,6 +402,7 @@ impl Node {
             tunnels: self.api.tunnels.clone(),
             security,
             routes: routes::start(&self.api, &stop),
+            ingress,
         };
         let running = drive::start(parts)?;
         let backup_error = self.start_backups(cluster, &running.mailbox, &stop);
@@ -405,6 +410,7 @@ impl Node {
             unreachable!("a node has one master");
         }
         self.start_leader_tasks(&running.mailbox, &stop);
+        shoal_serve_native::ingress::start(&self.api, &running.mailbox, for_ingress, &stop);
         shoal_serve_kv::zookeeper::start(self.zookeeper.take(), &self.api, &running.mailbox, &stop)
             .map_err(|error| refused(&error))?;
         security::start_master(
@@ -469,6 +475,11 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        tokio::spawn(shoal_serve_native::v1::run_image_deliveries(
+            Arc::clone(&self.api),
+            master.clone(),
+            stop.clone(),
+        ));
         tokio::spawn(shoal_serve_native::v1::run_volume_copies(
             Arc::clone(&self.api),
             master.clone(),
@@ -522,6 +533,10 @@ impl Node {
 
     fn start_agent(&mut self, lifeline: Option<OwnedFd>) -> Result<(), Failure> {
         let (stopper, stopped) = stop::pair();
+        let dataplane =
+            publish::supervise(&self.config, self.data.agent(), lifeline.as_ref(), &stopped)
+                .map_err(|error| refused(&error))?;
+        let (networks, channels) = shoal_proxy::networks::Client::open(&self.data.agent());
         let attributes = self.config.agent_attributes();
         let known = self.config.credentials.as_ref();
         let config = ExecutorConfig {
@@ -548,12 +563,22 @@ impl Node {
             ends: self.config.ends,
             storage: self.config.storage.clone(),
         };
-        let site_routes = publish::start(&self.config, &config, &self.gossip, &stopped);
-        let agent = Executor::start(config, self.masters.addresses.clone(), stopped);
+        let (site_routes, is_listed) = publish::start(
+            &self.config,
+            &config,
+            &self.gossip,
+            &self.masters.addresses,
+            &dataplane,
+            &stopped,
+        );
+        let agent = Executor::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
         agent.compare_clocks(self.gossip.times());
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);
+        let sources = publish::sources(&self.me, &agent.window, &self.masters, is_listed);
+        publish::route(&agent, channels, &dataplane, &stopped);
+        tokio::spawn(networks.run(sources, stopped));
         shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {
             let (api, window) = (Arc::clone(&self.api), agent.window.clone());
@@ -627,7 +652,7 @@ fn introduce_metrics(config: &NodeConfig) {
         data: config.data.clone(),
     });
     security::register_metrics();
-    shoal_proxy::metrics::register();
+    shoal_dataplane::components::register_metrics();
     shoal_edge_shell::lane::placers::register_metrics();
 }
 

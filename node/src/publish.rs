@@ -1,24 +1,57 @@
-//! Wires an agent to the proxy of its published ports.
+//! Wires an agent to its data plane, and to the proxy of its published ports.
 
+use std::io;
 use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 
-use shoal_agent_shell::runtime::ExecutorConfig;
+use shoal_agent_shell::runtime::network::private;
+use shoal_agent_shell::runtime::{Executor, ExecutorConfig, Window, scope};
 use shoal_api::FormatLevel;
 use shoal_config::node::NodeConfig;
+use shoal_dataplane::Supervisor;
+use shoal_dataplane::components::Ports;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::masters;
 use shoal_host::stop::Stop;
 use shoal_proxy::agent::{self, Settings};
+use shoal_proxy::networks::{Channels, Sources};
 use shoal_proxy::protocol::Routes;
 use tokio::sync::watch;
 
-/// Starts the proxy, which stops with the agent. Returns the sender for the routes of its site.
+/// Starts the supervisor of the data plane in the agent's `directory`.
+///
+/// # Errors
+/// No file descriptor is free.
+pub fn supervise(
+    config: &NodeConfig,
+    directory: PathBuf,
+    lifeline: Option<&OwnedFd>,
+    stop: &Stop,
+) -> io::Result<Supervisor> {
+    let attributes = config.agent_attributes();
+    let settings = shoal_dataplane::Settings {
+        directory,
+        lifeline: lifeline.map(OwnedFd::try_clone).transpose()?,
+        detach: scope::detach,
+        is_in_site: attributes
+            .iter()
+            .any(|it| &*it.name == shoal_api::site::ATTRIBUTE),
+    };
+    Ok(Supervisor::start(settings, stop.clone()))
+}
+
+/// Starts the proxy, which stops with the agent. Returns the sender for the routes of its site, and whether
+/// the agent is a peer of private networks.
 pub fn start(
     config: &NodeConfig,
     agent: &ExecutorConfig,
     gossip: &Gossip,
+    masters: &watch::Receiver<Vec<shoal_api::HostPort>>,
+    dataplane: &Supervisor,
     stop: &Stop,
-) -> watch::Sender<Routes> {
+) -> (watch::Sender<Routes>, watch::Receiver<bool>) {
+    let (is_listed, listed) = watch::channel(false);
     let (sender, site_routes) = watch::channel(Routes::default());
     let settings = Settings {
         identity: agent.identity.clone(),
@@ -26,12 +59,52 @@ pub fn start(
         addresses: addresses(config.agent_http.bind.ip(), config.publish_extra_address),
         directory: agent.data.clone(),
         site_routes,
+        ingress: shoal_proxy::ingress::Channels {
+            masters: masters.clone(),
+            dataplane: dataplane.component::<shoal_dataplane::components::Ingress>(),
+        },
+        is_listed,
+        ports: dataplane.component::<Ports>(),
     };
     // Masters of release 0.1.0 serve no routes.
     let masters =
         masters::watch_supporting(gossip.watch_members(), agent.info.node, FormatLevel(2));
     tokio::spawn(agent::run(settings, masters, stop.clone()));
-    sender
+    (sender, listed)
+}
+
+/// Starts the agent's router of private networks.
+pub fn route(agent: &Executor, masters: Channels, dataplane: &Supervisor, stop: &Stop) {
+    let Channels { table, report } = masters;
+    let (config, status) = dataplane.component::<shoal_dataplane::components::Networks>();
+    let channels = private::Channels {
+        table,
+        report,
+        config,
+        status,
+    };
+    tokio::spawn(private::follow(
+        agent.networks.clone(),
+        channels,
+        stop.clone(),
+    ));
+}
+
+/// Where an agent learns the table of private networks.
+pub fn sources(
+    me: &shoal_peer::Identity,
+    window: &Window,
+    masters: &crate::uplink::Masters,
+    is_listed: watch::Receiver<bool>,
+) -> Sources {
+    Sources {
+        identity: me.clone(),
+        boot: shoal_keeper::BootId::current().map_or(0, |it| it.0 as u64),
+        masters: masters.addresses.clone(),
+        is_listed,
+        site: window.site.clone(),
+        is_remote: window.info.is_confined(),
+    }
 }
 
 /// Both addresses, unless one includes the other. Linux cannot bind a port on both of those.

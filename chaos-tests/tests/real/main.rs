@@ -21,6 +21,7 @@ mod containers;
 mod crowds;
 mod cut_off;
 mod data_directory;
+mod dataplane;
 mod dev_ends;
 mod docker;
 mod documents;

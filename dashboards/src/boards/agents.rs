@@ -16,6 +16,9 @@ pub fn board() -> Board {
             sessions(),
             tasks(),
             published(),
+            private_addresses(),
+            ingress_traffic(),
+            certificates(),
             secrets(),
             trash(),
             volume_copies(),
@@ -152,6 +155,20 @@ fn pre_stop_hooks() -> Panel {
     lines("Pre-stop hooks", Unit::PerSecond, "{{result}}", query)
 }
 
+fn private_addresses() -> Row {
+    let used = shown(&catalogue::NETWORK_ADDRESSES_USED, &[]);
+    let query = format!("max by (pool) ({used})");
+    row(
+        "Addresses of private networks",
+        vec![lines(
+            "Used share of the range",
+            Unit::Share,
+            "{{pool}}",
+            query,
+        )],
+    )
+}
+
 fn published() -> Row {
     let ports = shown(&catalogue::PROXY_PORTS, &[]);
     let open = of_agents(&shown(&catalogue::PROXY_OPEN, &[]));
@@ -177,6 +194,75 @@ fn published() -> Row {
                 Unit::PerSecond,
                 "{{instance}}",
                 of_agents(&rate(&catalogue::PROXY_RETRIES, &[])),
+            ),
+            areas(
+                "UDP clients",
+                Unit::Count,
+                "{{instance}}",
+                of_agents(&shown(&catalogue::PROXY_FLOWS, &[])),
+            ),
+            lines(
+                "UDP datagrams",
+                Unit::PerSecond,
+                "{{result}}",
+                format!(
+                    "sum by (result) ({})",
+                    rate(&catalogue::PROXY_DATAGRAMS, &[])
+                ),
+            ),
+            lines(
+                "Failures of the data plane process",
+                Unit::PerSecond,
+                "{{instance}}",
+                of_agents(&rate(&catalogue::DATAPLANE_FAILURES, &[])),
+            ),
+        ],
+    )
+}
+
+fn ingress_traffic() -> Row {
+    let responses = rate(&catalogue::INGRESS_REQUESTS, &[]);
+    let errors = rate(&catalogue::INGRESS_ERRORS, &[]);
+    let open = of_agents(&shown(&catalogue::INGRESS_OPEN, &[]));
+    let retries = of_agents(&rate(&catalogue::INGRESS_RETRIES, &[]));
+    row(
+        "Ingress traffic",
+        vec![
+            lines(
+                "Ingress responses",
+                Unit::PerSecond,
+                "{{code}}",
+                format!("sum by (code) ({responses})"),
+            ),
+            lines(
+                "Ingress errors",
+                Unit::PerSecond,
+                "{{reason}}",
+                format!("sum by (reason) ({errors})"),
+            ),
+            areas("Ingress connections", Unit::Count, "{{instance}}", open),
+            lines("Ingress retries", Unit::PerSecond, "{{instance}}", retries),
+        ],
+    )
+}
+
+fn certificates() -> Row {
+    let states = shown(&catalogue::INGRESS_CERTIFICATES, &[]);
+    let attempts = rate(&catalogue::INGRESS_ISSUANCES, &[]);
+    row(
+        "Certificates of the ingress",
+        vec![
+            lines(
+                "Certificates by state",
+                Unit::Count,
+                "{{state}}",
+                format!("max by (state) ({states})"),
+            ),
+            lines(
+                "Attempts to obtain a certificate",
+                Unit::PerSecond,
+                "{{issuer}} {{result}}",
+                format!("sum by (issuer, result) ({attempts})"),
             ),
         ],
     )
@@ -240,8 +326,17 @@ fn volume_copies() -> Row {
     let copies = format!("sum by (kind, result) ({copies})");
     let frozen = shown(&catalogue::VOLUME_FROZEN, &[]);
     row(
-        "Volume moves and snapshots",
+        "Copies of volumes and images",
         vec![
+            lines(
+                "Deliveries of loaded images",
+                Unit::PerSecond,
+                "{{result}}",
+                format!(
+                    "sum by (result) ({})",
+                    rate(&catalogue::IMAGE_DELIVERIES, &[])
+                ),
+            ),
             lines(
                 "Copies of volumes",
                 Unit::PerSecond,

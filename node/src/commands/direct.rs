@@ -24,6 +24,10 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
         "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
         "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
+        shoal_dataplane::process::COMMAND => Some(guard(
+            shoal_dataplane::process::run,
+            Path::new(&words.next()?),
+        )),
         shoal_chaos::guard::COMMAND => {
             Some(guard(shoal_chaos::guard::run, Path::new(&words.next()?)))
         }

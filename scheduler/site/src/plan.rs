@@ -1,5 +1,6 @@
 //! The site plan: what masters delegate to the members of a site. Each member stores the newest one.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use shoal_api::NodeId;
@@ -28,6 +29,9 @@ pub struct Plan {
     /// The images of the current and the previous version of its services and jobs. Agents never collect them.
     #[prost(string, repeated, tag = "7")]
     pub images: Vec<String>,
+    /// The private networks of a remote site.
+    #[prost(message, optional, tag = "10")]
+    pub network: Option<crate::network::Table>,
     /// The peer addresses of the masters.
     #[prost(string, repeated, tag = "15")]
     pub masters: Vec<String>,
@@ -118,6 +122,9 @@ pub struct Service {
     /// Its published ports.
     #[prost(message, repeated, tag = "6")]
     pub published: Vec<Published>,
+    /// Its ports with host names.
+    #[prost(message, repeated, tag = "30")]
+    pub http: Vec<HttpPort>,
 }
 
 impl Service {
@@ -133,12 +140,78 @@ pub struct Published {
     /// The name of the service's port.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The port on the agents.
+    /// The port on the agents, from [`Listener::encode_port`].
     #[prost(uint32, tag = "2")]
     pub port: u32,
     /// The constraints that select the members which publish it. Empty for all.
     #[prost(message, repeated, tag = "3")]
     pub publish_on: Vec<Selector>,
+    /// Its options, if it has any.
+    #[prost(message, optional, tag = "20")]
+    pub listener: Option<Listener>,
+}
+
+/// The options of a published port. The default is plain TCP on the agent's own address.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Listener {
+    /// Whether UDP is published.
+    #[prost(bool, tag = "1")]
+    pub udp: bool,
+    /// Whether TCP is not published.
+    #[prost(bool, tag = "2")]
+    pub omits_tcp: bool,
+    /// The IP address to listen on. Empty for the agent's own.
+    #[prost(string, tag = "3")]
+    pub address: String,
+    /// The version of the PROXY protocol, or 0 for none.
+    #[prost(uint32, tag = "4")]
+    pub proxy_protocol: u32,
+}
+
+impl Listener {
+    /// A port as messages carry it. An agent of release 0.2.0 would ignore the options, and open a loopback port to
+    /// its network. A port with options is therefore moved above 65535, where that release skips it.
+    pub fn encode_port(port: u16, listener: Option<&Listener>) -> u32 {
+        let range = listener.map_or(0, |it| 1 + u32::from(it.omits_tcp));
+        (range << 16) | u32::from(port)
+    }
+
+    /// The address to listen on, or `None` for the agent's own. Agents on loopback addresses may share a host, as in
+    /// `shoal dev`, so each keeps its address in place of 127.0.0.1.
+    pub fn address_on(&self, own: &[IpAddr]) -> Option<IpAddr> {
+        let is_local = !own.is_empty() && own.iter().all(|it| it.is_ipv4() && it.is_loopback());
+        let keeps_own = is_local && self.address == "127.0.0.1";
+        self.address.parse().ok().filter(|_| !keeps_own)
+    }
+
+    /// Whether two listeners with the same port number may need the same socket.
+    pub fn overlaps(&self, other: &Listener) -> bool {
+        let specific = |it: &Listener| {
+            it.address
+                .parse()
+                .ok()
+                .filter(|ip: &IpAddr| !ip.is_unspecified())
+        };
+        let shares_protocol = (self.udp && other.udp) || !(self.omits_tcp || other.omits_tcp);
+        shares_protocol
+            && specific(self)
+                .zip(specific(other))
+                .is_none_or(|(a, b)| a == b)
+    }
+}
+
+/// A port to which the ingress of a site routes requests.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct HttpPort {
+    /// The name of the service's port.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its host names, each with an optional path.
+    #[prost(string, repeated, tag = "2")]
+    pub hostnames: Vec<String>,
+    /// Whether they are served over HTTPS.
+    #[prost(bool, tag = "3")]
+    pub tls: bool,
 }
 
 /// A Marathon constraint.

@@ -31,10 +31,12 @@ mod check;
 mod constraint;
 mod container;
 mod effective;
+mod file;
 mod forms;
 mod job;
 mod network;
 mod policy;
+mod private_network;
 mod scalar;
 mod sites;
 mod task;
@@ -44,15 +46,17 @@ pub use check::{Check, Health, PortRef, Ready};
 pub use constraint::Constraint;
 pub use container::{Capabilities, Device, Tmpfs, Ulimit, UlimitRange, Word};
 pub use effective::NetworkMode;
+pub use file::File;
 pub use forms::{OneOrMany, Short, Shorthand};
 pub use job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
 };
-pub use network::{HostPort, Network, Port, PortMapping, Protocol};
+pub use network::{HostPort, Network, Port, PortMapping, Protocol, ProxyProtocol};
 pub use policy::{
     Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, ServiceEvent,
     Snapshots, Unreachable, Update,
 };
+pub use private_network::PrivateNetwork;
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;
 pub use sites::is_site_name;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use shoal_api::extension::Extension;
 use shoal_builtin::extension::{WORKLOAD_PREFIX, of_definition};
 
-use crate::model::{Job, Lane, Service};
+use crate::model::{Job, Lane, Port, Protocol, Service};
 
 /// Something to run. It is stored as JSON with the keys of the native format, so a later release can add keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,6 +33,24 @@ impl Workload {
 }
 
 impl Service {
+    /// The published ports, by name, that an [`Extension`] cannot describe.
+    pub fn ports_with_publish_options(&self) -> impl Iterator<Item = (&String, &Port)> {
+        let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
+        self.ports.iter().chain(of_sidecars).filter(|(_, port)| {
+            port.publish.is_some()
+                && (port.published_protocol() != Protocol::Tcp
+                    || port.publish_address.is_some()
+                    || port.proxy_protocol.is_some())
+        })
+    }
+
+    /// The `tls_secret` of each port that has one, with the name of the port.
+    pub fn tls_secrets(&self) -> impl Iterator<Item = (&str, &str)> {
+        let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
+        let ports = self.ports.iter().chain(of_sidecars);
+        ports.filter_map(|(name, port)| Some((name.as_str(), port.tls_secret.as_deref()?)))
+    }
+
     /// Decodes a stored definition, which omits the number of instances. `None` if it is in Marathon's format.
     pub fn stored(definition: &[u8]) -> Option<Service> {
         match Workload::stored(definition)? {

@@ -127,6 +127,7 @@ fn route_messages() -> Vec<Vec<u8>> {
     let route = Route {
         service: "/shop/web".to_owned(),
         port: 8080,
+        listener: None,
         publish_on: vec![Selector {
             words: ["hostname", "LIKE", "edge-[0-9]+"]
                 .map(str::to_owned)
@@ -139,6 +140,7 @@ fn route_messages() -> Vec<Vec<u8>> {
     };
     let greeting = Greeting {
         follows: true,
+        network: Some(Default::default()),
         failures: vec![Failure {
             service: route.service.clone(),
             port: route.port,
@@ -146,7 +148,14 @@ fn route_messages() -> Vec<Vec<u8>> {
         }],
     };
     let routes = vec![route, Route::default()];
-    vec![Routes { routes }.encode_to_vec(), greeting.encode_to_vec()]
+    vec![
+        Routes {
+            routes,
+            ..Routes::default()
+        }
+        .encode_to_vec(),
+        greeting.encode_to_vec(),
+    ]
 }
 
 #[cfg(test)]

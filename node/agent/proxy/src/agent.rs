@@ -1,4 +1,4 @@
-//! The proxy of one agent: keeps its listeners equal to the routes, and the routes on its disk.
+//! The proxy of one agent: passes the routes to its data plane, and keeps them on its disk.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,9 +9,9 @@ use shoal_api::{AgentInfo, HostPort};
 use shoal_host::stop::Stop;
 use shoal_peer::Identity;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
-use crate::listeners::Listeners;
+use crate::listeners::{Config, Status};
 use crate::protocol::{Failure, Routes};
 use crate::{follow, limits};
 
@@ -31,6 +31,15 @@ pub struct Settings {
     pub directory: PathBuf,
     /// The routes of the services of its site. They come from its neighbours and are not saved.
     pub site_routes: watch::Receiver<Routes>,
+    /// The channels of the ingress.
+    pub ingress: crate::ingress::Channels,
+    /// Whether the routes name this agent as a peer of private networks.
+    pub is_listed: watch::Sender<bool>,
+    /// The configuration and the status of the listeners in the data plane.
+    pub ports: (
+        watch::Sender<Option<Config>>,
+        watch::Receiver<Option<Status>>,
+    ),
 }
 
 /// Runs the proxy until `stop` is set. `masters` lists the masters that serve routes, the preferred one first.
@@ -38,28 +47,52 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
     let file = settings.directory.join(FILE);
     let (received, routes) = watch::channel(load(&file));
     let (failed, failures) = watch::channel(Vec::new());
-    let listeners = Listeners::new(settings.info, settings.addresses);
+    let ingress = settings.ingress.run(
+        &settings.identity,
+        &settings.directory,
+        &settings.addresses,
+        settings.site_routes.clone(),
+        routes.clone(),
+    );
     tokio::select! {
-        () = listen(listeners, settings.site_routes, routes.clone(), failed) => {}
+        () = listen(&settings, routes.clone(), failed) => {}
+        () = ingress => {}
         () = save(file, routes) => {}
         () = follow::follow(settings.identity.clone(), masters.clone(), received) => {}
-        () = follow::report(settings.identity, masters, failures) => {}
+        () = follow::report(settings.identity.clone(), masters, failures) => {}
         () = stop.wanted() => {}
     }
 }
 
 async fn listen(
-    mut listeners: Listeners,
-    mut site_routes: watch::Receiver<Routes>,
+    settings: &Settings,
     mut routes: watch::Receiver<Routes>,
     failed: watch::Sender<Vec<Failure>>,
 ) {
+    let (mut site_routes, mut status) = (settings.site_routes.clone(), settings.ports.1.clone());
+    let mut ingress = settings.ingress.dataplane.1.clone();
+    let mut awaited_until = None;
     loop {
         let all = merge(
             &site_routes.borrow_and_update(),
             &routes.borrow_and_update(),
         );
-        let failures = listeners.update(&all);
+        let is_listed = routes
+            .borrow()
+            .network_nodes
+            .contains(&settings.info.node.into());
+        settings.is_listed.send_replace(is_listed);
+        let config = Config::of(&settings.info, &settings.addresses, &all);
+        let mut failures = port_failures(
+            &config,
+            status.borrow_and_update().as_ref(),
+            &mut awaited_until,
+        );
+        let deadline = awaited_until.filter(|_| failures.is_empty());
+        failures.extend(crate::ingress::failures(
+            ingress.borrow_and_update().as_ref(),
+        ));
+        (settings.ports.0).send_if_modified(|sent| sent.replace(config) != *sent);
         for Failure {
             service,
             port,
@@ -74,14 +107,32 @@ async fn listen(
                 tracing::warn!(service, port, error, "cannot publish a port; retrying");
             }
         }
-        let retries = !failures.is_empty();
         failed.send_if_modified(|known| std::mem::replace(known, failures) != *known);
         tokio::select! {
             changed = routes.changed() => if changed.is_err() { return },
             Ok(()) = site_routes.changed() => {}
-            () = sleep(limits::PROXY_REBIND), if retries => {}
+            Ok(()) = status.changed() => {}
+            Ok(()) = ingress.changed() => {}
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     }
+}
+
+/// The failures that the data plane reports, or all ports once it has been absent for too long.
+fn port_failures(
+    config: &Config,
+    status: Option<&Status>,
+    awaited_until: &mut Option<Instant>,
+) -> Vec<Failure> {
+    if status.is_some() || config.routes.is_empty() {
+        *awaited_until = None;
+        return status.map(|it| it.failures.clone()).unwrap_or_default();
+    }
+    let now = Instant::now();
+    let is_late = *awaited_until.get_or_insert(now + limits::PROXY_ABSENT) <= now;
+    let error = "the data plane process is not running; see the agent's log";
+    let routes = config.routes.iter().filter(|_| is_late);
+    routes.map(|it| it.failure(error.to_owned())).collect()
 }
 
 /// The site's routes come first. A service that has moved to the site may still be in the saved routes of masters.
@@ -90,6 +141,7 @@ fn merge(site: &Routes, cluster: &Routes) -> Routes {
     let others = (cluster.routes.iter()).filter(|route| !is_in_site(&route.service));
     Routes {
         routes: site.routes.iter().chain(others).cloned().collect(),
+        ..Routes::default()
     }
 }
 
@@ -115,5 +167,28 @@ async fn save(file: PathBuf, mut routes: watch::Receiver<Routes>) {
             tracing::warn!(file = %file.display(), %error, "cannot save the routes of published ports");
         }
         is_failing = result.is_err();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::Route;
+
+    #[test]
+    fn all_ports_fail_when_the_data_plane_stays_absent() {
+        let config = Config {
+            routes: vec![Route::default()],
+            addresses: Vec::new(),
+        };
+        let mut until = None;
+        assert_eq!(port_failures(&config, None, &mut until), []);
+        until = until.map(|it| it - limits::PROXY_ABSENT);
+        assert_eq!(port_failures(&config, None, &mut until).len(), 1);
+        assert_eq!(
+            port_failures(&config, Some(&Status::default()), &mut until),
+            []
+        );
+        assert_eq!(until, None);
     }
 }

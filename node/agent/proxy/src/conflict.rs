@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use shoal_api::extension::Exposure;
 use shoal_api::network::Outside;
 use shoal_api::{AgentInfo, ServiceId, ServiceSpec};
+use shoal_master::listeners::{self, Listener};
 
-use crate::exposure::{Exposures, Selection, exposures, is_hostname};
+use crate::exposure::{Exposures, Location, Selection, exposures, is_hostname};
 
 /// What the check knows about an agent.
 #[derive(Clone, Debug)]
@@ -37,6 +38,8 @@ pub struct Cluster<'a> {
     pub agents: Vec<Agent<'a>>,
     /// Whether an error may name a service.
     pub is_visible: &'a dyn Fn(&ServiceId, &ServiceSpec) -> bool,
+    /// Whether the changes may use another path of a service's host name, or use that name in another site.
+    pub may_share: &'a dyn Fn(&ServiceId, &ServiceSpec) -> bool,
 }
 
 impl std::fmt::Debug for Cluster<'_> {
@@ -51,6 +54,7 @@ struct Claim<'a> {
     spec: &'a ServiceSpec,
     name: String,
     exposure: Exposure,
+    listener: Listener,
 }
 
 const OTHER_PORT: &str = "publish another port, or select different agents with `publish_on`";
@@ -69,7 +73,9 @@ impl Cluster<'_> {
             .filter_map(|(id, spec)| Some((*id, (*spec)?)));
         let claims = kept.chain(new).flat_map(|(service, spec)| {
             let ports = exposures(spec).into_iter();
+            let mut listeners = listeners::of(spec);
             ports.map(move |(name, exposure)| Claim {
+                listener: listeners.remove(&name).unwrap_or_default(),
                 service,
                 spec,
                 name,
@@ -79,6 +85,7 @@ impl Cluster<'_> {
         let claims: Vec<Claim<'_>> = claims.collect();
         for claim in claims.iter().filter(|it| changed.contains_key(it.service)) {
             let old = self.services.get(claim.service);
+            let old_listener = old.and_then(|old| listeners::of(old).remove(&claim.name));
             let has_moved = old.is_some_and(|old| site_of(old) != site_of(claim.spec));
             let old = old.map_or_else(Exposures::new, |spec| exposures(spec));
             let old = old.get(&claim.name).cloned().unwrap_or_default();
@@ -87,12 +94,12 @@ impl Cluster<'_> {
                 self.check_host_ports(claim, port)?;
                 let is_new =
                     old.publish != Some(port) || old.publish_on != claim.exposure.publish_on;
-                if is_new || has_moved {
+                if is_new || has_moved || old_listener.unwrap_or_default() != claim.listener {
                     self.check_port(claim, port, others())?;
                 }
             }
             for hostname in &claim.exposure.hostnames {
-                if !old.hostnames.contains(hostname) {
+                if has_moved || !old.hostnames.contains(hostname) {
                     self.check_hostname(claim, hostname, others())?;
                 }
             }
@@ -116,6 +123,7 @@ impl Cluster<'_> {
             let why = format!("Shoal itself listens on it on {}", agent.info.name);
             return Err(claim.cannot_publish(port, &why, "publish another port"));
         }
+        let others = others.filter(|other| other.listener.overlaps(&claim.listener));
         for other in others.filter(|other| other.exposure.publish == Some(port)) {
             let theirs = Selection::of(&other.exposure.publish_on);
             let they_select = theirs.filter();
@@ -157,7 +165,7 @@ impl Cluster<'_> {
         &self,
         claim: &Claim<'_>,
         hostname: &str,
-        mut others: impl Iterator<Item = &'c Claim<'c>>,
+        others: impl Iterator<Item = &'c Claim<'c>>,
     ) -> Result<(), Conflict> {
         let refuse = |why: &str, hint| {
             let (service, hostname) = (claim.service, hostname.chars().take(253));
@@ -165,18 +173,27 @@ impl Cluster<'_> {
             let error = format!("{service} cannot use the host name {hostname:?}: {why}");
             Err(Conflict { error, hint })
         };
-        if !is_hostname(hostname) {
+        if !hostname.split('/').take(1).all(is_hostname) {
             let hint = "use letters, digits, hyphens and dots, as in shop.example.org";
             return refuse("it is not a valid DNS name", hint);
         }
-        let uses_it = |other: &&Claim<'_>| {
-            let mut names = other.exposure.hostnames.iter();
-            names.any(|name| name.eq_ignore_ascii_case(hostname))
+        let Some(own) = Location::parse(hostname) else {
+            let hint = "use up to 255 letters, digits and `-._~/`, as in shop.example.org/api, which includes the paths below it";
+            return refuse("its path is not valid", hint);
         };
-        others.find(uses_it).map_or(Ok(()), |other| {
-            let hint = "use another host name, or remove it there first";
-            refuse(&format!("{} already uses it", self.owner(other)), hint)
-        })
+        for other in others {
+            let sites = site_of(claim.spec).zip(site_of(other.spec));
+            let is_apart = sites.is_some_and(|(own, foreign)| own != foreign);
+            let is_foreign =
+                || other.service != claim.service && !(self.may_share)(other.service, other.spec);
+            let theirs = other.exposure.hostnames.iter();
+            let mut theirs = theirs.filter_map(|it| Location::parse(it));
+            if theirs.any(|it| it.host == own.host && (it == own && !is_apart || is_foreign())) {
+                let hint = "use another host name, or remove it there first";
+                return refuse(&format!("{} already uses it", self.owner(other)), hint);
+            }
+        }
+        Ok(())
     }
 
     fn owner(&self, claim: &Claim<'_>) -> String {
@@ -222,6 +239,55 @@ mod tests {
     }
 
     #[test]
+    fn only_its_team_shares_a_host_name() {
+        let named = |id, site, entry| {
+            let app = json!({
+                "id": id, "cmd": "true", "portDefinitions": [{ "name": "http" }],
+                "shoal": { "site": site, "ports": { "http": { "hostnames": [entry] } } },
+            });
+            shoal_marathon::App::read_named(app.as_object().unwrap()).unwrap()
+        };
+        for (site, entry, may_share, expected) in [
+            ("a", "x.test/api/v2", true, None),
+            ("a", "x.test", true, None),
+            ("b", "x.test/api", true, None),
+            (
+                "a",
+                "X.test/api/",
+                true,
+                Some("another service already uses it"),
+            ),
+            (
+                "a",
+                "x.test/other",
+                false,
+                Some("another service already uses it"),
+            ),
+            (
+                "b",
+                "x.test/api",
+                false,
+                Some("another service already uses it"),
+            ),
+            ("a", "y.test/*", true, Some("its path is not valid")),
+            ("a", "y.test/a/../b", true, Some("its path is not valid")),
+        ] {
+            let (old, new) = (named("/old", "a", "x.test/api"), named("/new", site, entry));
+            let cluster = Cluster {
+                services: [(&old.id, &old.spec)].into(),
+                agents: Vec::new(),
+                is_visible: &|_, _| false,
+                may_share: &|_, _| may_share,
+            };
+            let conflict = cluster.check(&[(&new.id, Some(&new.spec))]).err();
+            let why = conflict
+                .as_ref()
+                .and_then(|it| it.error.rsplit(": ").next());
+            assert_eq!(why, expected, "{site} {entry}");
+        }
+    }
+
+    #[test]
     fn every_site_can_publish_the_same_port() {
         for (other, new, is_accepted) in [
             (Some("a"), Some("b"), true),
@@ -234,6 +300,7 @@ mod tests {
                 services: [(&other.id, &other.spec), (&old.id, &old.spec)].into(),
                 agents: Vec::new(),
                 is_visible: &|_, _| true,
+                may_share: &|_, _| true,
             };
             let changed = service("/till", new);
             let result = cluster.check(&[(&changed.id, Some(&changed.spec))]);

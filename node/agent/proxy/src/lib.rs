@@ -1,7 +1,8 @@
-//! Published ports: an agent's TCP proxy, and the routes that masters send to it.
+//! Published ports: an agent's TCP and UDP proxy, and the routes that masters send to it.
 //!
 //! A master derives a [`table`] from its applied state and sends it through its [`hub`]. Each [`agent`] selects its
-//! own ports from that table and listens on them. Routes are not stored in the ledger.
+//! own ports from that table, and its data plane process runs the [`listeners`].
+//! Routes are not stored in the ledger.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -10,13 +11,19 @@ pub mod agent;
 pub mod conflict;
 pub mod exposure;
 mod follow;
+pub mod http;
 pub mod hub;
+pub mod ingress;
 pub mod limits;
-mod listeners;
-pub mod metrics;
+pub mod listeners;
+mod metrics;
+pub mod networks;
 mod pool;
 pub mod protocol;
+mod proxy_header;
 mod relay;
+pub mod setup;
 pub mod table;
 #[cfg(test)]
 mod tests;
+mod udp;

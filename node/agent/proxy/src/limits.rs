@@ -9,8 +9,6 @@ pub(crate) use shoal_host::limits::ACCEPT_PAUSE;
 pub const PROXY_CONNECTIONS: usize = 16_384;
 /// Connections that the kernel queues for one published port. More: the client's handshake is delayed.
 pub const PROXY_BACKLOG: u32 = 4096;
-/// Threads that forward connections, and at most one per CPU. They start with the first published port.
-pub const PROXY_THREADS: usize = 4;
 /// Bytes buffered in each direction of a forwarded connection. Full: the sender waits.
 pub const PROXY_BUFFER_BYTES: usize = 32 * 1024;
 /// How long an instance may take to accept a connection. Longer: the agent tries another one.
@@ -27,9 +25,23 @@ pub const PROXY_SUSPENSION: Duration = Duration::from_secs(5);
 pub const PROXY_HALF_CLOSED: Duration = Duration::from_secs(60);
 /// How long a forwarded connection is idle before the kernel probes both ends. No answer: closed.
 pub const PROXY_KEEPALIVE: Duration = Duration::from_secs(60);
-/// How often an agent tries again to listen on a published port that is taken.
-pub const PROXY_REBIND: Duration = Duration::from_secs(1);
+/// How long the data plane process may be absent. Longer: the agent reports all its published ports as failed.
+pub const PROXY_ABSENT: Duration = Duration::from_secs(5);
 
+/// Clients of all published UDP ports of one agent, and at most an eighth of its file descriptors. More: the port
+/// forgets its least recently active clients.
+pub const PROXY_FLOWS: usize = 16_384;
+/// Clients of one published UDP port. More: likewise.
+pub const PROXY_FLOWS_PER_PORT: usize = 4096;
+/// How long a UDP client and its instance may both be silent. Longer: the client is forgotten.
+pub const PROXY_FLOW_IDLE: Duration = Duration::from_secs(90);
+/// How often idle clients, and those of removed instances, are forgotten.
+pub const PROXY_FLOW_SWEEP: Duration = Duration::from_millis(500);
+/// The buffer for one datagram. UDP allows no larger one.
+pub const PROXY_DATAGRAM_BYTES: usize = 64 * 1024;
+
+/// Bytes in the path of an entry of `hostnames`. More: refused.
+pub const ROUTE_PATH_BYTES: usize = 255;
 /// The shortest time between two computations of the routes on a master.
 pub const ROUTES_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a master may be without a leader, or wait for a read. Longer: its agents follow another master.
@@ -48,3 +60,8 @@ pub const ROUTES_FAILURES: usize = 1024;
 pub const ROUTES_FAILURE_CHARS: usize = 300;
 
 const _: () = assert!(ROUTES_BYTES < shoal_peer::limits::PEER_FRAME_BYTES);
+
+/// How often an agent repeats the registration of its tunnel until its table shows it.
+pub const NETWORK_REGISTER: Duration = Duration::from_secs(20);
+/// Problems with private networks that a master keeps for one agent. It drops the others.
+pub const NETWORK_PROBLEMS: usize = 8;

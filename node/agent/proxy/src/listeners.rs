@@ -1,147 +1,308 @@
-//! The listening sockets of an agent's published ports.
+//! The sockets of an agent's published ports. They live in its data plane process.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, LazyLock};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use shoal_api::{AgentInfo, HostPort};
 use shoal_host::descriptors;
+use shoal_host::telemetry::metrics::catalogue::{self, Metric};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::exposure::Selection;
-use crate::metrics::METRICS;
+use crate::metrics::{self, Event};
 use crate::pool::Pool;
 use crate::protocol::{Address, Failure, Route, Routes};
+use crate::udp::Forwarder;
 use crate::{limits, relay};
 
-/// Forwarding has threads of its own, so that heavy traffic delays neither gossip nor the agent's session.
-static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    Builder::new_multi_thread()
-        .worker_threads(cpus.min(limits::PROXY_THREADS))
-        .thread_name("shoal-proxy")
-        .enable_all()
-        .build()
-});
+/// The ports that one agent should publish. It is empty if there are none.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Config {
+    /// The routes that select the agent, oldest service first.
+    #[prost(message, repeated, tag = "1")]
+    pub routes: Vec<Route>,
+    /// The IP addresses for the routes that name none.
+    #[prost(string, repeated, tag = "2")]
+    pub addresses: Vec<String>,
+}
+
+impl Config {
+    /// Selects the routes of one agent.
+    pub fn of(info: &AgentInfo, addresses: &[IpAddr], all: &Routes) -> Config {
+        let routes = all.routes.iter().filter_map(|route| {
+            let selection = Selection::of(route.publish_on.iter().map(|it| &it.words));
+            let number = route.number().filter(|_| selection.filter()(info))?;
+            // Forwarding to its own listener would loop until the slots run out.
+            let is_self = |it: &Address| it.port == u32::from(number) && it.host == *info.http.host;
+            let mut route = route.clone();
+            route.backends.retain(|it| !is_self(it));
+            Some(route)
+        });
+        let routes: Vec<Route> = routes.collect();
+        let addresses = addresses.iter().filter(|_| !routes.is_empty());
+        Config {
+            addresses: addresses.map(IpAddr::to_string).collect(),
+            routes,
+        }
+    }
+
+    fn bindings(&self, route: &Route) -> Vec<Binding> {
+        let own: Vec<IpAddr> = self
+            .addresses
+            .iter()
+            .filter_map(|it| it.parse().ok())
+            .collect();
+        let listener = route.listener.clone().unwrap_or_default();
+        let ips = listener.address_on(&own).map_or(own, |ip| vec![ip]);
+        let addresses = ips
+            .into_iter()
+            .filter_map(|ip| Some(SocketAddr::new(ip, route.number()?)));
+        let both = |it| {
+            [
+                (!listener.omits_tcp).then_some(Binding::Tcp(it)),
+                listener.udp.then_some(Binding::Udp(it)),
+            ]
+        };
+        addresses.flat_map(both).flatten().collect()
+    }
+}
+
+/// The result of a [`Config`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Status {
+    /// The routes that cannot be published.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: Vec<Failure>,
+}
+
+/// What one socket is bound to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Binding {
+    Tcp(SocketAddr),
+    Udp(SocketAddr),
+}
+
+impl Binding {
+    /// Its name in messages, and in a handover to another release.
+    fn name(self) -> String {
+        match self {
+            Binding::Tcp(address) => address.to_string(),
+            Binding::Udp(address) => format!("{address}/udp"),
+        }
+    }
+
+    fn bind(self) -> io::Result<OwnedFd> {
+        match self {
+            Binding::Tcp(address) => {
+                let socket = match address {
+                    SocketAddr::V4(_) => TcpSocket::new_v4(),
+                    SocketAddr::V6(_) => TcpSocket::new_v6(),
+                }?;
+                socket.set_reuseaddr(true)?;
+                relay::tune(&socket)?;
+                socket.bind(address)?;
+                Ok(socket.listen(limits::PROXY_BACKLOG)?.into_std()?.into())
+            }
+            Binding::Udp(address) => {
+                let socket = UdpSocket::bind(address)?;
+                socket.set_nonblocking(true)?;
+                Ok(socket.into())
+            }
+        }
+    }
+
+    fn explain(self, error: &io::Error) -> String {
+        let name = self.name();
+        match error.kind() {
+            io::ErrorKind::AddrInUse => format!("{name} is already in use"),
+            io::ErrorKind::AddrNotAvailable => {
+                format!("{name} is not an address of this agent; select agents with `publish_on`")
+            }
+            io::ErrorKind::PermissionDenied => {
+                format!("listening on {name} needs root or CAP_NET_BIND_SERVICE")
+            }
+            _ => format!("cannot listen on {name}: {error}"),
+        }
+    }
+}
+
+/// One open socket. Dropping it leaves its TCP connections open.
+#[derive(Debug)]
+struct Socket {
+    descriptor: OwnedFd,
+    pool: Arc<Pool>,
+    proxy_protocol: Arc<AtomicU32>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A limited number of permits.
+#[derive(Debug)]
+struct Slots {
+    free: Arc<Semaphore>,
+    total: usize,
+}
+
+impl Slots {
+    fn new(total: usize) -> Slots {
+        Slots {
+            free: Arc::new(Semaphore::new(total)),
+            total,
+        }
+    }
+
+    fn used(&self) -> usize {
+        self.total - self.free.available_permits()
+    }
+}
 
 /// The ports that one agent publishes.
 #[derive(Debug)]
 pub struct Listeners {
-    info: AgentInfo,
-    addresses: Vec<IpAddr>,
-    ports: BTreeMap<u16, Port>,
-    /// One permit for each open connection.
-    pub slots: Arc<Semaphore>,
+    sockets: BTreeMap<Binding, Socket>,
+    connections: Slots,
+    flows: Slots,
+    listening: usize,
+    failures: Vec<Failure>,
 }
 
-/// One published port. Dropping it closes its listeners and leaves its connections open.
-#[derive(Debug, Default)]
-struct Port {
-    pool: Arc<Pool>,
-    accepting: BTreeMap<IpAddr, JoinHandle<()>>,
-}
-
-impl Drop for Port {
-    fn drop(&mut self) {
-        self.accepting.values().for_each(JoinHandle::abort);
+impl Default for Listeners {
+    fn default() -> Listeners {
+        let files = descriptors::limit();
+        Listeners::with_limits(
+            limits::PROXY_CONNECTIONS.min(files / 4),
+            limits::PROXY_FLOWS.min(files / 8),
+        )
     }
 }
 
 impl Listeners {
-    /// No ports yet.
-    pub fn new(info: AgentInfo, addresses: Vec<IpAddr>) -> Listeners {
-        let slots = limits::PROXY_CONNECTIONS.min(descriptors::limit() / 4);
+    pub(crate) fn with_limits(connections: usize, flows: usize) -> Listeners {
         Listeners {
-            info,
-            addresses,
-            ports: BTreeMap::new(),
-            slots: Arc::new(Semaphore::new(slots)),
+            sockets: BTreeMap::new(),
+            connections: Slots::new(connections),
+            flows: Slots::new(flows),
+            listening: 0,
+            failures: Vec::new(),
         }
     }
 
-    /// Opens, updates and closes ports to match the routes. Returns the routes that it cannot publish.
-    pub fn update(&mut self, routes: &Routes) -> Vec<Failure> {
-        let mut old = std::mem::take(&mut self.ports);
-        let (mut listening, mut failures) = (0, Vec::new());
-        for route in &routes.routes {
-            let selection = Selection::of(route.publish_on.iter().map(|it| &it.words));
-            let number = u16::try_from(route.port).ok();
-            let Some(number) = number.filter(|_| selection.filter()(&self.info)) else {
-                continue;
-            };
-            let result = match self.ports.contains_key(&number) {
-                true => Err("an older service publishes the same port".to_owned()),
-                false => self.open(number, old.remove(&number).unwrap_or_default(), route),
-            };
-            match result {
-                Ok(()) => listening += 1,
-                Err(error) => failures.push(Failure {
-                    service: route.service.clone(),
-                    port: route.port,
-                    error,
-                }),
+    /// Opens, updates and closes ports, inside a tokio runtime. It prefers an `inherited` socket to a new one.
+    pub fn update(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
+        let mut old = std::mem::take(&mut self.sockets);
+        self.failures.clear();
+        for route in &config.routes {
+            let mut result = Ok(());
+            for binding in config.bindings(route) {
+                let socket = if self.sockets.contains_key(&binding) {
+                    Err("an older service publishes the same port".to_owned())
+                } else if let Some(socket) = old.remove(&binding) {
+                    configure(&socket.pool, &socket.proxy_protocol, route);
+                    Ok(socket)
+                } else {
+                    let bound = inherited
+                        .remove(&binding.name())
+                        .map_or_else(|| binding.bind(), Ok);
+                    bound
+                        .and_then(|it| self.start(binding, it, route))
+                        .map_err(|error| binding.explain(&error))
+                };
+                result = result.and(socket.map(|it| drop(self.sockets.insert(binding, it))));
             }
+            self.failures
+                .extend(result.err().map(|error| route.failure(error)));
         }
-        METRICS.listening.set(listening);
-        METRICS.failed.set(failures.len() as f64);
-        failures
+        self.listening = config.routes.len() - self.failures.len();
     }
 
-    fn open(&mut self, number: u16, mut port: Port, route: &Route) -> Result<(), String> {
-        let backend = |it: &Address| Some(HostPort::new(&it.host, it.port.try_into().ok()?));
-        // Forwarding to its own listener would loop until the slots run out.
-        let is_self = |it: &HostPort| it.port == number && it.host == self.info.http.host;
-        let backends = route.backends.iter().filter_map(backend);
-        port.pool.set(backends.filter(|it| !is_self(it)));
-        let mut result = Ok(());
-        for ip in &self.addresses {
-            if port.accepting.contains_key(ip) {
-                continue;
+    fn start(&self, binding: Binding, descriptor: OwnedFd, route: &Route) -> io::Result<Socket> {
+        let (pool, proxy_protocol) = (Arc::<Pool>::default(), Arc::<AtomicU32>::default());
+        configure(&pool, &proxy_protocol, route);
+        let (copy, shared) = (descriptor.try_clone()?, Arc::clone(&pool));
+        let task = match binding {
+            Binding::Tcp(_) => {
+                let listener = TcpListener::from_std(copy.into())?;
+                let slots = Arc::clone(&self.connections.free);
+                tokio::spawn(accept(listener, shared, Arc::clone(&proxy_protocol), slots))
             }
-            let address = SocketAddr::new(*ip, number);
-            match self.start(address, &port.pool) {
-                Ok(task) => {
-                    tracing::info!(service = route.service, %address, "published a port");
-                    port.accepting.insert(*ip, task);
-                }
-                Err(error) => result = result.and(Err(explain(address, &error))),
+            Binding::Udp(_) => {
+                let slots = Arc::clone(&self.flows.free);
+                tokio::spawn(Forwarder::new(copy.into(), shared, slots)?.run())
             }
-        }
-        self.ports.insert(number, port);
-        result
+        };
+        tracing::info!(
+            service = route.service,
+            address = binding.name(),
+            "published a port"
+        );
+        Ok(Socket {
+            descriptor,
+            pool,
+            proxy_protocol,
+            task,
+        })
     }
 
-    fn start(&self, address: SocketAddr, pool: &Arc<Pool>) -> io::Result<JoinHandle<()>> {
-        let runtime = RUNTIME.as_ref();
-        let runtime = runtime.map_err(|error| io::Error::other(error.to_string()))?;
-        let _entered = runtime.enter();
-        let socket = match address {
-            SocketAddr::V4(_) => TcpSocket::new_v4(),
-            SocketAddr::V6(_) => TcpSocket::new_v6(),
-        }?;
-        socket.set_reuseaddr(true)?;
-        relay::tune(&socket)?;
-        socket.bind(address)?;
-        let listener = socket.listen(limits::PROXY_BACKLOG)?;
-        Ok(runtime.spawn(accept(listener, Arc::clone(pool), Arc::clone(&self.slots))))
+    /// Stops accepting, and returns the sockets by name. The kernel queues new clients for their next owner.
+    pub fn hand_over(&mut self) -> BTreeMap<String, OwnedFd> {
+        let sockets = std::mem::take(&mut self.sockets).into_iter();
+        sockets
+            .filter_map(|(binding, it)| Some((binding.name(), it.descriptor.try_clone().ok()?)))
+            .collect()
+    }
+
+    /// The routes that the last update could not publish.
+    pub fn failures(&self) -> &[Failure] {
+        &self.failures
+    }
+
+    /// The number of open TCP connections.
+    pub fn connections(&self) -> usize {
+        self.connections.used()
+    }
+
+    /// Passes each series, with its label values, to `add`.
+    pub fn metrics(&self, mut add: impl FnMut(&Metric, &[&str], f64)) {
+        add(
+            &catalogue::PROXY_PORTS,
+            &["listening"],
+            self.listening as f64,
+        );
+        add(
+            &catalogue::PROXY_PORTS,
+            &["failed"],
+            self.failures.len() as f64,
+        );
+        add(&catalogue::PROXY_OPEN, &[], self.connections() as f64);
+        add(&catalogue::PROXY_FLOWS, &[], self.flows.used() as f64);
+        metrics::totals(&mut add);
     }
 }
 
-fn explain(address: SocketAddr, error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::AddrInUse => format!("{address} is already in use"),
-        io::ErrorKind::PermissionDenied => {
-            format!("listening on {address} needs root or CAP_NET_BIND_SERVICE")
-        }
-        _ => format!("cannot listen on {address}: {error}"),
-    }
+fn configure(pool: &Pool, proxy_protocol: &AtomicU32, route: &Route) {
+    let backend = |it: &Address| Some(HostPort::new(&it.host, it.port.try_into().ok()?));
+    pool.set(route.backends.iter().filter_map(backend));
+    let version = route.listener.as_ref().map_or(0, |it| it.proxy_protocol);
+    proxy_protocol.store(version, Ordering::Relaxed);
 }
 
-async fn accept(listener: TcpListener, pool: Arc<Pool>, slots: Arc<Semaphore>) {
+async fn accept(
+    listener: TcpListener,
+    pool: Arc<Pool>,
+    proxy_protocol: Arc<AtomicU32>,
+    slots: Arc<Semaphore>,
+) {
     loop {
         let client = match listener.accept().await {
             Ok((client, _)) => client,
@@ -152,14 +313,12 @@ async fn accept(listener: TcpListener, pool: Arc<Pool>, slots: Arc<Semaphore>) {
             }
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            METRICS.refused.increment(1);
+            Event::Refused.count();
             continue;
         };
-        let pool = Arc::clone(&pool);
+        let (pool, version) = (Arc::clone(&pool), proxy_protocol.load(Ordering::Relaxed));
         tokio::spawn(async move {
-            METRICS.open.increment(1.0);
-            relay::serve(client, &pool).await;
-            METRICS.open.decrement(1.0);
+            relay::serve(client, &pool, version).await;
             drop(slot);
         });
     }

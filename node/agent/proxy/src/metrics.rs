@@ -1,36 +1,66 @@
-//! The metrics of the proxy.
+//! The counters of the proxy. The data plane process counts, and the agent exports.
 
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use metrics::{Counter, Gauge};
-use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
+use shoal_host::telemetry::metrics::catalogue::{self, Metric};
 
-pub(crate) struct Metrics {
-    pub listening: Gauge,
-    pub failed: Gauge,
-    pub open: Gauge,
-    pub forwarded: Counter,
-    pub no_instance: Counter,
-    pub unreachable: Counter,
-    pub refused: Counter,
-    pub retries: Counter,
+/// Something that is counted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event {
+    Forwarded,
+    NoInstance,
+    Unreachable,
+    Refused,
+    Retry,
+    DatagramForwarded,
+    DatagramDropped,
 }
 
-pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
-    let connections = |result| counter(&catalogue::PROXY_CONNECTIONS, &[result]);
-    Metrics {
-        listening: gauge(&catalogue::PROXY_PORTS, &["listening"]),
-        failed: gauge(&catalogue::PROXY_PORTS, &["failed"]),
-        open: gauge(&catalogue::PROXY_OPEN, &[]),
-        forwarded: connections("forwarded"),
-        no_instance: connections("no_instance"),
-        unreachable: connections("unreachable"),
-        refused: connections("refused"),
-        retries: counter(&catalogue::PROXY_RETRIES, &[]),
-    }
-});
+const SERIES: [(Event, &Metric, &[&str]); 7] = [
+    (
+        Event::Forwarded,
+        &catalogue::PROXY_CONNECTIONS,
+        &["forwarded"],
+    ),
+    (
+        Event::NoInstance,
+        &catalogue::PROXY_CONNECTIONS,
+        &["no_instance"],
+    ),
+    (
+        Event::Unreachable,
+        &catalogue::PROXY_CONNECTIONS,
+        &["unreachable"],
+    ),
+    (Event::Refused, &catalogue::PROXY_CONNECTIONS, &["refused"]),
+    (Event::Retry, &catalogue::PROXY_RETRIES, &[]),
+    (
+        Event::DatagramForwarded,
+        &catalogue::PROXY_DATAGRAMS,
+        &["forwarded"],
+    ),
+    (
+        Event::DatagramDropped,
+        &catalogue::PROXY_DATAGRAMS,
+        &["dropped"],
+    ),
+];
 
-/// Starts all series at zero, so that a rate includes the first event.
-pub fn register() {
-    LazyLock::force(&METRICS);
+static TOTALS: [AtomicU64; SERIES.len()] = [const { AtomicU64::new(0) }; SERIES.len()];
+
+impl Event {
+    pub fn count(self) {
+        TOTALS[self as usize].fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Passes the total of each counter, with its label values, to `add`.
+pub(crate) fn totals(add: &mut impl FnMut(&Metric, &[&str], f64)) {
+    for (event, metric, labels) in SERIES {
+        add(
+            metric,
+            labels,
+            TOTALS[event as usize].load(Ordering::Relaxed) as f64,
+        );
+    }
 }

@@ -1,16 +1,16 @@
 //! The instances behind one published port: round robin, with failover.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use shoal_api::HostPort;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits;
-use crate::metrics::METRICS;
+use crate::metrics::Event;
 
 /// Why a client gets no instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Backend {
 
     async fn connect(&self) -> io::Result<TcpStream> {
         match self.resolved {
-            Some(address) => TcpStream::connect(address).await,
+            Some(address) => shoal_network::private::connect(address).await,
             None => TcpStream::connect((&*self.address.host, self.address.port)).await,
         }
     }
@@ -90,10 +90,7 @@ impl Pool {
                 }
                 return Ok(stream);
             }
-            self.replace(Backend {
-                failed: Some(Instant::now()),
-                ..Backend::new(backend.address)
-            });
+            self.suspend(backend.address);
             backend = self.pick().ok_or(Unserved::Unreachable)?;
             let patience = match backend.is_suspended() {
                 true => limits::PROXY_ALL_FAILING,
@@ -106,8 +103,43 @@ impl Pool {
                 // An instance without a health check enters the routes before it listens.
                 sleep(limits::PROXY_RETRY_PAUSE).await;
             }
-            METRICS.retries.increment(1);
+            Event::Retry.count();
         }
+    }
+
+    /// The next instance for a UDP client, with its IP address.
+    pub async fn resolve_next(&self) -> Option<(HostPort, SocketAddr)> {
+        let mut backend = self.pick()?;
+        if backend.resolved.is_none() {
+            let lookup = lookup_host((&*backend.address.host, backend.address.port));
+            let found = timeout(limits::PROXY_CONNECT, lookup).await;
+            // UDP has no handshake that would show which address works, and most servers listen on IPv4.
+            backend.resolved = found
+                .into_iter()
+                .flatten()
+                .flatten()
+                .min_by_key(SocketAddr::is_ipv6);
+            backend.failed = backend.resolved.is_none().then(Instant::now);
+            self.replace(backend.clone());
+        }
+        Some((backend.address, backend.resolved?))
+    }
+
+    /// Prefers other instances to this one for a while.
+    pub fn suspend(&self, address: HostPort) {
+        self.replace(Backend {
+            failed: Some(Instant::now()),
+            ..Backend::new(address)
+        });
+    }
+
+    /// All instances.
+    pub fn addresses(&self) -> BTreeSet<HostPort> {
+        self.lock()
+            .backends
+            .iter()
+            .map(|it| it.address.clone())
+            .collect()
     }
 
     /// The next instance that is not suspended, or simply the next one if all are.

@@ -3,12 +3,23 @@
 //! The agent sends one [`Greeting`]. A master answers a follower with [`Routes`], and again after each change. The
 //! first answer comes from a linearizable read, so it is never older than what another master has sent.
 
+pub use shoal_master::listeners::Listener;
+
 /// The routes of all published ports. Every agent receives the same message, and stores the last one.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Routes {
     /// Oldest service first. If two routes claim a port on one agent, the first one gets it.
     #[prost(message, repeated, tag = "1")]
     pub routes: Vec<Route>,
+    /// The agents that take part in private networks. They follow that table on another connection.
+    #[prost(message, repeated, tag = "10")]
+    pub network_nodes: Vec<shoal_site::plan::Node>,
+    /// The routes of the ingress, oldest service first.
+    #[prost(message, repeated, tag = "30")]
+    pub http: Vec<shoal_ingress::config::Route>,
+    /// Whether agents should ask for a [`crate::setup::Setup`].
+    #[prost(bool, tag = "40")]
+    pub ingress_enabled: bool,
 }
 
 /// One published port.
@@ -17,7 +28,7 @@ pub struct Route {
     /// The service id.
     #[prost(string, tag = "1")]
     pub service: String,
-    /// The port on the agents.
+    /// The port on the agents, from [`Listener::encode_port`].
     #[prost(uint32, tag = "2")]
     pub port: u32,
     /// The constraints that select those agents.
@@ -26,6 +37,26 @@ pub struct Route {
     /// The instances that receive connections.
     #[prost(message, repeated, tag = "4")]
     pub backends: Vec<Address>,
+    /// Its options, if it has any.
+    #[prost(message, optional, tag = "20")]
+    pub listener: Option<Listener>,
+}
+
+impl Route {
+    /// The report that this route cannot be published.
+    pub fn failure(&self, error: String) -> Failure {
+        Failure {
+            service: self.service.clone(),
+            port: self.port,
+            error,
+        }
+    }
+
+    /// The port on the agents. `None` if release 0.2.0 has stored the route, and dropped its options.
+    pub fn number(&self) -> Option<u16> {
+        let number = self.port as u16;
+        (Listener::encode_port(number, self.listener.as_ref()) == self.port).then_some(number)
+    }
 }
 
 /// A Marathon constraint.
@@ -42,7 +73,7 @@ pub struct Address {
     /// A host name or an IP address.
     #[prost(string, tag = "1")]
     pub host: String,
-    /// A TCP port.
+    /// A port.
     #[prost(uint32, tag = "2")]
     pub port: u32,
 }
@@ -56,6 +87,9 @@ pub struct Greeting {
     /// The ports that it cannot publish. They count for as long as the connection is open.
     #[prost(message, repeated, tag = "2")]
     pub failures: Vec<Failure>,
+    /// Present if this connection is about private networks.
+    #[prost(message, optional, tag = "10")]
+    pub network: Option<shoal_site::network::Report>,
 }
 
 /// A port that an agent cannot publish.
@@ -64,10 +98,18 @@ pub struct Failure {
     /// The service id.
     #[prost(string, tag = "1")]
     pub service: String,
-    /// The published port.
+    /// The published port, as in its route.
     #[prost(uint32, tag = "2")]
     pub port: u32,
     /// Why.
     #[prost(string, tag = "3")]
     pub error: String,
+}
+
+/// What a master sends to a follower of private networks, and what that agent stores.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Networks {
+    /// Absent if the agent takes no part.
+    #[prost(message, optional, tag = "10")]
+    pub table: Option<shoal_site::network::Table>,
 }

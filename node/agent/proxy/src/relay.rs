@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::timeout;
 
-use crate::limits;
-use crate::metrics::METRICS;
+use crate::metrics::Event;
 use crate::pool::{Pool, Unserved};
+use crate::{limits, proxy_header};
 
 /// Disables Nagle's algorithm and enables keepalive. Accepted sockets inherit both from their listener.
 pub fn tune(socket: impl AsFd) -> io::Result<()> {
@@ -23,20 +23,35 @@ pub fn tune(socket: impl AsFd) -> io::Result<()> {
     Ok(sockopt::set_tcp_keepidle(&socket, limits::PROXY_KEEPALIVE)?)
 }
 
-/// Serves a client until both directions have ended.
-pub async fn serve(mut client: TcpStream, pool: &Pool) {
+/// Serves a client until both directions have ended. `proxy_protocol` is a version, or 0 for none.
+pub async fn serve(mut client: TcpStream, pool: &Pool, proxy_protocol: u32) {
     let mut instance = match pool.connect().await {
         Ok(instance) => instance,
-        Err(Unserved::NoInstance) => return METRICS.no_instance.increment(1),
-        Err(Unserved::Unreachable) => return METRICS.unreachable.increment(1),
+        Err(Unserved::NoInstance) => return Event::NoInstance.count(),
+        Err(Unserved::Unreachable) => return Event::Unreachable.count(),
     };
-    METRICS.forwarded.increment(1);
-    if tune(&instance).is_err() || relay(&mut client, &mut instance).await == End::Reset {
+    Event::Forwarded.count();
+    let prepared = prepare(&client, &mut instance, proxy_protocol).await;
+    if prepared.is_err() || relay(&mut client, &mut instance).await == End::Reset {
         // A reset keeps the other end from mistaking a truncated stream for a complete one.
         for socket in [&client, &instance] {
             let _best_effort = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
         }
     }
+}
+
+async fn prepare(
+    client: &TcpStream,
+    instance: &mut TcpStream,
+    proxy_protocol: u32,
+) -> io::Result<()> {
+    tune(&*instance)?;
+    if proxy_protocol > 0 {
+        let header =
+            proxy_header::encode(proxy_protocol, client.peer_addr()?, client.local_addr()?);
+        instance.write_all(&header).await?;
+    }
+    Ok(())
 }
 
 /// How one direction ended.

@@ -9,7 +9,8 @@ use shoal_builtin::services::ServiceRow;
 use shoal_master::{State, services_framework};
 
 use crate::exposure::{Exposures, exposures};
-use crate::protocol::{Address, Route, Routes, Selector};
+use crate::http;
+use crate::protocol::{Address, Listener, Route, Routes, Selector};
 
 /// One port of a service that is published, has host names or is in a serverset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,14 +25,36 @@ pub struct Endpoint {
     pub name: String,
     /// How clients reach it.
     pub exposure: Exposure,
+    /// The options of the published port, if it has any.
+    pub listener: Option<Listener>,
     /// The instances that are healthy, ready and not being killed.
     pub backends: Vec<HostPort>,
     /// The instance of each backend.
     pub instances: Vec<InstanceId>,
 }
 
+impl Endpoint {
+    /// Its routes in the ingress.
+    pub fn http_routes(&self) -> Vec<http::Route> {
+        let port = http::Port {
+            service: self.service.as_str(),
+            hostnames: &self.exposure.hostnames,
+            tls: self.exposure.tls,
+            backends: &self.backends,
+        };
+        port.routes()
+    }
+}
+
 /// Parsed definitions by their address in memory. Holding the definition keeps that address unique.
-type Parsed = BTreeMap<usize, (Arc<ServiceSpec>, Arc<Exposures>)>;
+type Parsed = BTreeMap<usize, (Arc<ServiceSpec>, Arc<Ports>)>;
+
+/// The exposed ports of one definition.
+#[derive(Debug)]
+struct Ports {
+    exposures: Exposures,
+    listeners: BTreeMap<String, Listener>,
+}
 
 /// Derives endpoints. It parses a definition once for as long as consecutive calls use it.
 #[derive(Debug, Default)]
@@ -40,15 +63,26 @@ pub struct Deriver {
     current: Parsed,
     /// The instances with a committed kill, on the agents that this call has examined.
     killed: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+    /// Whether the clients cannot reach private networks.
+    is_external: bool,
 }
 
 impl Deriver {
+    /// For clients such as Traefik, which reach a task in a private network only through a host port.
+    pub fn external() -> Deriver {
+        Deriver {
+            is_external: true,
+            ..Deriver::default()
+        }
+    }
+
     /// All endpoints, oldest service first.
     pub fn endpoints(&mut self, state: &State) -> Vec<Endpoint> {
         self.previous = std::mem::take(&mut self.current);
         let mut all = Vec::new();
         for (id, row) in state.services.services() {
-            for (name, exposure) in self.exposures(&row.spec).iter() {
+            let ports = self.ports(&row.spec);
+            for (name, exposure) in &ports.exposures {
                 let (instances, backends) = self.backends(state, row, name, exposure);
                 all.push(Endpoint {
                     service: id.clone(),
@@ -56,6 +90,7 @@ impl Deriver {
                     site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
                     name: name.clone(),
                     exposure: exposure.clone(),
+                    listener: ports.listeners.get(name).cloned(),
                     backends,
                     instances,
                 });
@@ -67,11 +102,17 @@ impl Deriver {
         all
     }
 
-    fn exposures(&mut self, spec: &Arc<ServiceSpec>) -> Arc<Exposures> {
+    fn ports(&mut self, spec: &Arc<ServiceSpec>) -> Arc<Ports> {
         let key = Arc::as_ptr(spec).addr();
         let (_, parsed) = self.current.entry(key).or_insert_with(|| {
             let known = self.previous.remove(&key);
-            known.unwrap_or_else(|| (Arc::clone(spec), Arc::new(exposures(spec))))
+            known.unwrap_or_else(|| {
+                let ports = Ports {
+                    exposures: exposures(spec),
+                    listeners: shoal_master::listeners::of(spec),
+                };
+                (Arc::clone(spec), Arc::new(ports))
+            })
         });
         Arc::clone(parsed)
     }
@@ -92,7 +133,13 @@ impl Deriver {
             // During an update, an old instance has the ports of its own definition.
             let spec = row.goal.definition(instance.configured);
             let position = position(spec, name).or_else(|| self.renamed(spec, exposure))?;
-            let (address, port) = placed.place(spec, position);
+            let (address, port) = match spec.private_networks().filter(|_| !self.is_external) {
+                Some(own) => {
+                    let address = shoal_api::private_network::address(&placed.networks)?;
+                    (Some(address.into()), own.ports.get(position).map(|it| it.1))
+                }
+                None => placed.place(spec, position),
+            };
             let host = address.map_or_else(|| placed.host.clone(), |own| own.to_string().into());
             Some((id, HostPort { host, port: port? }))
         });
@@ -101,8 +148,8 @@ impl Deriver {
 
     /// The position of the port that an older definition exposes in the same way under another name.
     fn renamed(&mut self, spec: &Arc<ServiceSpec>, wanted: &Exposure) -> Option<usize> {
-        let old = self.exposures(spec);
-        let (name, _) = old.iter().find(|(_, old)| {
+        let old = self.ports(spec);
+        let (name, _) = old.exposures.iter().find(|(_, old)| {
             (old.publish.is_some() && old.publish == wanted.publish)
                 || (old.hostnames.iter()).any(|name| wanted.hostnames.contains(name))
         })?;
@@ -138,15 +185,19 @@ pub fn routes(endpoints: &[Endpoint]) -> Routes {
         port: backend.port.into(),
     };
     let endpoints = endpoints.iter().filter(|endpoint| endpoint.site.is_none());
+    let http = endpoints.clone().flat_map(Endpoint::http_routes).collect();
     let routes = endpoints.filter_map(|endpoint| {
         Some(Route {
             service: endpoint.service.to_string(),
-            port: endpoint.exposure.publish?.into(),
+            port: Listener::encode_port(endpoint.exposure.publish?, endpoint.listener.as_ref()),
+            listener: endpoint.listener.clone(),
             publish_on: endpoint.exposure.publish_on.iter().map(selector).collect(),
             backends: endpoint.backends.iter().map(address).collect(),
         })
     });
     Routes {
         routes: routes.collect(),
+        http,
+        ..Routes::default()
     }
 }

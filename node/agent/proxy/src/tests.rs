@@ -1,18 +1,22 @@
 //! Tests of the listeners on loopback sockets, and of the checks of definitions.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use shoal_api::{
     AgentInfo, Attribute, AttributeValue, HostPort, Name, NodeId, Resources, ServiceId, ServiceSpec,
 };
-use tokio::sync::Semaphore;
+use shoal_auth::authorize::Caller;
+use shoal_auth::grant::{Grant, TokenRole};
+use shoal_auth::prefix::Prefix;
+use tokio::runtime::Runtime;
 
 use crate::conflict::{Agent, Cluster};
-use crate::listeners::Listeners;
-use crate::protocol::{Address, Route, Routes, Selector};
+use crate::listeners::{Config, Listeners};
+use crate::protocol::{Address, Failure, Listener, Route, Routes, Selector};
 
 /// The proxy's address. A port that is held on 127.0.0.1 is free here.
 const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 77);
@@ -31,8 +35,20 @@ fn agent(rack: &str) -> AgentInfo {
     }
 }
 
-fn listeners() -> Listeners {
-    Listeners::new(agent("r1"), vec![PROXY.into()])
+/// The listeners of an agent in rack r1.
+struct Proxy(Listeners, Runtime);
+
+impl Proxy {
+    fn update(&mut self, routes: &Routes) -> Vec<Failure> {
+        let _entered = self.1.enter();
+        let config = Config::of(&agent("r1"), &[PROXY.into()], routes);
+        self.0.update(&config, &mut BTreeMap::new());
+        self.0.failures().to_vec()
+    }
+}
+
+fn listeners() -> Proxy {
+    Proxy(Listeners::default(), Runtime::new().unwrap())
 }
 
 fn reserve() -> (TcpListener, u16) {
@@ -61,10 +77,12 @@ fn routes(port: u16, backends: &[Address]) -> Routes {
         service: "/web".to_owned(),
         port: port.into(),
         publish_on: Vec::new(),
+        listener: None,
         backends: backends.to_vec(),
     };
     Routes {
         routes: vec![route],
+        ..Routes::default()
     }
 }
 
@@ -127,7 +145,7 @@ fn an_open_connection_outlives_its_route() {
 #[test]
 fn connections_beyond_the_limit_are_closed() {
     let ((_held, port), mut listeners) = (reserve(), listeners());
-    listeners.slots = Arc::new(Semaphore::new(1));
+    listeners.0 = Listeners::with_limits(1, 0);
     listeners.update(&routes(port, &[instance("a"), instance("b")]));
     let first = TcpStream::connect((PROXY, port)).unwrap();
     assert_eq!(ask(port, b"hi"), "");
@@ -165,9 +183,226 @@ fn the_oldest_route_that_selects_the_agent_gets_the_port() {
         route("old", ["rack", "LIKE", "r.*"]),
         route("new", ["rack", "IS", "r1"]),
     ];
-    let failures = listeners.update(&Routes { routes });
+    let failures = listeners.update(&Routes {
+        routes,
+        ..Routes::default()
+    });
     assert_eq!((failures.len(), &*failures[0].service), (1, "new"));
     assert_eq!(ask(port, b""), "old0");
+}
+
+fn routes_with(listener: &Listener, port: u16, backends: &[Address]) -> Routes {
+    let mut all = routes(port, backends);
+    all.routes[0].port = Listener::encode_port(port, Some(listener));
+    all.routes[0].listener = Some(listener.clone());
+    all
+}
+
+#[test]
+fn a_port_with_an_address_never_opens_on_the_agents_own() {
+    let ((_held, port), mut listeners) = (reserve(), listeners());
+    let listener = Listener {
+        address: "127.0.0.79".to_owned(),
+        proxy_protocol: 2,
+        ..Listener::default()
+    };
+    let mut routes = routes_with(&listener, port, &[instance("a")]);
+    assert_eq!(listeners.update(&routes), []);
+    // The PROXY header has 28 bytes.
+    assert_eq!(
+        finish(TcpStream::connect(("127.0.0.79", port)).unwrap(), b"hi"),
+        "a30"
+    );
+    assert!(TcpStream::connect((PROXY, port)).is_err());
+    // Release 0.2.0 skips the route, and saves it without its options.
+    assert!(u16::try_from(routes.routes[0].port).is_err());
+    routes.routes[0].listener = None;
+    assert_eq!(
+        Config::of(&agent("r1"), &[PROXY.into()], &routes),
+        Config::default()
+    );
+}
+
+/// A UDP instance that answers with its name and the datagram's length.
+fn udp_instance(name: &'static str) -> Address {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let port = socket.local_addr().unwrap().port().into();
+    std::thread::spawn(move || {
+        while let Ok((length, from)) = socket.recv_from(&mut [0; 65_536]) {
+            socket
+                .send_to(format!("{name}{length}").as_bytes(), from)
+                .unwrap();
+        }
+    });
+    Address {
+        host: "localhost".to_owned(),
+        port,
+    }
+}
+
+/// It is connected, so it accepts replies only from the proxy's address.
+fn udp_client(port: u16) -> UdpSocket {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.connect((PROXY, port)).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .unwrap();
+    socket
+}
+
+fn exchange(client: &UdpSocket, length: usize) -> String {
+    client.send(&vec![7; length]).unwrap();
+    let mut reply = [0; 16];
+    let length = client.recv(&mut reply).unwrap_or(0);
+    String::from_utf8_lossy(&reply[..length]).into_owned()
+}
+
+fn udp_on(address: &str) -> Listener {
+    Listener {
+        udp: true,
+        omits_tcp: true,
+        address: address.to_owned(),
+        proxy_protocol: 0,
+    }
+}
+
+fn free_udp_port() -> u16 {
+    UdpSocket::bind("0.0.0.0:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port()
+}
+
+#[test]
+fn a_udp_client_keeps_its_instance_until_newer_clients_displace_it() {
+    for address in ["", "0.0.0.0"] {
+        let backends = ["a", "b", "c", "d"].map(udp_instance);
+        let (mut listeners, port) = (listeners(), free_udp_port());
+        listeners.0 = Listeners::with_limits(0, 2);
+        assert_eq!(
+            listeners.update(&routes_with(&udp_on(address), port, &backends)),
+            []
+        );
+        let clients = [port; 3].map(udp_client);
+        let steps = [(0, 1), (1, 0), (0, 60_000), (2, 1), (0, 1), (1, 1)];
+        let replies = steps.map(|(client, length)| exchange(&clients[client], length));
+        assert_eq!(replies, ["a1", "b0", "a60000", "c1", "a1", "d1"]);
+    }
+}
+
+#[test]
+fn a_udp_client_leaves_an_instance_that_refuses_or_is_removed() {
+    let (mut listeners, port) = (listeners(), free_udp_port());
+    let refusing = Address {
+        host: "127.0.0.78".to_owned(),
+        port: port.into(),
+    };
+    let client = udp_client(port);
+    client
+        .set_read_timeout(Some(Duration::from_millis(50)))
+        .unwrap();
+    for (backends, expected) in [
+        (vec![refusing, udp_instance("a")], "a1"),
+        (vec![udp_instance("b")], "b1"),
+    ] {
+        listeners.update(&routes_with(&udp_on(""), port, &backends));
+        let began = std::time::Instant::now();
+        while exchange(&client, 1) != expected {
+            assert!(began.elapsed().as_secs() < 30, "no reply {expected}");
+        }
+    }
+}
+
+fn native(id: &str, options: &Value) -> Result<(ServiceId, ServiceSpec), String> {
+    let mut service = json!({ "command": "true", "ports": { "dns": options } });
+    service["ports"]["dns"]["publish"] = json!(53);
+    let compiled = shoal_workload::compile::service(id, &serde_json::from_value(service).unwrap());
+    compiled.map_err(|errors| shoal_workload::KeyError::join(&errors))
+}
+
+#[test]
+fn invalid_options_are_refused() {
+    for (options, expected) in [
+        (json!({ "publish_address": "localhost" }), "IP address"),
+        (json!({ "publish_protocol": "udp" }), "needs `protocol"),
+        (
+            json!({ "protocol": "udp", "proxy_protocol": "v2" }),
+            "only to TCP",
+        ),
+    ] {
+        assert!(
+            native("a", &options).unwrap_err().contains(expected),
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn ports_conflict_only_if_their_protocols_and_addresses_overlap() {
+    let (udp, on) = (
+        json!({ "protocol": "udp" }),
+        |ip| json!({ "publish_address": ip }),
+    );
+    for (other, new, is_accepted) in [
+        (&udp, &json!({}), true),
+        (&udp, &udp, false),
+        (&udp, &json!({ "protocol": "both" }), true),
+        (
+            &udp,
+            &json!({ "protocol": "both", "publish_protocol": "both" }),
+            false,
+        ),
+        (&on("127.0.0.1"), &on("::1"), true),
+        (&on("127.0.0.1"), &on("0.0.0.0"), false),
+        (&on("127.0.0.1"), &json!({}), false),
+    ] {
+        let [other, old, changed] = [("other", other), ("a", &on("10.0.0.1")), ("a", new)]
+            .map(|(id, it)| native(id, it).unwrap());
+        let cluster = Cluster {
+            services: [(&other.0, &other.1), (&old.0, &old.1)].into(),
+            agents: Vec::new(),
+            is_visible: &|_, _| true,
+            may_share: &|_, _| true,
+        };
+        assert_eq!(
+            cluster.check(&[(&changed.0, Some(&changed.1))]).is_ok(),
+            is_accepted,
+            "{new}"
+        );
+    }
+}
+
+#[test]
+fn a_token_with_a_prefix_publishes_its_range_on_the_agents_address_or_on_loopback() {
+    let grant = Grant {
+        id: String::new(),
+        name: "ci".to_owned(),
+        role: TokenRole::Deployer,
+        prefix: Prefix::parse("/shop").ok(),
+        allow_root: false,
+        allow_chaos: false,
+        publish_ports: Some(80..=81),
+        expires: None,
+        version: (0, 0),
+    };
+    let caller = Caller {
+        principal: None,
+        from: (PROXY, 1).into(),
+        grant: Some(grant.into()),
+    };
+    for (port, address, is_allowed) in [
+        (80, "", true),
+        (80, "::1", true),
+        (82, "127.0.0.1", false),
+        (80, "0.0.0.0", false),
+    ] {
+        assert_eq!(
+            caller.may_publish(port, address.parse().ok()).is_ok(),
+            is_allowed,
+            "{address} {port}"
+        );
+    }
 }
 
 fn service(id: &str, exposure: &Value) -> (ServiceId, ServiceSpec) {
@@ -194,6 +429,7 @@ fn refusal(old: &Value, new: &Value, removes_old: bool) -> String {
         services: [(&old.0, &old.1)].into(),
         agents: agents.collect(),
         is_visible: &|_, spec| !String::from_utf8_lossy(&spec.definition).contains("hidden"),
+        may_share: &|_, _| true,
     };
     let mut changes = vec![(&new.0, Some(&new.1))];
     changes.extend(removes_old.then_some((&old.0, None)));

@@ -28,7 +28,7 @@ impl Published {
     }
 }
 
-/// One TCP port on which agents accept connections for a service.
+/// One port on which agents listen for a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublishedPort {
     /// The service id.
@@ -40,7 +40,7 @@ pub struct PublishedPort {
     /// How many instances receive its connections.
     pub instances: u32,
     /// `HOST:PORT` of the connected agents that publish it, ordered by agent name. Large clusters list a sample.
-    /// For a site service, its site's disconnected agents follow.
+    /// For a site service, its site's disconnected agents follow. With UDP, each ends in `/udp` or `/tcp+udp`.
     pub addresses: Vec<String>,
     /// How many agents publish it, including those that `addresses` omits.
     pub agents: u32,

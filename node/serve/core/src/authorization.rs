@@ -15,12 +15,14 @@ use shoal_api::{
 };
 use shoal_auth::audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
+use shoal_auth::grant::SecretUse;
 use shoal_auth::workload::Workload;
 use shoal_builtin::{Jobs, Services};
 use shoal_master::State;
 use shoal_mesos::resources::asked_about;
 use shoal_offers::{AgentOrder, QuotaChange};
 use shoal_proxy::exposure::exposures;
+use shoal_secrets::references::tls_secrets;
 
 use crate::visibility::{Seen, covers_deployment};
 
@@ -232,18 +234,28 @@ pub fn define(
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
     publish(caller, new, old)?;
+    for name in tls_secrets(new).values() {
+        caller.may_use_secret(SecretUse::Mount, name)?;
+    }
     crate::teams::may_define(caller, state, new, old)
 }
 
 /// Whether the caller may publish the ports of a definition, apart from those that `old` has on the same agents.
 fn publish(caller: &Caller, new: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), Denied> {
-    let old = old.map(exposures).unwrap_or_default();
-    exposures(new).values().try_for_each(|new| {
-        let mut old = old.values();
-        let is_kept = old.any(|old| old.publish == new.publish && old.publish_on == new.publish_on);
-        let port = new.publish.filter(|_| !is_kept);
-        port.map_or(Ok(()), |port| caller.may_publish(port))
-    })
+    let published = |spec| {
+        let mut listeners = shoal_master::listeners::of(spec);
+        exposures(spec).into_iter().filter_map(move |(name, it)| {
+            let listener = listeners.remove(&name).unwrap_or_default();
+            Some((
+                it.publish?,
+                listener.address,
+                (it.publish_on, listener.udp, listener.omits_tcp),
+            ))
+        })
+    };
+    let old: Vec<_> = old.into_iter().flat_map(published).collect();
+    let mut added = published(new).filter(|it| !old.contains(it));
+    added.try_for_each(|(port, address, _)| caller.may_publish(port, address.parse().ok()))
 }
 
 /// Whether the dependencies of a service or a group, apart from the `known` ones, are within the caller's prefix.

@@ -51,14 +51,20 @@ impl Caller {
         self.check_prefix(format_args!("change {shown}"), |prefix| prefix.covers(path))
     }
 
-    /// Checks that it may publish a port on the agents.
+    /// Checks that it may publish a port on the agents, on `address` or on their own.
     ///
     /// # Errors
     /// [`Denied`].
-    pub fn may_publish(&self, port: u16) -> Result<(), Denied> {
+    pub fn may_publish(&self, port: u16, address: Option<std::net::IpAddr>) -> Result<(), Denied> {
         let Some(grant) = self.grant.as_ref().filter(|it| it.prefix.is_some()) else {
             return Ok(());
         };
+        // Another address could reach networks on which the operator publishes nothing.
+        if let Some(address) = address.filter(|it| !it.is_loopback()) {
+            let error = format!("token '{}' may not publish a port on {address}", grant.name);
+            let hint = "remove `publish_address`, or use a loopback address".to_owned();
+            return Err(Denied::Token { error, hint });
+        }
         let hint = match &grant.publish_ports {
             Some(range) if range.contains(&port) => return Ok(()),
             Some(range) => format!("use a port from {} to {}", range.start(), range.end()),
@@ -88,7 +94,7 @@ impl Caller {
         self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
     }
 
-    /// Checks that it may start, change, stop or enter a task with these privileges, named volumes and secrets.
+    /// Checks that it may start, change, stop or enter a task with these privileges, named volumes, networks and secrets.
     ///
     /// # Errors
     /// [`Denied`].
@@ -106,6 +112,11 @@ impl Caller {
         for mount in shoal_api::named::mounts(workload.demands) {
             let action = format_args!("use the volume {}", mount.name);
             self.check_prefix(action, |prefix| prefix.covers(&mount.name))?;
+        }
+        let private = shoal_api::private_network::PrivateNetworks::among(workload.demands);
+        for network in private.iter().flat_map(|it| &it.networks) {
+            let action = format_args!("join the private network {}", network.name);
+            self.check_prefix(action, |prefix| prefix.covers(&network.name))?;
         }
         let mut secrets = workload.secret_names();
         secrets.try_for_each(|name| self.may_use_secret(SecretUse::Mount, name))

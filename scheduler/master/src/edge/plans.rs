@@ -9,7 +9,7 @@ use shoal_api::session::MasterMessage;
 use shoal_api::{AgentId, FormatLevel, Index, Instant, ServiceId};
 use shoal_builtin::services::ServiceRow;
 use shoal_offers::AgentRow;
-use shoal_site::plan::{Job, Member, Plan, Published, Selector, Service};
+use shoal_site::plan::{HttpPort, Job, Listener, Member, Plan, Published, Selector, Service};
 
 use super::Site;
 use crate::input::Conn;
@@ -39,6 +39,7 @@ impl State {
             services: services.map(|(id, row)| service(id, row)).collect(),
             jobs: self.plan_jobs(site),
             images: self.plan_images(site),
+            network: self.site_network(name, site),
             masters: self
                 .charter
                 .masters()
@@ -110,11 +111,21 @@ fn service(id: &ServiceId, row: &ServiceRow) -> Service {
     let goal = &row.goal;
     let policy = goal.spec.site();
     let extension = shoal_workload::extension_of(&row.spec.definition).unwrap_or_default();
+    let named = (extension.ports.iter()).filter(|(_, port)| !port.hostnames.is_empty());
+    let http = named.map(|(name, port)| HttpPort {
+        name: name.clone(),
+        hostnames: port.hostnames.clone(),
+        tls: port.tls,
+    });
+    let http = http.collect();
+    let mut listeners = crate::listeners::of(&row.spec);
     let published = extension.ports.into_iter().filter_map(|(name, port)| {
         let selectors = port.publish_on.into_iter();
+        let listener = listeners.remove(&name);
         Some(Published {
             name,
-            port: port.publish?.into(),
+            port: Listener::encode_port(port.publish?, listener.as_ref()),
+            listener,
             publish_on: selectors.map(|words| Selector { words }).collect(),
         })
     });
@@ -125,6 +136,7 @@ fn service(id: &ServiceId, row: &ServiceRow) -> Service {
         configured: goal.configured.as_nanos(),
         takeover_after_ms: policy.map_or(0, |policy| policy.takeover_after.as_millis() as u64),
         published: published.collect(),
+        http,
     }
 }
 

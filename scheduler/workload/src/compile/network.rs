@@ -1,6 +1,7 @@
 //! The networks of a workload, the ports of a service and the port mappings of a job.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use shoal_api::limits::{MAPPINGS_PER_TASK, NETWORKS_PER_TASK};
 use shoal_api::network::{self, Transport};
@@ -70,6 +71,7 @@ pub(super) fn ports(
                 "indexes must count from 0, without gaps or duplicates",
             );
             check_port(&key, service, written);
+            check_tls_secret(&key, written);
             let port = port(name, written, NetworkMode::of(&service.network.0));
             if written.service_port.is_some() {
                 let why = "is for load balancers that list Marathon's apps, and they do not see sidecars; use `publish`";
@@ -102,6 +104,42 @@ pub(super) fn ports(
     ports
 }
 
+fn check_publish_options(key: &Key, own: &Port) {
+    for (name, is_set) in [
+        ("publish_address", own.publish_address.is_some()),
+        ("publish_protocol", own.publish_protocol.is_some()),
+        ("proxy_protocol", own.proxy_protocol.is_some()),
+    ] {
+        key.refuse_if(
+            is_set && own.publish.is_none(),
+            name,
+            "has no effect without `publish`",
+        );
+    }
+    if let Some(address) = &own.publish_address {
+        let is_valid = address.parse().is_ok_and(|it: IpAddr| !it.is_multicast());
+        key.refuse_if(
+            !is_valid,
+            "publish_address",
+            "must be a unicast IP address without a port, such as \"127.0.0.1\"",
+        );
+    }
+    let (served, published) = (
+        own.protocol.unwrap_or(Protocol::Tcp),
+        own.published_protocol(),
+    );
+    key.refuse_if(
+        served != published && served != Protocol::Both,
+        "publish_protocol",
+        "needs `protocol = \"both\"`",
+    );
+    key.refuse_if(
+        own.proxy_protocol.is_some() && published == Protocol::Udp,
+        "proxy_protocol",
+        "applies only to TCP",
+    );
+}
+
 fn check_port(key: &Key, service: &Service, own: &Port) {
     let (networks, host) = (&service.network.0, own.host_port());
     let mode = NetworkMode::of(networks);
@@ -122,7 +160,7 @@ fn check_port(key: &Key, service: &Service, own: &Port) {
         why,
     );
     key.refuse_if(
-        host.is_none() && mode != NetworkMode::Cni,
+        host.is_none() && mode != NetworkMode::Cni && service.private_network.0.is_empty(),
         "host",
         "can be false only in a CNI network",
     );
@@ -131,11 +169,7 @@ fn check_port(key: &Key, service: &Service, own: &Port) {
         "container",
         "is required with `host = false`",
     );
-    key.refuse_if(
-        own.publish.is_some() && own.protocol == Some(Protocol::Udp),
-        "publish",
-        "only TCP ports can be published",
-    );
+    check_publish_options(key, own);
     key.refuse_if(
         own.publish == Some(0),
         "publish",
@@ -162,6 +196,17 @@ fn check_port(key: &Key, service: &Service, own: &Port) {
             "is required with several networks",
         ),
     }
+}
+
+fn check_tls_secret(key: &Key, own: &Port) {
+    let Some(name) = &own.tls_secret else { return };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_part = |part: &str| !matches!(part, "" | "." | "..") && part.bytes().all(is_allowed);
+    let mut parts = name.strip_prefix('/').unwrap_or(name).split('/');
+    let why = "must be the name of a secret, such as \"shop/tls\"";
+    key.refuse_if(!parts.all(is_part), "tls_secret", why);
+    let why = "needs `hostnames` and `tls = true`";
+    key.refuse_if(!own.tls || own.hostnames.is_empty(), "tls_secret", why);
 }
 
 fn port(name: &str, own: &Port, mode: NetworkMode) -> ServicePort {

@@ -1,5 +1,6 @@
 //! The values that apply after defaults, and those that follow from several keys.
 
+use super::Protocol;
 use super::{
     Check, Command, Container, Duration, EnvValue, HostPort, Image, Instances, Job, Lane, Network,
     Percent, Port, PortMapping, PortRef, Service, Short, Volume,
@@ -209,6 +210,12 @@ impl Image {
 }
 
 impl Port {
+    /// The protocol that `publish` opens. `protocol = "both"` alone publishes only TCP, as in release 0.2.0.
+    pub fn published_protocol(&self) -> Protocol {
+        let single = self.protocol.filter(|it| *it != Protocol::Both);
+        self.publish_protocol.or(single).unwrap_or(Protocol::Tcp)
+    }
+
     /// The port on the agent, where 0 is any free port.
     pub fn host_port(&self) -> Option<u16> {
         match self.host {

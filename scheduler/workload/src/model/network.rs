@@ -47,19 +47,27 @@ impl Shorthand for Network {
 table! {
     /// A port of a service. `{}` asks for any free port.
     pub struct Port {
-        /// Every agent accepts TCP connections on this port, and balances them over the healthy instances.
+        /// Every agent listens on this port, and balances its clients over the healthy instances.
         pub publish: Option<u16>,
         /// Publishes the port only on the agents that match these comparisons, such as `["edge == true"]`.
         pub publish_on: Vec<Constraint>,
-        /// The host names that Traefik routes to this port.
+        /// The IP address on which agents listen, such as `"127.0.0.1"`. Default: each agent's own address.
+        pub publish_address: Option<String>,
+        /// With `protocol = "both"`, the protocol that is published. Default: `"tcp"`.
+        pub publish_protocol: Option<Protocol>,
+        /// Starts each published TCP connection with a PROXY protocol header, which carries the client's address.
+        pub proxy_protocol: Option<ProxyProtocol>,
+        /// The host names that the ingress or Traefik routes to this port, each with an optional path: `"example.org/api"`.
         pub hostnames: Vec<String>,
-        /// Whether Traefik terminates TLS for `hostnames`. Default: false.
+        /// Whether the ingress or Traefik terminates TLS for `hostnames`. Default: false.
         pub tls: bool,
+        /// The secret with the certificate chain and private key for `hostnames`, in PEM. Default: the ingress obtains one.
+        pub tls_secret: Option<String>,
         /// Announces the healthy instances with this port as a ZooKeeper serverset. Default: false.
         pub serverset: bool,
-        /// A fixed port on the instance's agent. In a CNI network, `false` asks for none. Default: any free port.
+        /// A fixed port on the instance's agent. In a CNI network, `false` asks for none. Default: any free port, but none in a private network.
         pub host: Option<HostPort>,
-        /// The port that the task listens on in a bridge or CNI network. Default: the same as the host port.
+        /// The port that the task listens on in a network of its own. Default: the host port; in a private network a fixed `host`, or `publish`, or from 8080.
         pub container: Option<u16>,
         /// The transport protocol. Default: `"tcp"`.
         pub protocol: Option<Protocol>,
@@ -98,6 +106,16 @@ words! {
         Udp,
         /// Both TCP and UDP.
         Both,
+    }
+}
+
+words! {
+    /// A version of HAProxy's PROXY protocol.
+    pub enum ProxyProtocol {
+        /// The text header.
+        V1,
+        /// The binary header.
+        V2,
     }
 }
 

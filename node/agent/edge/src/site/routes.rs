@@ -1,27 +1,65 @@
 //! The published ports of a site's services, from what one member hears.
 
+use shoal_api::HostPort;
+use shoal_proxy::http;
 use shoal_proxy::protocol::{Address, Route, Routes, Selector};
-use shoal_site::plan::Published;
+use shoal_site::plan::{HttpPort, Published};
 use shoal_site::{ProcessView, ServiceView, View};
 
 /// The routes of a site, oldest service first.
 pub(crate) fn of(view: &View) -> Routes {
     let services = view.plan.services.iter().zip(&view.services);
+    let http = services
+        .clone()
+        .flat_map(|(plan, seen)| plan.http.iter().flat_map(|port| http_routes(seen, port)));
     let routes =
         services.flat_map(|(plan, seen)| plan.published.iter().map(|port| route(seen, port)));
     Routes {
         routes: routes.collect(),
+        http: http.collect(),
+        ..Routes::default()
     }
+}
+
+fn http_routes(service: &ServiceView, port: &HttpPort) -> Vec<http::Route> {
+    let named = Published {
+        name: port.name.clone(),
+        ..Published::default()
+    };
+    let backends = route(service, &named).backends.into_iter();
+    let backends =
+        backends.filter_map(|it| Some(HostPort::new(&it.host, it.port.try_into().ok()?)));
+    let port = http::Port {
+        service: &service.id,
+        hostnames: &port.hostnames,
+        tls: port.tls,
+        backends: &backends.collect::<Vec<_>>(),
+    };
+    port.routes()
 }
 
 fn route(service: &ServiceView, published: &Published) -> Route {
     let backend = |process: &ProcessView| {
-        let named = (process.ports.iter()).find(|(name, _)| *name == published.name);
+        let (host, ports) = match &process.private {
+            Some(own) => {
+                let ports = own
+                    .ports
+                    .iter()
+                    .map(|it| (it.name.clone(), it.number as u16));
+                (
+                    std::net::Ipv4Addr::from(own.address).to_string(),
+                    ports.collect(),
+                )
+            }
+            None => (process.host.clone(), process.ports.clone()),
+        };
+        let named = ports.iter().find(|(name, _)| *name == published.name);
         // An earlier definition may have had another name for its only port.
-        let only =
-            (process.ports.first()).filter(|_| !process.is_current && process.ports.len() == 1);
+        let only = ports
+            .first()
+            .filter(|_| !process.is_current && ports.len() == 1);
         Some(Address {
-            host: process.host.clone(),
+            host,
             port: named.or(only)?.1.into(),
         })
     };
@@ -32,6 +70,7 @@ fn route(service: &ServiceView, published: &Published) -> Route {
     Route {
         service: service.id.clone(),
         port: published.port,
+        listener: published.listener.clone(),
         publish_on: selectors.collect(),
         backends: routed.filter_map(backend).collect(),
     }
@@ -57,6 +96,7 @@ mod tests {
             is_current,
             is_routed,
             ports: vec![(name.to_owned(), port)],
+            private: None,
         };
         let service = ServiceView {
             id: "/till".to_owned(),
@@ -73,9 +113,17 @@ mod tests {
             name: "http".to_owned(),
             port: 8080,
             publish_on: Vec::new(),
+            listener: None,
         };
         let route = route(&service, &published);
         let ports: Vec<u32> = route.backends.iter().map(|backend| backend.port).collect();
         assert_eq!((route.port, ports), (8080, vec![1, 3]));
+        let port = HttpPort {
+            name: published.name,
+            hostnames: vec!["till.test".to_owned()],
+            tls: false,
+        };
+        let routes = http_routes(&service, &port);
+        assert_eq!(routes[0].backends, ["10.0.0.1:1", "10.0.0.1:3"]);
     }
 }

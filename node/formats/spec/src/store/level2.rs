@@ -16,7 +16,10 @@ use crate::model::{Job, Service};
 
 pub(crate) fn service(name: &str, service: &Service) -> Option<ServiceSpec> {
     // Only the definition holds this key, so the comparison below would miss it.
-    if service.snapshots.is_some() {
+    if service.snapshots.is_some()
+        || service.ports_with_publish_options().next().is_some()
+        || service.tls_secrets().next().is_some()
+    {
         return None;
     }
     let (id, compiled) = compile::service(name, service).ok()?;

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::{FormatLevel, HostPort};
+use shoal_api::{AgentInfo, FormatLevel, HostPort};
 use shoal_auth::authorize::Sight;
 use shoal_master::State;
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::hub::Hub;
+use shoal_proxy::protocol::Listener;
 use shoal_proxy::table::{Deriver, Endpoint};
 use shoal_v1::published::{InstancePort, Published, PublishedPort, Taken};
 
@@ -66,6 +67,8 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
             instances: endpoint.backends.len() as u32,
             ..PublishedPort::default()
         };
+        let listener = endpoint.listener.as_ref();
+        let encoded = Listener::encode_port(port.port, listener);
         let selection = Selection::of(&endpoint.exposure.publish_on);
         let selects = selection.filter();
         // The agents of a site publish its ports without a master.
@@ -76,11 +79,12 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
         for agent in (candidates.map(|row| &*row.info)).filter(|agent| selects(agent)) {
             let mut failures = reports.get(&agent.node).into_iter().flat_map(|it| &**it);
             let failure =
-                failures.find(|it| it.port == u32::from(port.port) && it.service == port.service);
+                failures.find(|it| it.port == encoded && it.service == port.service);
             let error = match FormatLevel::of_agent(&agent.version) {
                 FormatLevel::FIRST => {
                     Some("its release cannot publish ports; upgrade it".to_owned())
                 }
+                FormatLevel(2) if listener.is_some() => Some("its release cannot publish UDP, `publish_address` or `proxy_protocol`; upgrade it".to_owned()),
                 _ => failure.map(|failure| failure.error.clone()),
             };
             if let Some(error) = error {
@@ -90,12 +94,25 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
             }
             port.agents += 1;
             if port.addresses.len() < PUBLISHED_ADDRESSES {
-                (port.addresses).push(HostPort::new(&agent.http.host, port.port).to_string());
+                port.addresses.push(address(agent, port.port, listener)); port.addresses.dedup();
             }
         }
         Some(port)
     });
     ports.collect()
+}
+
+/// Where an agent listens for a published port.
+fn address(agent: &AgentInfo, port: u16, listener: Option<&Listener>) -> String {
+    let ip = listener.and_then(|it| it.address_on(agent.http.ip().as_slice()));
+    let ip = ip.filter(|ip| !ip.is_unspecified());
+    let host = ip.map_or_else(|| agent.http.host.to_string(), |ip| ip.to_string());
+    let protocols = match listener {
+        Some(it) if it.omits_tcp => "/udp",
+        Some(it) if it.udp => "/tcp+udp",
+        Some(_) | None => "",
+    };
+    format!("{}{protocols}", HostPort::new(&host, port))
 }
 
 /// The ports of one healthy instance of each visible service that publishes no port.

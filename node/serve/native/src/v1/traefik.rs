@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_proxy::exposure::is_hostname;
+use shoal_proxy::exposure::Location;
 use shoal_proxy::table::{Deriver, Endpoint};
 use shoal_v1::traefik::{Configuration, Http, Middleware, Router, Server, Service, Tls};
 
@@ -12,12 +12,14 @@ use super::{Call, Outcome};
 /// The middleware that tries another instance if a request could not be sent.
 const RETRY: &str = "shoal-retry";
 const RETRY_ATTEMPTS: u32 = 3;
+/// Ranks a path above every router for whole hosts, whose default priority is the length of its rule.
+const PATH_PRIORITY: u32 = 1_000_000;
 
 impl Call<'_> {
     pub(super) async fn traefik(&self) -> Outcome {
         let (sight, cert_resolver) = (self.sight(), self.parameter("cert_resolver"));
         self.written(self.view().await?, move |view| {
-            let mut endpoints = Deriver::default().endpoints(&view.state);
+            let mut endpoints = Deriver::external().endpoints(&view.state);
             endpoints.retain(|endpoint| endpoint.site.is_none());
             let is_visible = |endpoint: &Endpoint| is_visible(&view.state, &sight, endpoint);
             configuration(&endpoints, is_visible, &Tls { cert_resolver })
@@ -26,7 +28,7 @@ impl Call<'_> {
     }
 }
 
-/// A host name belongs to the first endpoint that has it, whether or not the caller can see that one.
+/// A host name with its path belongs to the first endpoint that has it, whether or not the caller can see that one.
 fn configuration(
     endpoints: &[Endpoint],
     is_visible: impl Fn(&Endpoint) -> bool,
@@ -43,20 +45,30 @@ fn configuration(
     let mut used = BTreeSet::new();
     for endpoint in endpoints {
         let hostnames = endpoint.exposure.hostnames.iter();
-        let matchers: Vec<String> = hostnames
-            .map(|name| name.to_ascii_lowercase())
-            .filter(|name| is_hostname(name) && used.insert(name.clone()))
-            .map(|name| format!("Host(`{name}`)"))
-            .collect();
-        if matchers.is_empty() || !is_visible(endpoint) {
+        let (paths, hosts): (Vec<_>, Vec<_>) = hostnames
+            .filter_map(|entry| Location::parse(entry))
+            .filter(|location| used.insert(location.clone()))
+            .partition(|location| !location.path.is_empty());
+        if (hosts.is_empty() && paths.is_empty()) || !is_visible(endpoint) {
             continue;
         }
-        let router = Router {
-            rule: matchers.join(" || "),
-            service: name_of(endpoint),
+        let name = name_of(endpoint);
+        let router = |rule, priority| Router {
+            rule,
+            priority,
+            service: name.clone(),
             middlewares: vec![RETRY.to_owned()],
             tls: endpoint.exposure.tls.then(|| tls.clone()),
         };
+        let hosts = hosts.iter().map(|it| format!("Host(`{}`)", it.host));
+        if let Some(rule) = hosts.reduce(|all, next| all + " || " + &next) {
+            http.routers.insert(name.clone(), router(rule, None));
+        }
+        for (index, Location { host, path }) in paths.iter().enumerate() {
+            let rule = format!("Host(`{host}`) && (Path(`{path}`) || PathPrefix(`{path}/`))");
+            let router = router(rule, Some(PATH_PRIORITY + path.len() as u32));
+            http.routers.insert(format!("{name}-path{index}"), router);
+        }
         let servers = endpoint.backends.iter().map(|backend| Server {
             url: format!("http://{backend}"),
         });
@@ -64,8 +76,7 @@ fn configuration(
             servers: servers.collect(),
             pass_host_header: true,
         };
-        http.services.insert(router.service.clone(), service);
-        http.routers.insert(router.service.clone(), router);
+        http.services.insert(name, service);
     }
     Configuration { http }
 }
@@ -99,13 +110,20 @@ mod tests {
             },
             backends: vec![HostPort::new("fd00::1", 31_000)],
             instances: Vec::new(),
+            listener: None,
         };
         let endpoints = [
             endpoint("/hidden", 1, &["a.example"]),
             endpoint(
                 "/shop/web",
                 2,
-                &["A.example", "B.example", "c.example", "x`)"],
+                &[
+                    "A.example",
+                    "B.example",
+                    "c.example",
+                    "x`)",
+                    "a.example/api",
+                ],
             ),
             endpoint("/late", 3, &["b.example"]),
         ];
@@ -114,6 +132,12 @@ mod tests {
         let expected = json!({ "http": {
             "routers": { "shop-web-http-2": {
                 "rule": "Host(`b.example`) || Host(`c.example`)",
+                "service": "shop-web-http-2",
+                "middlewares": ["shoal-retry"],
+                "tls": { "certResolver": "acme" },
+            }, "shop-web-http-2-path0": {
+                "rule": "Host(`a.example`) && (Path(`/api`) || PathPrefix(`/api/`))",
+                "priority": 1_000_004,
                 "service": "shop-web-http-2",
                 "middlewares": ["shoal-retry"],
                 "tls": { "certResolver": "acme" },

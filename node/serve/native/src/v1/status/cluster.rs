@@ -122,7 +122,12 @@ impl Inspector<'_> {
                 "service {service} cannot publish port {number} on {agent}{others}: {}",
                 first.error
             );
-            let next = format!("ss -ltnp 'sport = :{number}'  # on {agent}");
+            let flags = if first.error.contains("/udp") {
+                "-lunp"
+            } else {
+                "-ltnp"
+            };
+            let next = format!("ss {flags} 'sport = :{number}'  # on {agent}");
             Some(problem(Severity::Error, conditions::PORT_TAKEN, message, next).about(service))
         })
     }
