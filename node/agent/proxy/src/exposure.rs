@@ -49,6 +49,33 @@ impl Selection {
     }
 }
 
+/// One entry of `hostnames`. Neither part needs escaping in a router's rule.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Location {
+    /// The host name, in lower case.
+    pub host: String,
+    /// A path prefix without a trailing slash. Empty for all paths.
+    pub path: String,
+}
+
+impl Location {
+    /// Reads `shop.example.org` or `shop.example.org/api`.
+    pub fn parse(entry: &str) -> Option<Location> {
+        let entry = entry.strip_suffix('/').unwrap_or(entry);
+        let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
+        let is_segment = |segment: &str| {
+            !matches!(segment, "" | "." | "..")
+                && (segment.bytes()).all(|it| it.is_ascii_alphanumeric() || b"-._~".contains(&it))
+        };
+        let is_path = path.len() <= crate::limits::ROUTE_PATH_BYTES
+            && path.split('/').skip(1).all(is_segment);
+        (is_hostname(host) && is_path).then(|| Location {
+            host: host.to_ascii_lowercase(),
+            path: path.to_owned(),
+        })
+    }
+}
+
 /// Whether a string is a DNS host name. Such a name needs no escaping in a router's rule.
 pub fn is_hostname(name: &str) -> bool {
     let is_label = |label: &str| {

@@ -35,6 +35,9 @@ pub struct Http {
 pub struct Router {
     /// Matches the host names.
     pub rule: String,
+    /// Present if the rule has a path. A longer path has a higher priority.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u32>,
     /// A key of `services`.
     pub service: String,
     /// Keys of `middlewares`.

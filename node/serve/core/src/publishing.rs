@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::member::Member;
-use shoal_api::{NodeId, ServiceId, ServiceSpec};
+use shoal_api::{FormatLevel, NodeId, ServiceId, ServiceSpec};
 use shoal_auth::authorize::Caller;
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_gossip_shell::tags;
@@ -11,6 +11,7 @@ use shoal_master::State;
 pub use shoal_proxy::conflict::Conflict;
 use shoal_proxy::conflict::{Agent, Cluster};
 use shoal_proxy::exposure::exposures;
+use shoal_proxy::setup::Settings;
 
 use crate::state::Api;
 
@@ -25,23 +26,110 @@ pub fn check(
     changes: &[ServiceChange],
 ) -> Result<(), Conflict> {
     let sight = api.policy.sight(caller);
-    check_as(api, &|id, spec| sight.service(id, spec), state, changes)
+    let is_visible = |id: &ServiceId, spec: &ServiceSpec| sight.service(id, spec);
+    check_as(api, &is_visible, &is_visible, state, changes)
 }
 
-/// The same without a caller.
+/// The same without a caller. The changes can share a host name with the services for which `may_share` holds.
 ///
 /// # Errors
 /// The first conflict. It names only services for which `is_visible` holds.
 pub fn check_as(
     api: &Api,
     is_visible: &dyn Fn(&ServiceId, &ServiceSpec) -> bool,
+    may_share: &dyn Fn(&ServiceId, &ServiceSpec) -> bool,
     state: &State,
     changes: &[ServiceChange],
 ) -> Result<(), Conflict> {
+    if let Some(ingress) = Settings::of(&state.records) {
+        let agents = agents(api, state);
+        for change in changes {
+            let port = change
+                .wanted
+                .spec()
+                .and_then(|spec| ingress.conflict(spec, &agents));
+            let old = state.services.service(&change.service);
+            if let Some(port) = port
+                && old.and_then(|old| ingress.conflict(&old.spec, &agents)) != Some(port)
+            {
+                return Err(Conflict {
+                    error: format!(
+                        "{} cannot use port {port}: the ingress listens on it",
+                        change.service
+                    ),
+                    hint: "route to the service with `hostnames`, or use another port",
+                });
+            }
+        }
+    }
     let mut specs = changes.iter().filter_map(|change| change.wanted.spec());
     if specs.all(|spec| exposures(spec).is_empty()) {
         return Ok(());
     }
+    check_level(state, changes)?;
+    let agents = agents(api, state);
+    let services = state.services.services();
+    let cluster = Cluster {
+        services: services.map(|(id, row)| (id, &*row.spec)).collect(),
+        agents,
+        is_visible,
+        may_share,
+    };
+    let redefined = changes.iter().filter(|it| it.wanted != Wanted::Restart);
+    let redefined: Vec<_> = redefined
+        .map(|it| (&it.service, it.wanted.spec()))
+        .collect();
+    cluster.check(&redefined)
+}
+
+/// Masters of release 0.2.0 ignore a host name that has a path.
+fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict> {
+    let specs = changes.iter().filter_map(|change| change.wanted.spec());
+    let mut entries = specs.flat_map(exposures).flat_map(|(_, it)| it.hostnames);
+    if state.level() < FormatLevel(3) && entries.any(|it| it.contains('/')) {
+        return Err(Conflict {
+            error: "a path in `hostnames` needs format level 3".to_owned(),
+            hint: "upgrade all masters, then run `shoal upgrade finalize`",
+        });
+    }
+    Ok(())
+}
+
+/// Checks that no node or service uses the ports of the ingress on its agents.
+///
+/// # Errors
+/// The first conflict.
+pub fn check_ingress(api: &Api, state: &State, ingress: &Settings) -> Result<(), Conflict> {
+    let (agents, selects) = (agents(api, state), ingress.filter(state));
+    let of_nodes = agents
+        .iter()
+        .filter(|it| selects(it.info))
+        .filter_map(|agent| {
+            let port = ingress
+                .setup
+                .ports()
+                .find(|it| agent.own_ports.contains(it))?;
+            Some((
+                port,
+                format!("Shoal itself listens on it on {}", agent.info.name),
+            ))
+        });
+    let of_services = state.services.services().filter_map(|(id, row)| {
+        Some((
+            ingress.conflict(&row.spec, &agents)?,
+            format!("{id} uses it on the same agents"),
+        ))
+    });
+    let first = of_nodes.chain(of_services).next();
+    first.map_or(Ok(()), |(port, why)| {
+        Err(Conflict {
+            error: format!("the ingress cannot use port {port}: {why}"),
+            hint: "free the port, or choose other ports or agents for the ingress",
+        })
+    })
+}
+
+fn agents<'a>(api: &Api, state: &'a State) -> Vec<Agent<'a>> {
     let members = api.board.members();
     let members: BTreeMap<NodeId, &Member> = members.iter().map(|it| (it.id, it)).collect();
     let agents = state.offers.agents().map(|(_, row)| {
@@ -53,15 +141,5 @@ pub fn check_as(
         let info = &*row.info;
         Agent { info, own_ports }
     });
-    let services = state.services.services();
-    let cluster = Cluster {
-        services: services.map(|(id, row)| (id, &*row.spec)).collect(),
-        agents: agents.collect(),
-        is_visible,
-    };
-    let redefined = changes.iter().filter(|it| it.wanted != Wanted::Restart);
-    let redefined: Vec<_> = redefined
-        .map(|it| (&it.service, it.wanted.spec()))
-        .collect();
-    cluster.check(&redefined)
+    agents.collect()
 }

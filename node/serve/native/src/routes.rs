@@ -20,6 +20,7 @@ pub fn start(api: &Arc<Api>, stop: &Stop) -> mpsc::Sender<Connection> {
     tokio::spawn(async move {
         tokio::select! {
             () = run(&api, connections) => {}
+            () = crate::networks::allocate(&api) => {}
             () = stop.wanted() => {}
         }
         api.routes.withdraw();
@@ -28,6 +29,7 @@ pub fn start(api: &Arc<Api>, stop: &Stop) -> mpsc::Sender<Connection> {
 }
 
 async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
+    let mut records = api.board.watch_records();
     let mut definitions = api.board.watch_definitions();
     let (mut has_leader, mut disk_full) =
         (api.board.watch_has_leader(), api.board.watch_disk_full());
@@ -39,6 +41,7 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
         tokio::select! {
             count = connections.recv_many(&mut arrivals, ROUTES_ARRIVALS) => if count == 0 { return },
             _ = definitions.changed() => {}
+            _ = records.changed() => {}
             Some(_) = async { Some(applied.as_mut()?.changed().await) } => {}
             _ = has_leader.changed() => {}
             _ = disk_full.changed() => {}
@@ -62,9 +65,12 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
             continue;
         };
         let began = Instant::now();
-        let routes = table::routes(&deriver.endpoints(&view.state));
+        let mut routes = table::routes(&deriver.endpoints(&view.state));
+        let has_networks = crate::networks::offer(api, &view.state, &mut routes);
+        routes.ingress_enabled = shoal_proxy::setup::Settings::of(&view.state.records).is_some();
         api.routes.offer(&routes);
-        applied = (!routes.routes.is_empty()).then_some(later);
+        applied =
+            (has_networks || !routes.routes.is_empty() || !routes.http.is_empty()).then_some(later);
         drop((view, routes));
         for connection in arrivals {
             tokio::spawn(Arc::clone(&api.routes).serve(connection));

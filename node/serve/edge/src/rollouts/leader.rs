@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::services::ServiceChange;
 use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
 use shoal_host::stop::Stop;
@@ -54,8 +55,14 @@ struct Ports(Arc<Api>);
 
 impl PortCheck for Ports {
     fn conflict(&self, state: &State, changes: &[ServiceChange]) -> Option<String> {
+        // Members are named DIRECTORY/NAME/SITE. Those of one directory may share a host name.
+        let directory = |id: &ServiceId| id.as_str().rsplitn(3, '/').nth(2).map(str::to_owned);
+        let may_share = |id: &ServiceId, spec: &ServiceSpec| {
+            spec.site().is_some()
+                && (changes.iter()).all(|it| directory(&it.service) == directory(id))
+        };
         // The status of the rollout shows this error, so it names no other service.
-        let checked = publishing::check_as(&self.0, &|_, _| false, state, changes);
+        let checked = publishing::check_as(&self.0, &|_, _| false, &may_share, state, changes);
         checked.err().map(|conflict| conflict.error)
     }
 }
