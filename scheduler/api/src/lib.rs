@@ -70,6 +70,7 @@ pub mod offer;
 pub mod operation;
 pub mod plant;
 pub mod pod;
+pub mod private_network;
 pub mod quota;
 pub mod resource;
 mod resource_bytes;

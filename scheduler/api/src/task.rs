@@ -149,6 +149,8 @@ pub enum Demand {
     Container(Vec<crate::container::Setting>),
     /// Mount these named volumes.
     NamedVolumes(Vec<crate::named::NamedMount>),
+    /// Join these private networks in place of the bridge.
+    PrivateNetworks(Arc<crate::private_network::PrivateNetworks>),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

@@ -44,3 +44,13 @@ pub const CONTAINER_ENTRIES: usize = 256;
 pub const HOSTNAME_BYTES: usize = 64;
 /// Bytes in the full name of a named volume, which becomes the name of a directory.
 pub const VOLUME_NAME_BYTES: usize = 250;
+/// Bytes in the `file` and `files` of all volumes of one container. Ours: the ledger stores them with each task.
+pub const FILE_BYTES: usize = 1024 * 1024;
+/// The number of those files.
+pub const FILES: usize = 1_000;
+/// Private networks of one workload.
+pub const PRIVATE_NETWORKS: usize = 16;
+/// Aliases of one workload in one private network.
+pub const NETWORK_ALIASES: usize = 32;
+/// Bytes in the name of a private network, and in an alias. Source: RFC 1035.
+pub const NETWORK_NAME_BYTES: usize = 253;

@@ -17,6 +17,7 @@ use crate::fields::number;
 
 /// The app or pod for a valid service.
 pub fn render(name: &str, service: &Service) -> Map<String, Value> {
+    let service = &*service.with_implied_network();
     let (main, mode) = (
         service.main_container(),
         NetworkMode::of(&service.network.0),

@@ -133,6 +133,9 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         read_only: _,
         stop_signal: _,
         access: _,
+        files: _,
+        image_environment: _,
+        image_user: _,
     } = settings;
     let added = capabilities.map(|it| it.add).filter(|set| set.0 != 0);
     let sysctl = sysctls.iter().find(|it| !it.is_safe());
@@ -172,6 +175,7 @@ fn of_demand(demand: &Demand) -> Option<String> {
         | Demand::Role(_)
         | Demand::Constraints(_)
         | Demand::NamedVolumes(_)
+        | Demand::PrivateNetworks(_)
         | Demand::Supervision(_)
         | Demand::CompletionTime(_)
         | Demand::Limits(_)

@@ -50,12 +50,13 @@ macro_rules! convert {
 /// The keys that are invalid.
 pub fn job(name: &str, own: &Job, now: Timestamp) -> Result<CompiledJob, Vec<KeyError>> {
     let root = Key::root(&json!(own));
+    let private = super::private_network::of_job(&root, name, own);
     let name = self::name(&root, name);
     let container = Container {
         disk: own.disk.or(Some(JOB_DISK)),
         ..own.container()
     };
-    let mut task = task(&root, own, &container);
+    let mut task = task(&root, &own.with_implied_network(), &container);
     let variables = context::of_job(
         own.owner.as_deref().unwrap_or_default(),
         &task.template.resources,
@@ -68,6 +69,7 @@ pub fn job(name: &str, own: &Job, now: Timestamp) -> Result<CompiledJob, Vec<Key
         own,
         &mut demands,
     );
+    demands.extend(private);
     let role = own.role.as_deref().filter(|role| *role != "*");
     demands.extend(role.map(|role| Demand::Role(root.role(role))));
     let trigger = trigger(&root, own, now);

@@ -13,15 +13,8 @@ use crate::model::{Delivery, Job, Volume};
 
 /// A mount with the name as it was written.
 pub(super) fn mount(key: &Key, volume: &Volume, source: &str, at: Arc<str>) -> NamedMount {
-    let is_segment = |part: &str| {
-        part.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && part
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-    };
-    let mut parts = source.strip_prefix('/').unwrap_or(source).split('/');
     let why = "is not the name of a volume, such as \"data\" or \"shop/data\"; to mount a path of the agent, use `host`";
-    key.refuse_if(!parts.all(is_segment), "source", why);
+    key.refuse_if(!is_path(source), "source", why);
     NamedMount {
         name: source.into(),
         at,
@@ -41,12 +34,8 @@ pub(super) fn of_service(root: &Key, id: &ServiceId, site: Option<&str>, spec: &
         why,
     );
     // `sites` deploys `/shop/db` as `/shop/db/SITE`, and its volume `data` as `/shop/data/SITE`.
-    let suffix = site.map(|site| format!("/{}", site.to_ascii_lowercase().replace('_', "-")));
-    let suffix = suffix
-        .filter(|it| id.as_str().ends_with(it) && id.as_str() != it)
-        .unwrap_or_default();
-    let path = id.as_str().strip_suffix(&suffix).unwrap_or_default();
-    let scope = (path.rsplit_once('/').unwrap_or_default().0, suffix.as_str());
+    let (path, suffix) = split_site(id, site);
+    let scope = (path.rsplit_once('/').unwrap_or_default().0, suffix);
     qualify(root, scope, &mut spec.demands);
     for one in spec.pod.iter_mut().flat_map(|pod| &mut pod.containers) {
         qualify(root, scope, &mut one.demands);
@@ -85,4 +74,28 @@ fn qualify(root: &Key, scope: (&str, &str), demands: &mut [Demand]) {
         let why = format!("the full name of a volume is longer than {VOLUME_NAME_BYTES} bytes");
         root.refuse_if(name.len() > VOLUME_NAME_BYTES, "volumes", &why);
     }
+}
+
+/// Whether a name has the form `data`, `shop/data` or `/shop/data`.
+pub(super) fn is_path(name: &str) -> bool {
+    let is_segment = |part: &str| {
+        part.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && part
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    name.strip_prefix('/')
+        .unwrap_or(name)
+        .split('/')
+        .all(is_segment)
+}
+
+/// Splits a service's id before the `/SITE` that `sites` appends.
+pub(super) fn split_site<'a>(id: &'a ServiceId, site: Option<&str>) -> (&'a str, &'a str) {
+    let id = id.as_str();
+    let suffix = site.map(|site| format!("/{}", site.to_ascii_lowercase().replace('_', "-")));
+    let path = suffix
+        .and_then(|it| id.strip_suffix(&it))
+        .filter(|it| !it.is_empty());
+    id.split_at(path.unwrap_or(id).len())
 }

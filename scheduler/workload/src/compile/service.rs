@@ -30,6 +30,7 @@ use crate::model::{
 /// The keys that are invalid.
 pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec), Vec<KeyError>> {
     let root = Key::root(&json!(service));
+    let (written, service) = (service, &*service.with_implied_network());
     // The other keys are checked even if the name is invalid.
     let id = path(&root, name).unwrap_or_else(|| ServiceId::new("/invalid").expect("it is a path"));
     let is_route = matches!(
@@ -52,6 +53,7 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
     }
     let mut spec = compile(&root, &id, service);
     super::named::of_service(&root, &id, service.site.as_deref(), &mut spec);
+    super::private_network::of_service(&root, &id, service, &mut spec);
     policy::check_snapshots(&root.at("snapshots"), service);
     super::supervision::add(&root, service, &mut spec);
     let network = NetworkMode::of(&service.network.0);
@@ -73,7 +75,7 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
     let instances = service.instances.filter(|it| *it == Instances::All);
     spec.definition = Workload::Service(Box::new(Service {
         instances,
-        ..service.clone()
+        ..written.clone()
     }))
     .encode();
     root.finish(Some((id, spec)))

@@ -128,6 +128,8 @@ macro_rules! workload {
                 pub sites: Option<Sites>,
                 /// `"host"`, `"bridge"`, `"none"`, the name of a CNI network, or a list of such names. Default: `"host"`.
                 pub network: OneOrMany<Short<Network>>,
+                /// The private networks to join, such as `"shop/default"`. Their tasks reach each other by name, across agents.
+                pub private_network: OneOrMany<Short<super::PrivateNetwork>>,
                 /// Files that the agent renders before the command starts, by path.
                 pub templates: BTreeMap<String, Template>,
                 /// Commands that run in order before `command`. If one fails, the task fails.
@@ -172,6 +174,9 @@ container! {
         pub autoscale: Option<Autoscale>,
         /// When an instance that has exited is restarted.
         pub restart: Restart,
+        /// Whether each instance runs to completion, once for each change of the definition. The deployment, and
+        /// the services that depend on this one, wait until it has exited with 0. Default: false.
+        pub oneshot: bool,
         /// The delay before a failed instance is restarted.
         pub backoff: Backoff,
         /// What happens to an instance whose agent is unreachable.

@@ -1,0 +1,80 @@
+//! The private networks that a task joins.
+//!
+//! Such a task also asks for the agent's bridge, with its host ports. It has one address for all its networks.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::network::Joined;
+use crate::task::Demand;
+use crate::{ServiceSpec, TaskSpec};
+
+/// The name under which an agent reports a task's private address.
+pub const JOINED: &str = "private";
+
+/// The private networks of a service or a job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrivateNetworks {
+    /// The service's id or the job's name.
+    pub owner: Arc<str>,
+    /// At least one, in the order in which names are looked up.
+    pub networks: Vec<Membership>,
+    /// The declared ports on the private address, each with its name.
+    pub ports: Vec<(Arc<str>, u16)>,
+}
+
+/// A workload in one private network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    /// The network's full name, such as `/shop/default`, or `/shop/default@berlin` in a site.
+    pub name: Arc<str>,
+    /// The workload's short name and aliases there, in lower case.
+    pub names: Vec<Arc<str>>,
+    /// Whether the network gives no access to the outside.
+    pub internal: bool,
+}
+
+impl PrivateNetworks {
+    /// Those among the demands of one container.
+    pub fn among(demands: &[Demand]) -> Option<&PrivateNetworks> {
+        demands.iter().find_map(|demand| {
+            let Demand::PrivateNetworks(own) = demand else {
+                return None;
+            };
+            Some(&**own)
+        })
+    }
+
+    /// Whether the task reaches nothing but its networks.
+    pub fn is_internal(&self) -> bool {
+        self.networks.iter().all(|it| it.internal)
+    }
+}
+
+/// The address in what the agent reported about a task that has private networks.
+pub fn address(reported: &[Joined]) -> Option<Ipv4Addr> {
+    match reported.first()?.addresses.first()? {
+        IpAddr::V4(address) => Some(*address),
+        IpAddr::V6(_) => None,
+    }
+}
+
+impl ServiceSpec {
+    /// Its private networks, which all containers of a pod share.
+    pub fn private_networks(&self) -> Option<&PrivateNetworks> {
+        PrivateNetworks::among(
+            self.containers()
+                .first()
+                .map_or(&self.demands, |main| &main.demands),
+        )
+    }
+}
+
+impl TaskSpec {
+    /// Its private networks.
+    pub fn private_networks(&self) -> Option<&PrivateNetworks> {
+        PrivateNetworks::among(&self.demands)
+    }
+}
