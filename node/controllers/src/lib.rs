@@ -8,6 +8,7 @@
 pub mod keys;
 pub mod limits;
 mod machine;
+pub mod networks;
 pub mod restarts;
 pub mod rollouts;
 pub mod transfers;

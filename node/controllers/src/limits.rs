@@ -35,3 +35,10 @@ pub const PASS_RETRY: Duration = Duration::from_secs(3);
 pub const CUTOVER_ABSENCE: Duration = Duration::from_secs(10);
 /// How long a cutover waits for the tasks that use the source to end. Ours.
 pub const CUTOVER_STOP: Duration = Duration::from_secs(600);
+
+/// How long an agent stays a peer of private networks after its last task, so that frequent jobs find the tunnel up.
+pub const NETWORK_LINGER: Duration = Duration::from_secs(600);
+/// How long a subnet that an agent no longer needs is kept from other agents.
+pub const SUBNET_REUSE: Duration = Duration::from_secs(3_600);
+/// Services and jobs with private networks in one scope. Later ones get no address, and `shoal status` reports that.
+pub const VIRTUAL_ADDRESSES: u32 = 4_096;

@@ -101,7 +101,7 @@ impl Board {
         self.applied.subscribe()
     }
 
-    /// Changes whenever the master on this node has applied a change of a service's definition.
+    /// Changes whenever the master on this node has applied a change of a service's definition or a job's demands.
     pub fn watch_definitions(&self) -> watch::Receiver<StateHash> {
         self.definitions.subscribe()
     }
@@ -111,7 +111,13 @@ impl Board {
         if self.applied.receiver_count() > 0 {
             publish(&self.applied, index);
         }
-        publish(&self.definitions, state.services.definitions_hash());
+        publish(
+            &self.definitions,
+            state
+                .services
+                .definitions_hash()
+                .with(state.jobs.demands_hash()),
+        );
     }
 
     /// Follows the changes of the coordination store, as the master on this node applies them.

@@ -8,6 +8,7 @@ pub mod coverage;
 pub mod limits;
 mod machine;
 mod neighbour;
+pub mod network;
 pub mod note;
 pub mod plan;
 mod takeover;

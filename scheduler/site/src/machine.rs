@@ -36,6 +36,8 @@ pub struct Local {
     pub marks: Vec<Mark>,
     /// The address of its tasks and of its HTTP port.
     pub host: String,
+    /// Changes when its machine reboots.
+    pub boot: u64,
 }
 
 /// An event for a [`Site`].
@@ -381,6 +383,7 @@ impl Site {
             mut processes,
             marks,
             host,
+            boot,
         } = self.local.clone().unwrap_or_default();
         for process in &mut processes {
             let takeover = self.takeovers.get(&process.service);
@@ -394,6 +397,7 @@ impl Site {
             processes,
             marks,
             host,
+            boot: plan.network.as_ref().map_or(0, |_| boot),
         };
         if note != self.outbox.note {
             (self.outbox.note, self.outbox.revision) = (note, self.outbox.counter + 1);
@@ -484,6 +488,7 @@ impl Site {
             let silent =
                 neighbour.filter(|_| state != MemberState::Up && self.active_since.is_some());
             MemberView {
+                boot: neighbour.map_or(0, |it| it.note.boot),
                 node,
                 name: member.name.clone(),
                 state,
@@ -515,6 +520,7 @@ impl Site {
                 is_current: entry.process.configured == census.configured,
                 is_routed: is_good(entry) || (!has_good && is_healthy(entry)),
                 ports: ports.collect(),
+                private: entry.process.private.clone(),
             })
         });
         ServiceView {

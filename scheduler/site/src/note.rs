@@ -26,6 +26,9 @@ pub struct Note {
     /// The sender's address, which a plan lacks if it changed while the site was dark. Empty in release 0.2.0.
     #[prost(string, tag = "6")]
     pub host: String,
+    /// Changes when the sender's machine reboots. 0 in a site without private networks.
+    #[prost(fixed64, tag = "7")]
+    pub boot: u64,
 }
 
 /// What a plan says about a service, as far as takeovers depend on it.
@@ -68,6 +71,20 @@ pub struct Process {
     pub is_ready: bool,
     /// Its ports on the member's address.
     #[prost(message, repeated, tag = "7")]
+    pub ports: Vec<Port>,
+    /// Present if it is in private networks.
+    #[prost(message, optional, tag = "8")]
+    pub private: Option<Private>,
+}
+
+/// Where a process listens in its private networks.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Private {
+    /// Its IPv4 address.
+    #[prost(fixed32, tag = "1")]
+    pub address: u32,
+    /// Its declared ports there.
+    #[prost(message, repeated, tag = "2")]
     pub ports: Vec<Port>,
 }
 

@@ -38,6 +38,8 @@ pub struct MemberView {
     /// When its last note arrived, or when the wait for the first one began. `None` while it is up, and in a site
     /// without work.
     pub silent_since: Option<Instant>,
+    /// The boot id in its last note, or 0.
+    pub boot: u64,
 }
 
 /// Whether a member is heard. In a site without work no notes are sent, and gossip decides between up and down.
@@ -86,6 +88,8 @@ pub struct ProcessView {
     pub is_routed: bool,
     /// Its ports on `host`, each with its name.
     pub ports: Vec<(String, u16)>,
+    /// Its address and ports in private networks.
+    pub private: Option<crate::note::Private>,
 }
 
 /// One job.

@@ -115,6 +115,7 @@ fn process(task: &str, state: State) -> Process {
             name: "http".to_owned(),
             number: 31_000,
         }],
+        private: None,
     }
 }
 
@@ -134,6 +135,7 @@ fn sample_note() -> Note {
             job: "report".to_owned(),
             taken: 1,
         }],
+        boot: 0,
     }
 }
 

@@ -164,6 +164,7 @@ impl Agent {
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
             marks: keys.filter_map(|key| self.mark(key)).collect(),
             host: self.config.info.http.host.to_string(),
+            boot: self.config.boot.0 as u64,
         };
         if self.site_tasks.reported.as_ref() != Some(&local) {
             self.site_tasks.reported = Some(local.clone());
@@ -182,10 +183,6 @@ impl Agent {
     fn process(&self, task: &TaskKey) -> Option<Process> {
         let own = self.book.tasks[task].assignment.spec.site_task()?;
         let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
-        let ports = own.ports.iter().map(|(name, number)| Port {
-            name: name.to_string(),
-            number: u32::from(*number),
-        });
         Some(Process {
             service: own.service.to_string(),
             task: task.task.as_str().to_owned(),
@@ -193,7 +190,23 @@ impl Agent {
             is_standby: own.is_standby,
             state: self.pod_state(&pod).into(),
             is_ready: false,
-            ports: ports.collect(),
+            ports: ports(&own.ports),
+            private: self.private_address(task),
+        })
+    }
+
+    fn private_address(&self, task: &TaskKey) -> Option<shoal_site::note::Private> {
+        let standing = &self.book.tasks[task];
+        let own = standing.assignment.spec.private_networks()?;
+        let networks = match self.networks_of(task) {
+            // The agent has restarted since the task joined.
+            [] => standing.latest()?.source.networks(),
+            known => known,
+        };
+        let address = shoal_api::private_network::address(networks)?.into();
+        Some(shoal_site::note::Private {
+            address,
+            ports: ports(&own.ports),
         })
     }
 
@@ -249,4 +262,12 @@ impl Agent {
             || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
         is_healthy && is_ready
     }
+}
+
+fn ports(all: &[(Arc<str>, u16)]) -> Vec<Port> {
+    let ports = all.iter().map(|(name, number)| Port {
+        name: name.to_string(),
+        number: u32::from(*number),
+    });
+    ports.collect()
 }

@@ -17,13 +17,27 @@ use crate::protocol::{Failure, Greeting, Routes};
 pub type Masters = watch::Receiver<Vec<HostPort>>;
 
 /// Keeps `routes` equal to those of a master. It leaves them unchanged while no master answers.
-pub async fn follow(me: Identity, mut masters: Masters, routes: watch::Sender<Routes>) {
+pub async fn follow(me: Identity, masters: Masters, routes: watch::Sender<Routes>) {
+    let greeting = Greeting {
+        follows: true,
+        ..Greeting::default()
+    };
+    follow_with(me, masters, greeting, routes).await;
+}
+
+/// As [`follow`], for the message that `greeting` asks for.
+pub async fn follow_with<M: prost::Message + Default + PartialEq>(
+    me: Identity,
+    mut masters: Masters,
+    greeting: Greeting,
+    routes: watch::Sender<M>,
+) {
     let mut pause = Pause::default();
     let mut failures = 0;
     while let Ok(all) = (masters.wait_for(|all| !all.is_empty()).await).map(|all| all.clone()) {
         let (master, began) = (&all[failures % all.len()], Instant::now());
         tokio::select! {
-            Err(error) = receive(&me, master, &routes) => {
+            Err(error) = receive(&me, master, &greeting, &routes) => {
                 tracing::debug!(%master, error, "the routes of published ports are not being updated");
             }
             // Gossip notices a frozen master, whose kernel keeps the connection open.
@@ -34,20 +48,17 @@ pub async fn follow(me: Identity, mut masters: Masters, routes: watch::Sender<Ro
     }
 }
 
-async fn receive(
+async fn receive<M: prost::Message + Default + PartialEq>(
     me: &Identity,
     master: &HostPort,
-    routes: &watch::Sender<Routes>,
+    greeting: &Greeting,
+    routes: &watch::Sender<M>,
 ) -> Result<Infallible, String> {
-    let greeting = Greeting {
-        follows: true,
-        failures: Vec::new(),
-    };
-    let mut connection = greet(me, master, &greeting).await?;
+    let mut connection = greet(me, master, greeting).await?;
     let first = timeout(shoal_peer::limits::PEER_HANDSHAKE, connection.receive()).await;
     let mut next = first.map_err(|_| "the master sent no routes")?;
     loop {
-        let new: Routes = next.map_err(|error| error.to_string())?;
+        let new: M = next.map_err(|error| error.to_string())?;
         routes.send_if_modified(|held| std::mem::replace(held, new) != *held);
         next = connection.receive().await;
     }
@@ -63,6 +74,7 @@ pub async fn report(
         let greeting = Greeting {
             follows: false,
             failures: failures.borrow_and_update().clone(),
+            network: None,
         };
         let all = masters.borrow_and_update().clone();
         let mut reports = JoinSet::new();
@@ -79,7 +91,8 @@ pub async fn report(
     }
 }
 
-async fn hold_report(me: Identity, master: HostPort, greeting: Greeting) {
+/// Keeps a connection with this greeting open to one master.
+pub async fn hold_report(me: Identity, master: HostPort, greeting: Greeting) {
     let mut pause = Pause::default();
     loop {
         let began = Instant::now();
@@ -104,11 +117,11 @@ async fn greet(
 
 /// Exponential backoff between dials.
 #[derive(Default)]
-struct Pause(Duration);
+pub struct Pause(Duration);
 
 impl Pause {
     /// Waits after an attempt. An attempt that lasted longer than the longest pause resets the backoff.
-    async fn wait(&mut self, began: Instant) {
+    pub async fn wait(&mut self, began: Instant) {
         self.0 = match began.elapsed() > limits::ROUTES_REDIAL_MAX {
             true => limits::ROUTES_REDIAL_MIN,
             false => (self.0 * 2).clamp(limits::ROUTES_REDIAL_MIN, limits::ROUTES_REDIAL_MAX),

@@ -23,6 +23,8 @@ pub struct Hub {
     /// Encoded once for all agents. `None` while this master cannot keep them current.
     routes: watch::Sender<Option<Bytes>>,
     reports: Mutex<Reports>,
+    /// The same for private networks.
+    pub networks: crate::networks::Hub,
 }
 
 impl Hub {
@@ -42,6 +44,7 @@ impl Hub {
     /// Disconnects all followers. They keep their routes and dial another master.
     pub fn withdraw(&self) {
         self.routes.send_replace(None);
+        self.networks.withdraw();
     }
 
     /// The ports that agents cannot publish, by node.
@@ -61,9 +64,11 @@ impl Hub {
         };
         let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
         open.increment(1.0);
-        match greeting.follows {
-            true => self.send_routes(connection).await,
-            false => self.hold_report(connection, greeting.failures).await,
+        match (greeting.follows, greeting.network) {
+            (true, None) => self.send_routes(connection).await,
+            (false, None) => self.hold_report(connection, greeting.failures).await,
+            (true, Some(_)) => self.networks.send_table(connection).await,
+            (false, Some(report)) => self.networks.hold_report(connection, report).await,
         }
         open.decrement(1.0);
     }

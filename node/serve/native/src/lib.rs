@@ -5,9 +5,11 @@
 
 pub mod autoscaler;
 pub mod dns;
+pub mod ingress;
 pub mod keyring;
 pub mod limits;
 pub mod members;
+mod networks;
 pub mod placement;
 pub mod routes;
 pub mod v1;

@@ -161,6 +161,10 @@ pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
 /// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
 pub const STATUS_STALLED: Duration = Duration::from_secs(60);
 
+/// Bytes in the settings of the ingress. More: refused.
+pub const INGRESS_SETTINGS_BYTES: usize = 64 * 1024;
+/// The longest response timeout of the ingress. Longer: refused.
+pub const INGRESS_RESPONSE_TIMEOUT_MS: u64 = 86_400_000;
 /// Teams. More: refused. Ours: as many as API tokens.
 pub const TEAMS: usize = 1_000;
 
@@ -183,3 +187,21 @@ pub const SNAPSHOT_DELAY: Duration = Duration::from_secs(60);
 pub const SNAPSHOT_CLEANUP: Duration = Duration::from_secs(30);
 /// How long the target of a volume transfer may take to download a service's images and files. Ours.
 pub const VOLUME_PREFETCH: Duration = Duration::from_secs(3_600);
+
+/// Versions of loaded images in a cluster. More: `shoal image load` is refused.
+pub const LOADED_IMAGES: usize = 1_000;
+/// Versions that are kept of one loaded name, besides those in use. More: the oldest is removed.
+pub const IMAGE_VERSIONS: usize = 5;
+/// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
+pub const IMAGE_COPIES: usize = 2;
+/// Deliveries of loaded images at once. More: they wait.
+pub const IMAGE_DELIVERIES: usize = 8;
+/// How often the leader looks for agents that need a loaded image.
+pub const IMAGE_TICK: Duration = Duration::from_millis(500);
+/// The pause after a failed delivery of an image.
+pub const IMAGE_RETRY: Duration = Duration::from_secs(5);
+/// How often agents delete the blobs of loaded images that they no longer need.
+pub const IMAGE_SWEEP: Duration = Duration::from_secs(3600);
+
+/// How often an idle master checks for expired subnets of private networks.
+pub const NETWORK_TICK: Duration = Duration::from_secs(5);

@@ -88,6 +88,11 @@ impl Jobs {
     pub fn queue_hash(&self) -> StateHash {
         self.queue.hash().with(self.demands.hash())
     }
+
+    /// Changes with the demands of any job.
+    pub fn demands_hash(&self) -> StateHash {
+        self.demands.hash()
+    }
 }
 
 pub(super) fn task_spec(

@@ -45,7 +45,7 @@ struct Address<'a> {
 
 /// Runs on every master until it stops, and acts while that master leads.
 pub(super) async fn keep(api: Arc<Api>, master: Mailbox, root: String, mut stop: Stop) {
-    let (mut applied, mut deriver) = (api.board.watch_applied(), Deriver::default());
+    let (mut applied, mut deriver) = (api.board.watch_applied(), Deriver::external());
     let work = async {
         loop {
             let began = Instant::now();

@@ -62,6 +62,7 @@ mod tests {
             is_current: true,
             is_routed,
             ports: vec![("admin".to_owned(), 1), ("http".to_owned(), 2)],
+            private: None,
         };
         let service = |id: &str| ServiceView {
             id: id.to_owned(),

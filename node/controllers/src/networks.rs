@@ -1,0 +1,387 @@
+//! Allocates the subnets and virtual addresses of private networks.
+//!
+//! The search for an address starts at a hash of its owner. A restored ledger and a recreated service therefore
+//! usually get the same address again, and another owner rarely does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use shoal_api::{AgentInfo, Dice, FormatLevel, NodeId, Timestamp};
+use shoal_ledger::records::{Record, Records, Transaction};
+use shoal_master::networks::{CLUSTER, Lease, Pool, address_of, scope_of};
+use shoal_master::{Request, State};
+use shoal_site::network::{Subnet, Tunnel};
+
+use crate::limits::{NETWORK_LINGER, SUBNET_REUSE, VIRTUAL_ADDRESSES};
+
+/// The first format level with private networks.
+pub const LEVEL: FormatLevel = FormatLevel(3);
+/// The prefix length of an agent's subnet.
+const PREFIX: u32 = 24;
+const SUBNET_SIZE: u32 = 1 << (32 - PREFIX);
+
+/// The address range of a scope, under its name. It begins with the virtual addresses, and the subnets follow.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Range {
+    /// All addresses.
+    #[prost(message, required, tag = "1")]
+    pub all: Subnet,
+}
+
+impl Record for Range {
+    const KIND: u32 = 25;
+}
+
+impl Range {
+    /// The range of a scope: its own, the cluster's or the default.
+    pub fn of(records: &Records, scope: &str) -> Range {
+        let all = Subnet {
+            address: Ipv4Addr::new(10, 213, 0, 0).into(),
+            prefix: 16,
+        };
+        records
+            .get(scope)
+            .or_else(|| records.get(CLUSTER))
+            .unwrap_or(Range { all })
+    }
+
+    /// Parses a range.
+    ///
+    /// # Errors
+    /// It is malformed, public, too small or too large.
+    pub fn parse(text: &str) -> Result<Range, &'static str> {
+        let all: Subnet = text.parse()?;
+        let first = Ipv4Addr::from(all.address);
+        let last = Ipv4Addr::from(all.address | u32::MAX.checked_shr(all.prefix).unwrap_or(0));
+        if !(13..=22).contains(&all.prefix) {
+            return Err("the prefix length must be between 13 and 22");
+        }
+        if !(last.is_private() && first.is_private()
+            || matches!(first.octets(), [100, 64..128, ..]))
+        {
+            return Err(
+                "it must be within 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or 100.64.0.0/10",
+            );
+        }
+        Ok(Range { all })
+    }
+
+    /// The number of virtual addresses.
+    pub fn services(self) -> u32 {
+        (self.size() / 16).clamp(SUBNET_SIZE, VIRTUAL_ADDRESSES)
+    }
+
+    /// The number of subnets.
+    pub fn agents(self) -> u32 {
+        (self.size() - self.services()) / SUBNET_SIZE
+    }
+
+    fn size(self) -> u32 {
+        1 << (32 - self.all.prefix)
+    }
+
+    fn subnets(self, node: NodeId) -> impl Iterator<Item = Subnet> {
+        let first = self.all.address + self.services();
+        search(&node.to_string(), self.agents()).map(move |slot| Subnet {
+            address: first + slot * SUBNET_SIZE,
+            prefix: PREFIX,
+        })
+    }
+}
+
+/// Each number below `count`, in the order in which this owner tries them.
+fn search(owner: &str, count: u32) -> impl Iterator<Item = u32> + use<> {
+    let start = Dice::new(0).child(owner).below(count.into()) as u32;
+    (start..count).chain(0..start)
+}
+
+/// What the shell knows about agents.
+pub trait Agents {
+    /// Whether it publishes a port or runs the ingress for a service in a private network.
+    fn is_gateway(&self, agent: &AgentInfo) -> bool;
+    /// Whether its certificate is revoked.
+    fn is_evicted(&self, node: NodeId) -> bool;
+    /// The tunnel that it asks to register.
+    fn tunnel(&self, node: NodeId) -> Option<Tunnel>;
+}
+
+/// An agent that may be a peer.
+#[derive(Clone, Debug, Default)]
+struct Candidate {
+    is_needed: bool,
+    /// The address of one of its tasks.
+    claim: Option<u32>,
+    tunnel: Option<Tunnel>,
+}
+
+/// What one scope needs.
+#[derive(Debug, Default)]
+struct Wanted<'a> {
+    workloads: BTreeSet<&'a str>,
+    agents: BTreeMap<NodeId, Candidate>,
+}
+
+/// Whether the ledger has workloads or addresses of private networks.
+pub fn is_in_use(state: &State) -> bool {
+    state.records.list::<Pool>().next().is_some() || !state.private_workloads().is_empty()
+}
+
+/// The writes that give every workload and every needed agent its addresses, and free the others.
+pub fn allocate(state: &State, agents: &impl Agents, now: Timestamp) -> Transaction {
+    let mut scopes = BTreeMap::<Arc<str>, Wanted<'_>>::new();
+    let pools: BTreeMap<&str, Pool> = state.records.list().collect();
+    scopes.extend(
+        pools
+            .keys()
+            .map(|scope| (Arc::from(*scope), Wanted::default())),
+    );
+    for (scope, workloads) in state.private_workloads() {
+        scopes.entry(scope).or_default().workloads = workloads;
+    }
+    for (agent, row) in state.offers.agents() {
+        let node = row.info.node;
+        if let Some(wanted) = scopes.get_mut(&scope_of(&row.info))
+            && state.offers.agent_of(node) == Some(agent)
+            && FormatLevel::of_agent(&row.info.version) >= LEVEL
+            && !agents.is_evicted(node)
+        {
+            let mut tasks = state.private_tasks(agent).peekable();
+            let is_needed = tasks.peek().is_some() || agents.is_gateway(&row.info);
+            let claim = tasks.find_map(|it| address_of(&it));
+            wanted.agents.insert(
+                node,
+                Candidate {
+                    is_needed,
+                    claim,
+                    tunnel: agents.tunnel(node),
+                },
+            );
+        }
+    }
+    let mut writes = Transaction::new(&state.records);
+    for (scope, wanted) in scopes {
+        let old = pools.get(&*scope);
+        let new = wanted.pool(old, Range::of(&state.records, &scope), now);
+        if new.leases.is_empty() && new.addresses.is_empty() {
+            writes.delete::<Pool>(&scope);
+        } else if old != Some(&new) {
+            writes.put(&scope, &new);
+        }
+    }
+    writes
+}
+
+/// Kills the tasks whose address is outside their agent's subnet, after a restore or a change of the range.
+pub fn kill_misaddressed(state: &State) -> Vec<Request> {
+    let leases = state
+        .records
+        .list::<Pool>()
+        .flat_map(|(_, pool)| pool.leases);
+    let leases = leases
+        .filter(|it| !it.is_released)
+        .filter_map(|it| Some((state.offers.agent_of(it.node.into())?, it.subnet)));
+    let tasks = leases.flat_map(|(agent, subnet)| {
+        state.private_tasks(agent).filter(move |it| {
+            it.row.kill.is_none() && address_of(it).is_some_and(|own| !subnet.contains(own))
+        })
+    });
+    tasks
+        .map(|it| Request::KillTask {
+            framework: it.key.framework.clone(),
+            task: it.key.task.clone(),
+            grace: None,
+        })
+        .collect()
+}
+
+impl Wanted<'_> {
+    fn pool(&self, old: Option<&Pool>, range: Range, now: Timestamp) -> Pool {
+        let mut pool = old
+            .filter(|it| it.range == range.all)
+            .cloned()
+            .unwrap_or_default();
+        pool.range = range.all;
+        let mut used: BTreeSet<u32> = pool.addresses.values().copied().collect();
+        pool.addresses
+            .retain(|id, _| self.workloads.contains(id.as_str()));
+        for id in &self.workloads {
+            if !pool.addresses.contains_key(*id) && used.len() < range.services() as usize {
+                let mut all = search(id, range.services()).map(|slot| range.all.address + slot);
+                pool.addresses.extend(
+                    all.find(|it| used.insert(*it))
+                        .map(|it| ((*id).to_owned(), it)),
+                );
+            }
+        }
+        self.lease(&mut pool.leases, range);
+        pool.leases.retain_mut(|lease| self.renew(lease, now));
+        pool
+    }
+
+    /// Agents whose tasks have addresses choose first, so that those tasks survive a restore.
+    fn lease(&self, leases: &mut Vec<Lease>, range: Range) {
+        let holders: BTreeSet<NodeId> = leases.iter().map(|it| it.node.into()).collect();
+        let mut used: BTreeSet<u32> = leases.iter().map(|it| it.subnet.address).collect();
+        let mut lacking = Vec::from_iter(
+            self.agents
+                .iter()
+                .filter(|(node, it)| it.is_needed && !holders.contains(node)),
+        );
+        lacking.sort_by_key(|(_, it)| it.claim.is_none());
+        for (node, agent) in lacking {
+            let claimed = agent
+                .claim
+                .and_then(|own| range.subnets(*node).find(|it| it.contains(own)));
+            let mut all = claimed.into_iter().chain(range.subnets(*node));
+            let Some(subnet) = all.find(|it| used.insert(it.address)) else {
+                return;
+            };
+            leases.push(Lease {
+                node: (*node).into(),
+                subnet,
+                ..Lease::default()
+            });
+        }
+    }
+
+    /// Updates a lease, and returns whether it stays.
+    fn renew(&self, lease: &mut Lease, now: Timestamp) -> bool {
+        let agent = self.agents.get(&lease.node.into());
+        if let Some(tunnel) = agent.and_then(|it| it.tunnel.clone()) {
+            lease.tunnel = Some(tunnel);
+        }
+        if agent.is_some_and(|it| it.is_needed) {
+            (lease.idle_since, lease.is_released) = (None, false);
+            return true;
+        }
+        // A clock that was far ahead must not keep the subnet.
+        let since = lease
+            .idle_since
+            .map(Timestamp::from_nanos)
+            .filter(|it| *it <= now + SUBNET_REUSE)
+            .unwrap_or(now);
+        lease.idle_since = Some(since.as_nanos());
+        lease.is_released |=
+            agent.is_none() || self.workloads.is_empty() || since + NETWORK_LINGER <= now;
+        lease.tunnel.take_if(|_| lease.is_released);
+        now < since + SUBNET_REUSE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: Timestamp = Timestamp::from_nanos(1);
+
+    /// It has three subnets.
+    fn small() -> Range {
+        Range::parse("10.1.0.0/22").unwrap()
+    }
+
+    fn wanted(nodes: &[u128]) -> Wanted<'static> {
+        let needed = Candidate {
+            is_needed: true,
+            claim: None,
+            tunnel: Some(Tunnel::default()),
+        };
+        Wanted {
+            workloads: ["/db"].into(),
+            agents: nodes
+                .iter()
+                .map(|it| (NodeId(*it), needed.clone()))
+                .collect(),
+        }
+    }
+
+    fn peers(pool: &Pool) -> Vec<u128> {
+        let active = pool.leases.iter().filter(|it| !it.is_released);
+        active.map(|it| NodeId::from(it.node).0).collect()
+    }
+
+    #[test]
+    fn a_gone_agent_leaves_at_once_and_its_subnet_is_reused_late() {
+        let first = wanted(&[1, 2, 3]).pool(None, small(), START);
+        let next = |old: &Pool, now| wanted(&[2, 3, 4]).pool(Some(old), small(), now);
+        let second = next(&next(&first, START), START + NETWORK_LINGER);
+        assert_eq!(
+            (peers(&second), &second.leases[0].tunnel),
+            (vec![2, 3], &None)
+        );
+        let third = next(&next(&second, START + SUBNET_REUSE), START + SUBNET_REUSE);
+        assert_eq!(
+            (peers(&third), third.leases[2].subnet),
+            (vec![2, 3, 4], first.leases[0].subnet)
+        );
+        assert_eq!(third.addresses, first.addresses);
+    }
+
+    #[test]
+    fn an_idle_agent_lingers_only_while_workloads_exist() {
+        let mut wanted = wanted(&[1]);
+        let busy = wanted.pool(None, small(), START);
+        wanted.agents.insert(NodeId(1), Candidate::default());
+        let idle = wanted.pool(Some(&busy), small(), START);
+        assert_eq!(peers(&idle), [1]);
+        assert!(peers(&wanted.pool(Some(&idle), small(), START + NETWORK_LINGER)).is_empty());
+        wanted.workloads.clear();
+        assert!(peers(&wanted.pool(Some(&idle), small(), START)).is_empty());
+    }
+
+    #[test]
+    fn after_a_restore_only_one_agent_keeps_a_subnet_that_tasks_use() {
+        let mut wanted = wanted(&[1, 2, 3]);
+        let contested = small().subnets(NodeId(1)).next().unwrap();
+        wanted
+            .agents
+            .values_mut()
+            .skip(1)
+            .for_each(|it| it.claim = Some(contested.address + 7));
+        let pool = wanted.pool(None, small(), START);
+        let holders = pool.leases.iter().filter(|it| it.subnet == contested);
+        assert_eq!(
+            Vec::from_iter(holders.map(|it| NodeId::from(it.node))),
+            [NodeId(2)]
+        );
+        assert_eq!(pool.leases.len(), 3);
+    }
+
+    #[test]
+    fn a_full_range_gives_no_address_twice_and_a_new_one_renumbers() {
+        let ids = Vec::from_iter((0..300).map(|it| format!("/{it}")));
+        let wanted = Wanted {
+            workloads: ids.iter().map(String::as_str).collect(),
+            ..wanted(&[1])
+        };
+        let full = wanted.pool(None, small(), START);
+        assert_eq!(
+            (
+                full.addresses.len(),
+                BTreeSet::from_iter(full.addresses.values()).len()
+            ),
+            (256, 256)
+        );
+        let range = Range::parse("100.64.0.0/16").unwrap();
+        let pool = wanted.pool(Some(&full), range, START);
+        assert_eq!(
+            pool.addresses
+                .values()
+                .filter(|it| range.all.contains(**it))
+                .count(),
+            300
+        );
+        assert!(range.all.overlaps(pool.leases[0].subnet));
+        for bad in [
+            "10.1.0.1/16",
+            "10.0.0.0/8",
+            "10.1.0.0/24",
+            "8.8.0.0/16",
+            "192.168.0.0/15",
+            "::/16",
+            "10.0.0.0/99",
+        ] {
+            assert!(Range::parse(bad).is_err(), "{bad}");
+        }
+    }
+}
