@@ -127,6 +127,13 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["team", "set"],
         &["shoal team set /shop --roles shop --max-priority 10 --kv-quota 8MiB"],
     ),
+    (&["networks"], &["shoal networks"]),
+    (&["networks", "list"], &["shoal networks list -o json"]),
+    (&["networks", "agents"], &["shoal networks agents"]),
+    (
+        &["networks", "set-range"],
+        &["shoal networks set-range 172.28.0.0/16"],
+    ),
     (&["team", "list"], &["shoal team list"]),
     (&["team", "remove"], &["shoal team remove /shop"]),
     (&["token", "list"], &["shoal token list"]),

@@ -24,7 +24,7 @@ const ALL: Groups = &[
     ("Spec files", "init validate get diff schema"),
     (
         "Services",
-        "services scale restart suspend stop history deployments pause resume",
+        "services scale restart suspend stop history deployments pause resume ingress",
     ),
     ("Jobs and lanes", "jobs job lanes lane"),
     (
@@ -33,7 +33,10 @@ const ALL: Groups = &[
     ),
     ("Resilience", "chaos"),
     ("Coordination", "kv lock"),
-    ("Secrets and volumes", "secret volumes trash"),
+    (
+        "Images, secrets, networks and volumes",
+        "image secret networks volumes trash",
+    ),
     (
         "Agents",
         "agents site drain undrain cordon uncordon rebalance maintenance gone",

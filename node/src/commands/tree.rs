@@ -115,6 +115,24 @@ pub enum Command {
         #[command(subcommand)]
         command: shoal_cli::tokens::TokenCommand,
     },
+    /// Load container images into the cluster, without a registry.
+    Image {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_cli::images::ImageCommand,
+    },
+    /// List private networks, or change their address range.
+    Networks {
+        /// What to do.
+        #[command(subcommand)]
+        command: Option<shoal_cli::networks::NetworksCommand>,
+    },
+    /// Route HTTP and HTTPS to services by host name.
+    Ingress {
+        /// What to do.
+        #[command(subcommand)]
+        command: shoal_cli::ingress::IngressCommand,
+    },
     /// Limit the roles, priorities and keys of a prefix.
     Team {
         /// What to do.
@@ -192,7 +210,7 @@ pub enum Command {
         #[command(subcommand)]
         command: JobCommand,
     },
-    /// Import services and jobs from Marathon or Chronos, or data from ZooKeeper.
+    /// Import workloads from Compose, Marathon or Chronos, or data from ZooKeeper.
     Import {
         /// The source.
         #[command(subcommand)]

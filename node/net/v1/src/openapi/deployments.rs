@@ -7,6 +7,7 @@ use shoal_spec::export::Specs;
 use super::Operation;
 use crate::deployments::{Deployment, DeploymentList};
 use crate::named_volumes::{NamedVolume, NamedVolumeList};
+use crate::networks::{NetworkList, NetworkRange};
 use crate::placement::PlanRequest;
 use crate::published::Published;
 use crate::responses::{Empty, SlowResult};
@@ -76,6 +77,12 @@ fn deployments() -> Vec<Operation> {
 
 fn discovery() -> Vec<Operation> {
     vec![
+        Operation::get("networks", "List private networks")
+            .query::<String>("workload", "Only this service or job, and no agents.")
+            .returns::<NetworkList>(),
+        Operation::post("networks/range", "Change the range of private networks")
+            .takes::<NetworkRange>()
+            .returns::<NetworkRange>(),
         Operation::get("published", "List published ports")
             .query::<bool>("unpublished", "Also list the ports of the other services.")
             .paged()

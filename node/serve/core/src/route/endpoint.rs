@@ -10,7 +10,7 @@ use super::lanes::LaneRoute;
 use super::marathon::Marathon;
 use super::orders::StatusRoute;
 use super::orders::{
-    AgentVerb, Deployments, JobVerb, MachineVerb, Members, TrashRoute, VolumeRoute,
+    AgentVerb, Deployments, ImageRoute, JobVerb, MachineVerb, Members, TrashRoute, VolumeRoute,
 };
 use super::rollouts::RolloutRoute;
 use super::security::SecurityRoute;
@@ -226,6 +226,10 @@ pub enum Ours {
     Targets,
     /// The published ports.
     Published,
+    /// The private networks.
+    Networks,
+    /// Changes their address range.
+    NetworkRange,
     /// The configuration for Traefik's HTTP provider.
     Traefik,
     /// Offers.
@@ -294,6 +298,8 @@ pub enum Ours {
     Trash(TrashRoute),
     /// Moves, snapshots and archives of volumes.
     Volumes(VolumeRoute),
+    /// Loaded images.
+    Images(ImageRoute),
     /// The quorum.
     Quorum,
     /// Take a master out.

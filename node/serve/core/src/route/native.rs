@@ -19,12 +19,13 @@ use super::needs::{
     some,
 };
 use super::orders::{
-    AgentVerb, Deployments, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute, VolumeRoute,
+    AgentVerb, Deployments, ImageRoute, JobVerb, MachineVerb, Members, StatusRoute, TrashRoute,
+    VolumeRoute,
 };
 use super::rollouts::{RolloutRoute, RolloutVerb};
 use super::row::{Route, routes};
 use super::security::{
-    ClusterRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TeamRoute, TokenRoute,
+    ClusterRoute, IngressRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TeamRoute, TokenRoute,
 };
 use super::services::{EditorRoute, ServiceVerb};
 use super::sites::SiteRoute;
@@ -80,6 +81,10 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET "session"      ANY  READ Method Writes Node All "status"    => Ours::Session;
         GET "specs"        VIEW READ Method Writes Node All "specs"     => Ours::Specs(None);
         GET "specs/{name}" VIEW READ Method Writes Node All "specs"     id => Ours::Specs(Some(id));
+    }
+    Endpoint::Ours => {
+        GET  "networks"       VIEW  READ              Method Writes Node All "networks" => Ours::Networks;
+        POST "networks/range" ADMIN admin("security") Method Writes Node All "networks" => Ours::NetworkRange;
     }
     Endpoint::Ours => {
         GET  "agents"                    VIEW_ALL READ                     Method Writes Node All "agents"     => Ours::Agents;
@@ -185,6 +190,11 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "site-rollouts/{name}/rollback" DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Rollback, id);
         POST "site-rollouts/{name}/remove"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Remove, id);
     }
+    |it| Endpoint::Ours(Ours::Images(it)) => {
+        GET    "images" VIEW   READ           Method Writes Node All "images" => ImageRoute::List;
+        PUT    "images" DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Load;
+        DELETE "images" DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Remove;
+    }
     |it| Endpoint::Ours(Ours::Volumes(it)) => {
         GET    "volumes/transfers"            VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::Transfers;
         POST   "volumes/move"                 DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Move;
@@ -258,6 +268,12 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "teams"               VIEW  READ              Method Writes Node All "teams" => TeamRoute::List;
         POST "teams/{team}/set"    ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Set(id);
         POST "teams/{team}/remove" ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Remove(id);
+    }
+    |it| security(SecurityRoute::Ingress(it)) => {
+        GET  "ingress"         VIEW  READ              Method Writes Node All "ingress" => IngressRoute::Show;
+        POST "ingress/enable"  ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Enable;
+        POST "ingress/disable" ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Disable;
+        POST "ingress/renew"   ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Renew;
     }
     |it| security(SecurityRoute::Secrets(it)) => {
         GET  "secrets"                 VIEW   READ           Method Writes Node All "secrets" => SecretRoute::List;

@@ -10,11 +10,13 @@ mod deployments;
 mod drains;
 mod events;
 mod frameworks;
+mod images;
 mod inside;
 mod jobs;
 pub mod logs;
 mod maintenance;
 mod names;
+mod networks;
 pub mod paging;
 mod published;
 mod quorum;
@@ -60,12 +62,14 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_serve_core::route::orders::VolumeRoute;
+use shoal_serve_core::route::orders::{ImageRoute, VolumeRoute};
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
 use shoal_v1::responses::Empty;
 
+pub use images::leader::run as run_image_deliveries;
+pub use images::records::visible as loaded_images;
 use inside::Session;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
@@ -93,6 +97,11 @@ pub async fn answer(
     }
     if let Ours::TaskTerminal(task) = &ours {
         return terminal::open(api, caller, master, task, request).await;
+    }
+    if let Ours::Images(ImageRoute::Load) = &ours {
+        return images::load(api, caller, master, request)
+            .await
+            .unwrap_or_else(|it| *it);
     }
     if let Ours::Volumes(VolumeRoute::Import) = &ours {
         return volume_data::import(api, caller, master, request).await;
@@ -176,6 +185,8 @@ impl Call<'_> {
             Ours::AgentMetrics(agent) => self.agent_metrics(&agent).await,
             Ours::Targets => self.targets().await,
             Ours::Published => self.published().await,
+            Ours::Networks => self.networks().await,
+            Ours::NetworkRange => self.set_network_range().await,
             Ours::Traefik => self.traefik().await,
             Ours::RoleWeight(role) => self.set_weight(&role).await,
             Ours::RoleQuota(role) => self.set_quota(&role).await,
@@ -188,6 +199,7 @@ impl Call<'_> {
             Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Status(route) => self.status(route).await,
+            Ours::Images(route) => self.images(route).await,
             Ours::Volumes(route) => self.volume_data(route).await,
             Ours::Trash(route) => self.trash(route).await,
             Ours::Security(route) => self.security(route).await,

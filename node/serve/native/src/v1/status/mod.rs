@@ -2,9 +2,12 @@
 
 mod checks;
 mod cluster;
+mod images;
+mod ingress;
 mod jobs;
 mod list;
 pub mod metrics;
+mod networks;
 mod nodes;
 mod plan;
 mod services;
@@ -86,6 +89,12 @@ impl Call<'_> {
         if let Some(service) = &service {
             let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
             problems.extend(inspector.taken_ports(self.api).filter(is_own));
+            problems.extend(
+                inspector
+                    .ingress_problems(self.api)
+                    .into_iter()
+                    .filter(is_own),
+            );
             problems.extend(inspector.volume_problems(Some(&service.summary.service)));
         }
         problems.sort_by_key(|problem| problem.severity);
@@ -132,10 +141,13 @@ impl<'a> Inspector<'a> {
             overview.nodes = Some(nodes::describe(self.view, &masters, &mut overview.problems));
             overview.problems.extend(self.expiring_credentials(api));
             overview.problems.extend(self.unmanaged_tasks());
+            overview.problems.extend(self.network_problems(api));
         }
         overview.problems.extend(self.full_store(api));
         overview.problems.extend(self.taken_ports(api));
+        overview.problems.extend(self.ingress_problems(api));
         overview.problems.extend(self.volume_problems(None));
+        overview.problems.extend(self.image_problems());
         overview.problems.extend(self.dark_sites());
         overview.services = self.services(&mut overview.problems);
         overview.jobs = self.jobs(&mut overview.problems);

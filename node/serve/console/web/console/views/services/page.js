@@ -14,7 +14,7 @@ import { ServiceActions, isDeploying } from "./actions.js";
 import { Failures, InstanceLogs, Instances } from "./instances.js";
 import { Reasons } from "./placement.js";
 import { Rollout } from "./rollout.js";
-import { Ports, Summary } from "./summary.js";
+import { Networks, Ports, Summary } from "./summary.js";
 import { Versions } from "./versions.js";
 import { Volumes } from "./volumes.js";
 
@@ -81,6 +81,7 @@ function Overview({ service, entry }) {
     `}
     <${Instances} service=${service} />
     <${Ports} id=${service.service} />
+    <${Networks} id=${service.service} />
     <${Failures} failures=${service.failures} />
     ${can("GET usage") && service.instances.length > 0 && html`<${UsagePlots} query=${{ name: service.service }} />`}
   `;

@@ -60,3 +60,19 @@ export function Ports({ id }) {
   const ports = published.data?.ports.filter(({ service }) => service === id) ?? [];
   return ports.length > 0 && html`<${Card} title="Published ports" flush><${Table} label="Published ports" columns=${PORTS} rows=${ports} /><//>`;
 }
+
+/** @type {Column<Api<"NetworkMember">>[]} */
+const NETWORKS = [
+  { title: "Network", cell: ({ network }) => network },
+  { title: "Names", class: "wide", cell: ({ names }) => html`<span class="mono">${names.join(", ")}</span>` },
+  { title: "Address", cell: ({ address }) => html`<span class="mono">${address}</span>` },
+  { title: "Ready", class: "number", cell: ({ tasks }) => number(tasks.filter(({ ready }) => ready).length) },
+];
+
+/** @param {{id: string}} props */
+export function Networks({ id }) {
+  /** @type {Resource<Api<"NetworkList">>} */
+  const networks = useResource("networks", { workload: id });
+  const rows = networks.data?.members ?? [];
+  return rows.length > 0 && html`<${Card} title="Private networks" flush><${Table} label="Private networks" columns=${NETWORKS} rows=${rows} /><//>`;
+}

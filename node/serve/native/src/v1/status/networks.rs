@@ -1,0 +1,56 @@
+//! The problems of private networks: what agents report, and exhausted ranges.
+
+use shoal_controllers::networks::Range;
+use shoal_host::telemetry::metrics::catalogue::conditions::PRIVATE_NETWORK_FAILING;
+use shoal_master::networks::{CLUSTER, Pool};
+use shoal_serve_core::state::Api;
+use shoal_v1::status::{Problem, Severity};
+
+use super::{Inspector, problem};
+
+impl Inspector<'_> {
+    pub(super) fn network_problems(&self, api: &Api) -> Vec<Problem> {
+        let (state, reports) = (
+            &self.view.state,
+            api.routes.networks.problems.borrow().clone(),
+        );
+        let mut failing = reports.iter().filter_map(|(node, problems)| {
+            let row = state.offers.agent(state.offers.agent_of(*node)?)?;
+            row.is_connected()
+                .then_some((&row.info.name, problems.first()?))
+        });
+        let reported = failing.next().map(|(agent, first)| {
+            let others = match failing.count() {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            let message = format!("private networks have a problem on {agent}{others}: {first}");
+            problem(
+                Severity::Error,
+                PRIVATE_NETWORK_FAILING,
+                message,
+                "shoal networks agents".to_owned(),
+            )
+        });
+        let full = state.records.list::<Pool>().filter_map(|(scope, pool)| {
+            let range = Range { all: pool.range };
+            let what = match () {
+                () if pool.leases.len() >= range.agents() as usize => "agent",
+                () if pool.addresses.len() >= range.services() as usize => "service",
+                () => return None,
+            };
+            let flag = if scope == CLUSTER { "" } else { " --site " };
+            let message = format!(
+                "the range {} of private networks has no room for another {what}",
+                pool.range
+            );
+            Some(problem(
+                Severity::Warning,
+                PRIVATE_NETWORK_FAILING,
+                message,
+                format!("shoal networks set-range CIDR{flag}{scope}"),
+            ))
+        });
+        reported.into_iter().chain(full).collect()
+    }
+}
