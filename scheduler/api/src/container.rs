@@ -55,6 +55,23 @@ pub enum Setting {
     Device(Device),
     /// The permissions of a secret file, a template or a tmpfs.
     Access(Access),
+    /// A file that is part of the definition.
+    File(InlineFile),
+    /// The task gets no `HOST` and `PORT` variables, which would override the defaults of its image.
+    ImageEnvironment,
+    /// The task is authorized as root, and runs as this user of its image. An empty name is the image's `USER`.
+    ImageUser(Arc<str>),
+}
+
+/// A file that the agent writes before the task starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InlineFile {
+    /// Its path in the sandbox.
+    pub path: Arc<str>,
+    /// Its content.
+    pub bytes: bytes::Bytes,
+    /// Its permission bits.
+    pub mode: u32,
 }
 
 /// A kernel parameter of one of the task's namespaces.
@@ -150,6 +167,12 @@ pub struct Settings<'a> {
     pub devices: Vec<&'a Device>,
     /// See [`Setting::Access`].
     pub access: Vec<&'a Access>,
+    /// See [`Setting::File`].
+    pub files: Vec<&'a InlineFile>,
+    /// See [`Setting::ImageEnvironment`].
+    pub image_environment: bool,
+    /// See [`Setting::ImageUser`].
+    pub image_user: Option<&'a str>,
     /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.
     pub raises_priority: bool,
 }
@@ -181,6 +204,9 @@ impl<'a> Settings<'a> {
             Setting::Capabilities(change) => self.capabilities = Some(*change),
             Setting::Device(device) => self.devices.push(device),
             Setting::Access(access) => self.access.push(access),
+            Setting::File(file) => self.files.push(file),
+            Setting::ImageEnvironment => self.image_environment = true,
+            Setting::ImageUser(name) => self.image_user = Some(name),
         }
     }
 }

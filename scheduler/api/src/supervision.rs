@@ -20,6 +20,10 @@ pub enum Rule {
     RestartSidecars(Backoff),
     /// Sidecars receive TERM after the main process has exited. Every container of the pod has this rule.
     StopSidecarsLast,
+    /// A deployment waits until every instance has exited with 0.
+    Oneshot,
+    /// Applying the same definition again does not replace the instances that have exited with 0.
+    StaysFinished,
 }
 
 /// When a ready instance becomes unready.
@@ -55,6 +59,10 @@ pub struct Supervision<'a> {
     pub restart_sidecars: Option<Backoff>,
     /// See [`Rule::StopSidecarsLast`].
     pub stop_sidecars_last: bool,
+    /// See [`Rule::Oneshot`].
+    pub is_oneshot: bool,
+    /// See [`Rule::StaysFinished`].
+    pub stays_finished: bool,
 }
 
 impl Supervision<'_> {
@@ -69,6 +77,8 @@ impl Supervision<'_> {
                 Rule::ImageHealth(overrides) => all.image_health = *overrides,
                 Rule::RestartSidecars(backoff) => all.restart_sidecars = Some(*backoff),
                 Rule::StopSidecarsLast => all.stop_sidecars_last = true,
+                Rule::Oneshot => all.is_oneshot = true,
+                Rule::StaysFinished => all.stays_finished = true,
             }
         }
         all

@@ -9,6 +9,8 @@ pub const MEMORY: Size = Size(128.0);
 /// The `disk` of a job, as in Chronos.
 pub const JOB_DISK: Size = Size(256.0);
 
+/// The `mode` of a file in a volume.
+pub const FILE_MODE: u32 = 0o644;
 /// The `slots` of a lane.
 pub const LANE_SLOTS: u32 = 1;
 /// The `timeout` of a lane.

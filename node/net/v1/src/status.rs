@@ -95,7 +95,7 @@ pub struct Nodes {
 pub struct ServiceSummary {
     /// The service id.
     pub service: String,
-    /// `healthy`, `deploying`, `degraded`, `down` or `suspended`; `dark` while its site is cut off.
+    /// `healthy`, `deploying`, `degraded`, `down`, `suspended` or `completed`; `dark` while its site is cut off.
     pub state: String,
     /// The wanted number of instances.
     pub wanted: u32,

@@ -554,7 +554,15 @@ impl Services {
             };
             let old = self.services.get(&change.service).map(|row| &row.spec);
             spec.instances = match &spec.kind {
-                ServiceKind::Counted => spec.instances,
+                ServiceKind::Counted => {
+                    let finished = self.finished(&change.service);
+                    let same = old.filter(|old| {
+                        is_kept
+                            && old.config == spec.config
+                            && old.instances + finished == spec.instances
+                    });
+                    same.map_or(spec.instances, |old| old.instances)
+                }
                 ServiceKind::Everywhere => {
                     let old = old.filter(|old| old.kind == ServiceKind::Everywhere);
                     old.map_or(0, |old| old.instances).max(1)
@@ -567,6 +575,28 @@ impl Services {
                 }
             };
         }
+    }
+
+    /// How many instances have exited with 0 and stay finished, since the service was last scaled.
+    pub fn finished(&self, id: &ServiceId) -> u32 {
+        let row = self
+            .services
+            .get(id)
+            .filter(|row| row.spec.supervision().stays_finished);
+        let finished = row.and_then(|row| {
+            let scaled = self.versions.get(&(id.clone(), row.scaled))?;
+            scaled.spec.instances.checked_sub(row.spec.instances)
+        });
+        finished.unwrap_or(0)
+    }
+
+    /// The definition of a service, counting the instances that have finished.
+    pub fn declared(&self, id: &ServiceId, row: &ServiceRow) -> Arc<ServiceSpec> {
+        let mut spec = Arc::clone(&row.spec);
+        if let finished @ 1.. = self.finished(id) {
+            Arc::make_mut(&mut spec).instances += finished;
+        }
+        spec
     }
 
     /// There are so many agents for services that are on every one of them.

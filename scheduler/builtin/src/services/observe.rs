@@ -433,6 +433,44 @@ mod tests {
     }
 
     #[test]
+    fn a_oneshot_holds_its_deployment_and_runs_once_for_each_definition() {
+        use super::super::{ServiceChange, Wanted};
+        use shoal_api::supervision::Rule;
+        let (mut world, mut once) = (World::new(1), spec(1, 1));
+        for (_, info) in &mut world.agents.list {
+            info.version = Arc::from("0.3.0");
+        }
+        once.restarts.finished = Finished::Done;
+        once.demands = vec![Rule::Oneshot.into(), Rule::StaysFinished.into()];
+        let deployed = world.set(&[("/once", once.clone())]).unwrap().unwrap();
+        let runs = |world: &World| {
+            world
+                .services
+                .deployment(deployed.deployment)
+                .unwrap()
+                .runs()
+        };
+        let tasks = world.place();
+        assert!(runs(&world));
+        world.hear(&tasks[0], TaskState::Finished);
+        assert!(!runs(&world));
+        for (config, instances, expected) in [(1, 1, 0), (2, 1, 1), (1, 2, 2)] {
+            let wanted = Wanted::Kept(Box::new(ServiceSpec {
+                config,
+                instances,
+                ..once.clone()
+            }));
+            let mut changes = [ServiceChange {
+                service: id("/once"),
+                known: None,
+                wanted,
+            }];
+            world.services.count(&mut changes);
+            assert_eq!(changes[0].wanted.spec().unwrap().instances, expected);
+        }
+    }
+
+    #[test]
     fn what_is_done_is_done() {
         let mut world = World::new(2);
         let restarts = Restarts {

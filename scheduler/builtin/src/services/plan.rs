@@ -323,6 +323,9 @@ fn task_spec(
     environment.push((Arc::from("HOST"), Arc::clone(host)));
     environment.extend(definition.index_variable());
     environment.extend(port_variables(spec, ports));
+    if shoal_api::container::Settings::among(&spec.demands).image_environment {
+        environment.retain(|(name, _)| &**name != "PORT");
+    }
     environment.extend(spec.task.environment.iter().cloned());
     Some(TaskSpec {
         id,

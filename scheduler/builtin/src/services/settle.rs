@@ -190,7 +190,8 @@ impl Services {
                 Fate::Ends | Fate::Stays => return false,
             }
         }
-        available == goal.instances
+        // Each instance that finishes lowers the goal.
+        available == goal.instances && (available == 0 || !goal.spec.supervision().is_oneshot)
     }
 
     /// Whether all instances of a removed service have stopped. From level 2, unreachable ones are not awaited.

@@ -283,6 +283,7 @@ impl Services {
         let stay = new.filter_map(|(_, one)| one.placed().filter(|one| one.fate == Fate::Stays));
         let serving = stay.filter(|one| one.has_served(watch, now.time));
         serving.count() >= goal.instances as usize
+            && (goal.instances == 0 || !goal.spec.supervision().is_oneshot)
     }
 
     /// The deployment of a service that was given up stands still.

@@ -39,6 +39,9 @@ const ULIMITS: [(&str, Limited); 16] = [
 pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
     check(key, own);
     let mut all = files(key, own);
+    all.extend(super::files::settings(key, own));
+    all.extend(has_docker_defaults(own).then_some(Setting::ImageEnvironment));
+    all.extend(image_user(own).map(|name| Setting::ImageUser(name.into())));
     all.extend(tmpfs(key, own, demands));
     all.extend(extra_hosts(&key.at("extra_hosts"), own));
     all.extend(sysctls(&key.at("sysctls"), own));
@@ -78,6 +81,17 @@ pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
     if !all.is_empty() || demands.len() > before {
         demands.push(Demand::Container(all));
     }
+}
+
+fn has_docker_defaults(own: &Container) -> bool {
+    own.image.as_ref().is_some_and(|it| it.0.docker_defaults)
+}
+
+/// The name for [`Setting::ImageUser`], if the image decides which ids the task has.
+pub(super) fn image_user(own: &Container) -> Option<&str> {
+    let name = own.user.as_deref().unwrap_or_default();
+    let is_fixed = name == "root" || name.split(':').all(|it| it.parse::<u32>().is_ok());
+    (has_docker_defaults(own) && !is_fixed).then_some(name)
 }
 
 fn check(key: &Key, own: &Container) {

@@ -1,6 +1,8 @@
 //! Adds the rules for continuous readiness, the image's health check and sidecars to a compiled service.
 
 use shoal_api::ServiceSpec;
+use shoal_api::service::ServiceKind;
+use shoal_api::standing::Finished;
 use shoal_api::supervision::{ContinuousReadiness, HealthOverrides, Rule};
 use shoal_api::task::Demand;
 
@@ -10,6 +12,7 @@ use crate::model::{Duration, Health, Service};
 
 pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
     let mut readiness = readiness(&root.at("ready"), service, spec);
+    let completion = completion(root, service, spec);
     let pod = service.pod.clone().unwrap_or_default();
     let containers = match &mut spec.pod {
         Some(pod) => Vec::from_iter(pod.containers.iter_mut().map(|it| &mut it.demands)),
@@ -25,8 +28,39 @@ pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
                 .then_some(Rule::RestartSidecars(spec.backoff)),
             pod.stop_sidecars_last.then_some(Rule::StopSidecarsLast),
         ];
-        demands.extend(rules.into_iter().flatten().map(Demand::from));
+        demands.extend(
+            rules
+                .into_iter()
+                .chain(completion.clone())
+                .flatten()
+                .map(Demand::from),
+        );
     }
+}
+
+/// The rules of a service whose instances finish.
+fn completion(root: &Key, service: &Service, spec: &mut ServiceSpec) -> [Option<Rule>; 2] {
+    let restart = &service.restart;
+    if service.oneshot {
+        let why = "cannot be combined with `autoscale`, `instances = \"all\"` or `restart.on_success = true`";
+        root.refuse_if(
+            spec.kind != ServiceKind::Counted || restart.on_success == Some(true),
+            "oneshot",
+            why,
+        );
+        spec.restarts.finished = Finished::Done;
+    }
+    let is_idle = restart.on_apply.is_some() && spec.restarts.finished == Finished::Again;
+    root.refuse_if(
+        is_idle,
+        "restart.on_apply",
+        "needs `on_success = false` or `oneshot`",
+    );
+    let runs_again = restart.on_apply.unwrap_or(!service.oneshot);
+    [
+        service.oneshot.then_some(Rule::Oneshot),
+        (!runs_again).then_some(Rule::StaysFinished),
+    ]
 }
 
 fn readiness(key: &Key, service: &Service, spec: &ServiceSpec) -> Option<Rule> {

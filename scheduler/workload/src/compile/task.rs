@@ -62,7 +62,9 @@ impl Task {
             command,
             context: Vec::new(),
             environment,
-            user: own.user.as_deref().map(Arc::from),
+            user: super::container::image_user(own)
+                .map_or(own.user.as_deref(), |_| Some("root"))
+                .map(Arc::from),
             resources,
             uris: uris.collect(),
             constraints: Vec::new(),

@@ -1,5 +1,6 @@
 //! What workloads compile to, and how their errors read.
 
+use shoal_api::container::Settings;
 use shoal_api::job::{JobSpec, Trigger};
 use shoal_api::service::Verdict;
 use shoal_api::{Command, ServiceSpec};
@@ -254,5 +255,56 @@ fn invalid_container_keys_are_refused_with_a_fix() {
     ] {
         let error = KeyError::join(&of_service(&format!("image = 'i'\n{keys}")).unwrap_err());
         assert!(error.contains(expected), "{keys}: {error}");
+    }
+}
+
+#[test]
+fn a_user_that_the_image_resolves_is_authorized_as_root() {
+    for (written, authorized, of_image) in [
+        ("", "root", Some("")),
+        ("user = 'db'", "root", Some("db")),
+        ("user = 'root'", "root", None),
+        ("user = '7:8'", "7:8", None),
+    ] {
+        let spec = of_service(&format!(
+            "image = {{ name = 'a', docker_defaults = true }}\n{written}"
+        ))
+        .unwrap();
+        assert_eq!(spec.task.user.as_deref(), Some(authorized));
+        assert_eq!(Settings::among(&spec.demands).image_user, of_image);
+    }
+}
+
+#[test]
+fn the_files_of_a_volume_are_decoded_bounded_and_stay_inside_it() {
+    let with = |keys: &str| {
+        of_service(&format!(
+            "image = 'a'\nvolumes = [{{ path = '/a', {keys} }}]"
+        ))
+    };
+    let spec = with("files.'b/c' = { base64 = 'AP8=', mode = '0755' }").unwrap();
+    let file = Settings::among(&spec.demands).files[0];
+    assert_eq!(
+        (&*file.path, &*file.bytes, file.mode),
+        ("files-0/b/c", &[0, 255][..], 0o755)
+    );
+    let large = format!(
+        "file.content = '{}'",
+        "a".repeat(crate::limits::FILE_BYTES + 1)
+    );
+    for (keys, why) in [
+        ("files.'../b'.content = ''", "relative path"),
+        (
+            "files = { b.content = '', 'b/c'.content = '' }",
+            "below another",
+        ),
+        ("file.base64 = '!'", "Base64"),
+        ("file.content = '', source = 'a'", "only one of"),
+        (&large, "at most"),
+    ] {
+        assert!(
+            KeyError::join(&with(keys).unwrap_err()).contains(why),
+            "{why}"
+        );
     }
 }

@@ -11,6 +11,7 @@ use shoal_api::task::Demand;
 use shoal_api::task::SharedFolder;
 use shoal_api::terms::DiskKind;
 
+use super::files::{self, has_files};
 use super::key::Key;
 use super::task::secret;
 use crate::defaults::VOLUME_ROLE;
@@ -56,6 +57,8 @@ pub(super) fn mounts(
             continue;
         } else if let Some(host) = &volume.host {
             host_path(&key, host)
+        } else if has_files(volume) {
+            Mount::Sandbox(files::source(index).into())
         } else if scratch == Scratch::Shared {
             let why = "must be relative without an image: a shared volume is a directory in each container's sandbox";
             key.refuse_if(at.starts_with('/') && own.image.is_none(), "path", why);
@@ -97,7 +100,7 @@ fn check(key: &Key, volume: &Volume) {
         "set only one of `size`, `host` and `secret`",
     );
     key.refuse_if(
-        volume.read_only && sources == 0 && volume.source.is_none(),
+        volume.read_only && sources == 0 && volume.source.is_none() && !has_files(volume),
         "read_only",
         "needs `host` or `source`",
     );

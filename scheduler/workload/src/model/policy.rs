@@ -67,6 +67,9 @@ table! {
     pub struct Restart {
         /// Whether an instance that exits with 0 is restarted. If not, the service shrinks by one. Default: true.
         pub on_success: Option<bool>,
+        /// With `on_success = false`, whether applying the same definition again restarts the instances that have
+        /// finished. Default: true, or false with `oneshot`.
+        pub on_apply: Option<bool>,
         /// Restarts stop after this many failures within `within`. Default: no limit.
         pub max_failures: Option<u32>,
         /// The period in which `max_failures` is counted. Default: `"1h"`.

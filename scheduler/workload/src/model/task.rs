@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::constraint::Constraint;
 use super::container::Word;
+use super::file::File;
 use super::forms::{Forms, OneOrMany, Shorthand, by_forms};
 use super::scalar::{Cpus, Limit, Mode, Size};
 
@@ -98,6 +99,9 @@ table! {
         pub auth_secret: Option<String>,
         /// Whether a `command` that is a list also replaces the entrypoint. Default: false.
         pub override_entrypoint: bool,
+        /// Whether the image's user applies even if it is root, `user` names a user of the image, and `$HOST` and `$PORT`
+        /// are not set. Unless `user` is numeric, the token must be allowed to run tasks as root. Default: false.
+        pub docker_defaults: bool,
         /// Whether the container has all capabilities and devices. It must run as root, on an agent with
         /// `allow_privileged` or a Docker daemon. Default: false.
         pub privileged: bool,
@@ -170,8 +174,8 @@ impl Shorthand for Fetch {
 }
 
 table! {
-    /// A mount. Set one of `source`, `size`, `host` and `secret`. With none of them it is a scratch directory, which the
-    /// containers of a pod can share.
+    /// A mount. Set one of `source`, `size`, `host`, `secret`, `file` and `files`. With none of them it is a scratch
+    /// directory, which the containers of a pod can share.
     #[schemars(extend("required" = ["path"]))]
     pub struct Volume {
         /// Where the task sees it. A relative path is in the sandbox.
@@ -187,11 +191,16 @@ table! {
         pub host: Option<String>,
         /// Mounts this secret as a file.
         pub secret: Option<String>,
+        /// Mounts this file. Each task gets its own copy.
+        pub file: Option<File>,
+        /// Mounts a directory with these files, by relative path. Each task gets its own copy. A container has at
+        /// most 1,000 such files, of 1 MiB in all.
+        pub files: BTreeMap<String, File>,
         /// The permissions of a `secret` file. Default: `"0400"`.
         pub mode: Option<Mode>,
         /// The owner of a `secret` file, as `USER[:GROUP]`. Default: the task's user.
         pub owner: Option<Word>,
-        /// Whether a `host` or `source` mount is read-only. Default: false.
+        /// Whether a `host`, `source`, `file` or `files` mount is read-only. Default: false.
         pub read_only: bool,
         /// Identifies a persistent or scratch volume. The containers of a pod share volumes of the same name.
         /// Default: derived from `path`.

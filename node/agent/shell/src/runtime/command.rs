@@ -139,6 +139,10 @@ pub fn environment(
     let mut previous = "";
     for (name, mut value) in assignment.spec.environment.iter() {
         if is_built_in && (previous, name) == ("MESOS_TASK_ID", "HOST") {
+            if assignment.spec.settings().image_environment {
+                previous = name;
+                continue;
+            }
             value = &agent.host;
         }
         previous = name;

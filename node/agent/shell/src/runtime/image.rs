@@ -170,6 +170,15 @@ pub fn identity(
     if let Some(name) = run_as.image_user(task) {
         return image_user::find(name, around, root).map(Some);
     }
+    if let Some((name, root)) = task
+        .spec
+        .settings()
+        .image_user
+        .filter(|it| !it.is_empty())
+        .zip(root)
+    {
+        return Ok(Some(image_user::ids(around.images.user(root, name)?)));
+    }
     let is_default = own.is_some() && run_as.default_for(task).is_some();
     let may_choose = is_default || (own.is_none() && run_as.own_user(task).is_none());
     let owner = match (root, docker::of(around, task), task.spec.image()) {

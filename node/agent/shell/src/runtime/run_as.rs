@@ -48,9 +48,12 @@ impl RunAs {
         matches!(self, RunAs::TaskUser { .. })
     }
 
-    /// The user that a task names itself, unless the agent does not switch users.
+    /// The user that a task names itself, unless its image resolves it or the agent does not switch users.
     pub fn own_user<'a>(&self, task: &'a Assignment) -> Option<&'a str> {
-        task.spec.user.as_deref().filter(|_| self.switches())
+        task.spec
+            .user
+            .as_deref()
+            .filter(|_| self.switches() && task.spec.settings().image_user.is_none())
     }
 
     /// The agent's `default_user`, if it applies: neither the task nor its framework names a user.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, unlinkat};
 use rustix::io::Errno;
+use shoal_api::container::InlineFile;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::lifecycle::Template;
 use shoal_builtin::extension::template::{Piece, parse};
@@ -138,17 +139,33 @@ fn store(
     } else {
         (Arc::clone(&template.path), None)
     };
-    let path = inside(&path).map_err(describe)?;
+    let file = InlineFile {
+        path,
+        bytes: bytes.to_vec().into(),
+        mode: template.mode,
+    };
+    write(&file, sandbox, owner, access.owner(&template.path))?;
+    Ok(mount)
+}
+
+/// Writes a file into the sandbox of a task with this owner. `other` replaces that owner for the file itself.
+pub(super) fn write(
+    InlineFile { path, bytes, mode }: &InlineFile,
+    sandbox: &Path,
+    owner: Option<&Identity>,
+    other: Option<&Identity>,
+) -> Result<(), String> {
+    let describe = |error: io::Error| error.to_string();
+    let path = inside(path).map_err(describe)?;
     let made = mounts::make(sandbox, path.parent().unwrap_or(&path), true, owner);
     made.map_err(|why| format!("{why}; its path must not lead through a link or a volume"))?;
     let mut file = create(sandbox, &path).map_err(describe)?;
     file.write_all(bytes).map_err(describe)?;
-    let owner = access.owner(&template.path).or(owner);
+    let owner = other.or(owner);
     let (uid, gid) = owner.map(|owner| (owner.uid, owner.gid)).unzip();
     fchown(&file, uid, gid).map_err(describe)?;
-    let mode = Permissions::from_mode(template.mode & 0o777);
-    file.set_permissions(mode).map_err(describe)?;
-    Ok(mount)
+    let mode = Permissions::from_mode(mode & 0o777);
+    file.set_permissions(mode).map_err(describe)
 }
 
 /// Creates a new file in place of whatever an archive or an earlier process left there. It follows no link.

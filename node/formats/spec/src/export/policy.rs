@@ -75,6 +75,7 @@ pub(super) fn export(spec: &ServiceSpec, service: &mut Service) {
         .is_some_and(|word| word == "done");
     service.restart = Restart {
         on_success: is_done.then_some(false),
+        on_apply: None,
         max_failures: labels.number("RESTART_FAILURES"),
         within: labels.seconds("RESTART_WITHIN_SECONDS"),
         offline: labels

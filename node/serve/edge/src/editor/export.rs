@@ -109,7 +109,7 @@ impl Selection {
         row: &ServiceRow,
     ) -> Result<(), Box<Reply>> {
         let Some(number) = self.version else {
-            all.add_service(id, &row.spec);
+            all.add_service(id, &view.state.services.declared(id, row));
             return Ok(());
         };
         let services = &view.state.services;

@@ -60,7 +60,9 @@ impl Call<'_> {
             };
             for definition in page {
                 match definition {
-                    Definition::Service(id, row) => specs.add_service(id, &row.spec),
+                    Definition::Service(id, row) => {
+                        specs.add_service(id, &view.state.services.declared(id, row))
+                    }
                     Definition::Job(name, row) => specs.add_job(name.as_str(), &row.spec),
                     Definition::Lane(name, record) => specs.add_lane(name, &record.definition),
                 }

@@ -94,6 +94,9 @@ impl Options {
     /// # Errors
     /// There are several, or one has no name.
     pub fn network(&mut self, spec: &TaskSpec, has_none: bool) -> Result<(), String> {
+        if spec.private_networks().is_some() {
+            return Err(format!("the task requests a private network: {BY_AGENT}"));
+        }
         let network = match spec.networks() {
             _ if has_none => {
                 self.add("network", "none");
@@ -140,6 +143,8 @@ impl Options {
             self.add("user", format!("{uid}:{gid}"));
             let others = groups.iter().filter(|other| *other != gid);
             others.for_each(|group| self.add("group-add", group));
+        } else if let Some(name) = spec.settings().image_user.filter(|it| !it.is_empty()) {
+            self.add("user", name);
         }
         // An image has programs of root, which its makers chose and not this machine.
         if identity.is_some() || keeps_rights {

@@ -207,6 +207,7 @@ impl<'a> Inspector<'a> {
         let (site, standbys) = (self.site_of(row), self.standbys(id, row));
         let state = match () {
             () if site.is_some_and(|(_, site)| site.is_dark()) => "dark",
+            () if wanted == 0 && services.finished(id) > 0 => "completed",
             () if wanted == 0 => "suspended",
             () if healthy >= wanted && is_crashing(row, now) => "degraded",
             () if healthy >= wanted => "healthy",
@@ -404,6 +405,7 @@ impl<'a> Inspector<'a> {
             let key = &task.assignment.key;
             key.framework == framework
                 && task.state != TaskState::Killed
+                && !(task.state == TaskState::Finished && row.spec.supervision().stays_finished)
                 && InstanceId::parse(key.task.as_str()).is_some_and(|id| id.service == row.number)
         });
         let ended = ended.filter_map(|task| {

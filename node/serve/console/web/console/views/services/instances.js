@@ -42,7 +42,7 @@ const INSTANCES = [
 
 /** @param {{service: Api<"ServiceStatus">}} props */
 export function Instances({ service: { service, instances, unlisted, pending, wanted } }) {
-  const empty = html`<${Empty} title="No instance is running">${wanted === 0 && "The service is suspended. Scale it up to start it."}<//>`;
+  const empty = html`<${Empty} title="No instance is running">${wanted === 0 && "The service is suspended or has completed. Scale it up to start it."}<//>`;
   return html`
     <${Card} title="Instances" actions=${pending > 0 && html`<${Badge} state="${pending} pending" tone="warning" />`} flush>
       <${Table} label="Instances" columns=${INSTANCES} rows=${instances} empty=${empty}

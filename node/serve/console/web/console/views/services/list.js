@@ -8,7 +8,7 @@ import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
 import { Filter, Pager, SearchBox, Table, usePage } from "../../ui/table.js";
 import { Badge, Bar, None, Time, toneOf } from "../../ui/values.js";
 
-const STATES = ["healthy", "deploying", "degraded", "down", "suspended", "dark"];
+const STATES = ["healthy", "deploying", "degraded", "down", "suspended", "completed", "dark"];
 
 /** @type {Column<Api<"ServiceEntry">>[]} */
 const COLUMNS = [
