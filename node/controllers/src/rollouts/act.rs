@@ -89,6 +89,17 @@ pub(super) fn write_job(state: &State, job: Job, now: Timestamp) -> Next {
     }
 }
 
+/// Whether a definition for many sites that the service depends on has yet to reach this site.
+pub(super) fn awaits_dependency(state: &State, app: &App, site: &str) -> bool {
+    let mut all = app
+        .spec
+        .dependencies
+        .iter()
+        .filter(|path| !app.id.as_str().starts_with(&format!("{path}/")))
+        .filter_map(|path| state.records.get::<super::record::Rollout>(path));
+    state.level() >= FormatLevel(3) && all.any(|it| it.is_due_at(site))
+}
+
 pub(super) fn write_service(view: &View, app: App, ports: &impl PortCheck) -> Next {
     let (services, changes) = (&view.state.services, [change_to(view, app)]);
     let [change] = &changes;

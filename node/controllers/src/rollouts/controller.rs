@@ -188,6 +188,13 @@ impl<P: PortCheck> Rollouts<P> {
         let member = Member::read(&rendered, state.level(), round.calendar)?;
         if action == Action::Write(number) {
             return Ok(match member {
+                Member::Service(app)
+                    if rollout.target.restores.is_none()
+                        && number == rollout.target.number
+                        && act::awaits_dependency(state, &app, site) =>
+                {
+                    Next::Wait
+                }
                 Member::Service(app) => act::write_service(&round.view, *app, &self.ports),
                 Member::Job(job) => act::write_job(state, *job, round.calendar),
             });

@@ -222,6 +222,15 @@ impl Rollout {
         Ok(())
     }
 
+    /// Whether the target has yet to succeed at a site. A new rollout has not selected its sites.
+    pub(super) fn is_due_at(&self, site: &str) -> bool {
+        let is_new = self.sites.is_empty() && !self.is_complete;
+        !self.is_removing
+            && self.sites.get(site).map_or(is_new, |it| {
+                it.is_selected && it.version != self.target.number
+            })
+    }
+
     /// Its state in the API.
     pub fn state(&self) -> RolloutState {
         let is_active = |site: &Site| {
@@ -265,5 +274,28 @@ impl Rollout {
             rollback_to: self.earlier.as_ref().map(|version| version.number),
             state: self.state(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dependency_is_due_until_its_target_has_succeeded_at_the_site() {
+        let mut rollout = Rollout::default();
+        rollout.define(String::new());
+        assert!(rollout.is_due_at("a"));
+        rollout.sites.insert(
+            "a".to_owned(),
+            Site {
+                is_selected: true,
+                version: 1,
+                ..Site::default()
+            },
+        );
+        assert!(!rollout.is_due_at("a"));
+        rollout.define(String::new());
+        assert!(rollout.is_due_at("a") && !rollout.is_due_at("b"));
     }
 }

@@ -76,7 +76,7 @@ pub fn read(
     let objects = objects.filter_map(|(table, name, node)| file.object(table, &name, node));
     let mut objects = Vec::from_iter(objects);
     prerequisites::hoist(&mut objects);
-    objects
+    prerequisites::order_rollouts(objects)
 }
 
 /// Reads another kind of document as strictly as a service, and reports each problem with its position.

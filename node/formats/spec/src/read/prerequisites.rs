@@ -58,3 +58,24 @@ pub(super) fn hoist(objects: &mut [Object]) {
         }
     }
 }
+
+/// Puts each service with `sites` after those that it depends on, because their rollouts start one by one.
+pub(super) fn order_rollouts(mut open: Vec<Object>) -> Vec<Object> {
+    let mut sorted = Vec::new();
+    loop {
+        let names = BTreeSet::from_iter(
+            open.iter()
+                .filter_map(|it| Some(it.sites.as_ref()?.name.clone())),
+        );
+        let waits = |it: &Object| {
+            it.sites.is_some()
+                && matches!(&it.spec, Workload::Service(own) if dependencies(own).any(|path| names.contains(&path)))
+        };
+        let before = sorted.len();
+        sorted.extend(open.extract_if(.., |it| !waits(it)));
+        if sorted.len() == before {
+            sorted.extend(open);
+            return sorted;
+        }
+    }
+}
