@@ -57,11 +57,13 @@ macro_rules! documents {
 documents! {
     api: "docs/api.md",
     authorization: "docs/how-to/authorization.md",
+    compose: "docs/how-to/compose.md",
     dev_cluster: "docs/how-to/dev-cluster.md",
     disk: "docs/how-to/disk.md",
     edge: "docs/how-to/edge.md",
     find_out: "docs/how-to/find-out.md",
     frameworks: "docs/how-to/frameworks.md",
+    ingress: "docs/how-to/ingress.md",
     jobs: "docs/how-to/jobs.md",
     kv: "docs/how-to/kv.md",
     lanes: "docs/how-to/lanes.md",

@@ -66,3 +66,5 @@ pub const SITE_ROLLOUT_POLL: Duration = Duration::from_millis(250);
 pub const TRANSFER_POLL: Duration = Duration::from_millis(250);
 /// How long they wait for a leader before they give up following. Ours.
 pub const TRANSFER_OUTAGE: Duration = Duration::from_secs(60);
+/// Services and jobs of a group whose logs one command follows. More are refused.
+pub const LOG_GROUP_MEMBERS: usize = 64;

@@ -10,6 +10,7 @@ use shoal_client::resolve::Phase;
 use shoal_host::failure::{Exit, Failure};
 
 use crate::flags::LogsFlags;
+use crate::group::Group;
 use crate::limits;
 use crate::names::{self, Kind, Need, Resolved, ResolvedTask};
 use crate::output::say;
@@ -21,14 +22,24 @@ use crate::tasks::{Log, Piece};
 /// # Errors
 /// The name is unknown or has no task, or a log cannot be read.
 pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
-    let outcome = names::with(client, &flags.target.name, |resolved| {
-        let mut merge = Merge::new(client, flags, resolved)?;
-        match merge.run(resolved) {
-            Err(Stop::Failed(failure)) => Err(failure),
-            Ok(()) => Ok(Ok(())),
-            Err(Stop::Unwritable(error)) => Ok(Err(error)),
-        }
-    });
+    let name = &flags.target.name;
+    // The name of a group is also a prefix of the ids of its tasks.
+    let group = match names::resolve(client, name) {
+        Ok(Some(it)) if it.kind != Kind::Task || it.name == *name => None,
+        Err(failure) if failure.exit == Exit::NoMaster => return Err(failure),
+        Ok(_) | Err(_) => Group::find(client, name).ok().flatten(),
+    };
+    let finish = |result| match result {
+        Err(Stop::Failed(failure)) => Err(failure),
+        Ok(()) => Ok(Ok(())),
+        Err(Stop::Unwritable(error)) => Ok(Err(error)),
+    };
+    let outcome = match group {
+        Some(group) => finish(of_group(client, flags, &group)),
+        None => names::with(client, name, |resolved| {
+            finish(Merge::new(client, flags, resolved)?.run(resolved))
+        }),
+    };
     match outcome? {
         // A reader such as `head` has closed the pipe.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -37,6 +48,47 @@ pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
         }
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+/// Prints the logs of all members of a group: one after the other, or with `--follow` at the same time.
+fn of_group(client: &Client, flags: &LogsFlags, group: &Group) -> Result<(), Stop> {
+    if flags.follow && group.members().count() > limits::LOG_GROUP_MEMBERS {
+        let error = format!(
+            "cannot follow more than {} services and jobs",
+            limits::LOG_GROUP_MEMBERS
+        );
+        return Err(Stop::Failed(Failure::new(
+            Exit::Usage,
+            error,
+            "name one of them",
+        )));
+    }
+    let print = &|name: &str| {
+        let resolved = names::require(client, name).map_err(Stop::Failed)?;
+        match Merge::new(client, flags, &resolved) {
+            Ok(merge) => Merge {
+                is_prefixed: true,
+                ..merge
+            }
+            .run(&resolved),
+            Err(failure) if failure.exit == Exit::NotFound => {
+                say(format_args!("shoal: {}", failure.error));
+                Ok(())
+            }
+            Err(failure) => Err(Stop::Failed(failure)),
+        }
+    };
+    if !flags.follow {
+        return Vec::from_iter(group.members().map(print))
+            .into_iter()
+            .collect();
+    }
+    std::thread::scope(|scope| {
+        let readers = Vec::from_iter(group.members().map(|name| scope.spawn(move || print(name))));
+        readers
+            .into_iter()
+            .try_for_each(|it| it.join().expect("a reader does not panic"))
+    })
 }
 
 /// Why the command ends early.

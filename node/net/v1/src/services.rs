@@ -12,13 +12,14 @@ use crate::placement::Forecast;
 use crate::status::ServiceSummary;
 
 /// The values of [`ServiceSummary::state`].
-pub const STATES: [&str; 6] = [
+pub const STATES: [&str; 7] = [
     "healthy",
     "deploying",
     "degraded",
     "down",
     "suspended",
     "dark",
+    "completed",
 ];
 
 /// A page of the services that the caller can see.
@@ -111,7 +112,7 @@ pub struct SpecText {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TomlPlanRequest {
-    /// The file, in the native format. Its variables need defaults, and its templates need `content`.
+    /// A native file in TOML, or a Compose file. Its variables need defaults, and its templates need `content`.
     pub toml: String,
 }
 
@@ -128,6 +129,18 @@ pub struct TomlPlan {
     pub requests: Vec<Apply>,
     /// The definitions to send to `apply-sites`.
     pub multi_site: Vec<MultiSite>,
+}
+
+/// What applying a file would do, and its warnings.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TomlPlan")]
+pub struct FilePlan {
+    /// The errors or the changes.
+    #[serde(flatten)]
+    pub plan: TomlPlan,
+    /// The keys of a Compose file that Shoal ignores or treats differently.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<SpecError>,
 }
 
 /// An error in a file.

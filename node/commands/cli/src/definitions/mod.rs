@@ -3,6 +3,7 @@
 //! In a file of Marathon's or Chronos' format, a value is either converted to the type that the API expects, or
 //! refused with its position.
 
+pub(crate) mod compose;
 mod job;
 mod native;
 mod order;
@@ -28,6 +29,7 @@ use shoal_spec::store;
 use shoal_workload::{KeyError, Workload};
 
 use crate::output::text_at;
+pub use compose::ComposeFlags;
 use order::parents_first;
 pub use report::Warnings;
 use report::{Findings, Report};
@@ -93,6 +95,8 @@ pub struct Definition {
     pub native: Option<Workload>,
     /// The definition as written, if it has `sites`. `document` and `native` are then those of a sample site.
     pub sites: Option<MultiSite>,
+    /// Its project, if it comes from a Compose file.
+    pub(crate) project: Option<std::sync::Arc<compose::Project>>,
     rolls_back: bool,
 }
 
@@ -158,18 +162,40 @@ pub fn load(
     if !report.errors.is_empty() {
         return report.finish(warnings).map(|()| definitions);
     }
+    let mut project = compose::Input::default();
     for path in sources::expand(paths, &flags.variable_files, &mut report) {
-        if let Some((name, text)) = sources::read(&path, &mut report) {
+        if let Some((name, text)) = sources::read(&path, &mut report)
+            && !project.take(&name, &text)
+        {
             let format = Format::of_path(&path).unwrap_or_else(|| Format::of_text(&text));
             definitions.extend(read(&name, &text, format, &mut variables, &mut report));
         }
     }
+    definitions.extend(project.read(&flags.compose, &mut report));
     if report.errors.is_empty() {
         flags.check_used(&variables, &mut report);
     }
     let definitions = without_repeats(definitions, &mut report);
     report.finish(warnings)?;
     parents_first(definitions)
+}
+
+/// Merges Compose files without translating them.
+pub(crate) fn normalize(paths: &[PathBuf], flags: &ComposeFlags) -> Result<Value, Failure> {
+    let (mut report, mut project) = (Report::default(), compose::Input::default());
+    for path in sources::expand(paths, &[], &mut report) {
+        if let Some((name, text)) = sources::read(&path, &mut report)
+            && !project.take(&name, &text)
+        {
+            report.errors.push(format!(
+                "{name}: expected a Compose file, with the key `services`"
+            ));
+        }
+    }
+    let merged = project.normalize(flags, &mut report);
+    report
+        .finish(Warnings::Print)
+        .map(|()| merged.unwrap_or_default())
 }
 
 fn read(
@@ -221,6 +247,7 @@ fn read(
             origin: format!("{file}:{}", node.position),
             native: None,
             sites: None,
+            project: None,
             rolls_back: format == Format::Toml,
         });
     }

@@ -20,47 +20,55 @@ pub(super) fn read(
     variables: &mut Variables,
     findings: &mut Findings,
 ) -> Vec<Definition> {
-    let source = |source: &str| {
-        let path = Path::new(file).with_file_name("").join(source);
-        let text = text::read_file(&path, DEFINITION_FILE_BYTES);
-        text.map_err(|error| format!("cannot read {}: {error}", path.display()))
-    };
+    let source = |name: &str| source(Path::new(file), name);
     let objects = read::read(documents, variables, &source, &mut findings.errors);
-    let definitions = objects.into_iter().map(|object| {
-        let name = object.sites.as_ref().map_or(&object.name, |it| &it.name);
-        let (kind, key, document) = match &object.spec {
-            Workload::Lane(lane) => (
-                Kind::Lane,
-                "/lane",
-                json!({ "lane": name, "definition": lane }),
-            ),
-            Workload::Job(job) => (
-                Kind::Job,
-                "/name",
-                Value::Object(shoal_chronos::render(name, job)),
-            ),
-            Workload::Service(service) => {
-                let kind = if service.is_pod() {
-                    Kind::Pod
-                } else {
-                    Kind::App
-                };
-                (
-                    kind,
-                    "/id",
-                    Value::Object(shoal_marathon::render(name, service)),
-                )
-            }
-        };
-        Definition {
-            kind,
-            name: text_at(&document, key),
-            document,
-            origin: format!("{file}:{}", object.position),
-            native: Some(object.spec),
-            sites: object.sites,
-            rolls_back: true,
+    objects
+        .into_iter()
+        .map(|it| definition(format!("{file}:{}", it.position), it))
+        .collect()
+}
+
+/// The text of a file that `file` names.
+pub(super) fn source(file: &Path, name: &str) -> Result<String, String> {
+    let path = file.with_file_name("").join(name);
+    let text = text::read_file(&path, DEFINITION_FILE_BYTES);
+    text.map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+pub(super) fn definition(origin: String, object: read::Object) -> Definition {
+    let name = object.sites.as_ref().map_or(&object.name, |it| &it.name);
+    let (kind, key, document) = match &object.spec {
+        Workload::Lane(lane) => (
+            Kind::Lane,
+            "/lane",
+            json!({ "lane": name, "definition": lane }),
+        ),
+        Workload::Job(job) => (
+            Kind::Job,
+            "/name",
+            Value::Object(shoal_chronos::render(name, job)),
+        ),
+        Workload::Service(service) => {
+            let kind = if service.is_pod() {
+                Kind::Pod
+            } else {
+                Kind::App
+            };
+            (
+                kind,
+                "/id",
+                Value::Object(shoal_marathon::render(name, service)),
+            )
         }
-    });
-    definitions.collect()
+    };
+    Definition {
+        kind,
+        name: text_at(&document, key),
+        document,
+        origin,
+        project: None,
+        native: Some(object.spec),
+        sites: object.sites,
+        rolls_back: true,
+    }
 }

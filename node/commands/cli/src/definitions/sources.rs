@@ -32,6 +32,14 @@ pub(super) fn expand(paths: &[PathBuf], skipped: &[PathBuf], report: &mut Report
 }
 
 fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    // The other files beside a Compose file belong to its application.
+    if let Some(file) = super::compose::file_in(directory) {
+        say(format!(
+            "note: using the Compose file {}, and no other definition in its directory",
+            file.display()
+        ));
+        return Ok(vec![file]);
+    }
     let mut files = Vec::new();
     for entry in directory.read_dir()? {
         let entry = entry?;

@@ -241,6 +241,7 @@ fn a_native_file_takes_its_variables_and_its_templates_from_other_files() {
     let mut flags = VariableFlags {
         values: vec![("tag".to_owned(), "3".to_owned())],
         variable_files: vec![write("prod.yaml", "b: 2\ntag: 2\nother: 2")],
+        ..VariableFlags::default()
     };
     let paths = [directory.path().to_owned()];
     let read = load(&paths, &flags, Warnings::Refuse).unwrap();
@@ -250,4 +251,40 @@ fn a_native_file_takes_its_variables_and_its_templates_from_other_files() {
     flags.values[0].0 = "tga".to_owned();
     let error = load(&paths, &flags, Warnings::Print).unwrap_err().error;
     assert!(error.ends_with("`tga`; did you mean `tag`?"), "{error}");
+}
+
+#[test]
+fn a_directory_with_a_compose_file_is_one_project() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("data")).unwrap();
+    for (name, text) in [
+        (
+            "compose.yaml",
+            "services:\n  db: {image: a, volumes: ['./data:/data']}\n  debug: {image: b, profiles: [debug]}",
+        ),
+        (
+            "compose.override.yaml",
+            "services:\n  db: {image: 'a:${SHOP_TAG}'}",
+        ),
+        (".env", "SHOP_TAG=2"),
+        ("package.json", "{}"),
+        ("data/rows", "1"),
+    ] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
+    let (paths, mut flags) = ([directory.path().to_owned()], VariableFlags::default());
+    flags.compose.project_name = Some("shop".to_owned());
+    let read = load(&paths, &flags, Warnings::Print).unwrap();
+    assert_eq!((read.len(), &*read[0].name), (1, "/shop/db"));
+    assert_eq!(
+        read[0].service().unwrap().image.as_ref().unwrap().0.name,
+        "a:2"
+    );
+    let project = compose::Project::of(&read).unwrap();
+    assert_eq!(
+        Vec::from_iter(project.data.values()),
+        [&directory.path().join("data")]
+    );
+    flags.compose.profiles.push("debug".to_owned());
+    assert_eq!(load(&paths, &flags, Warnings::Print).unwrap().len(), 2);
 }

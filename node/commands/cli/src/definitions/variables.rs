@@ -18,6 +18,9 @@ pub struct VariableFlags {
     /// Read variables from a TOML, YAML, JSON or .env file. Can be repeated; later files override earlier ones.
     #[arg(long = "var-file", value_name = "FILE")]
     pub variable_files: Vec<PathBuf>,
+    /// The options for Compose files.
+    #[command(flatten)]
+    pub compose: super::ComposeFlags,
 }
 
 fn assignment(text: &str) -> Result<(String, String), &'static str> {

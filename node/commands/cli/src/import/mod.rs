@@ -1,6 +1,7 @@
 //! `shoal import`: takes over what another scheduler ran, and says what became of each piece.
 
 pub mod chronos;
+pub mod compose;
 pub mod marathon;
 
 use clap::Subcommand;
@@ -19,6 +20,8 @@ pub enum ImportCommand {
     Chronos(ChronosFlags),
     /// Import apps and pods from a file or from a running Marathon.
     Marathon(MarathonFlags),
+    /// Print a Compose file in the native format. It needs no cluster.
+    Compose(compose::ProjectFlags),
 }
 
 /// Takes it over.
@@ -27,6 +30,7 @@ pub enum ImportCommand {
 /// There is nothing to read, or something was refused: then the report says what.
 pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result<(), Failure> {
     match command {
+        ImportCommand::Compose(flags) => compose::import(form, flags),
         ImportCommand::Chronos(flags) => chronos::import(client, form, flags),
         ImportCommand::Marathon(flags) => marathon::import(client, form, flags),
     }

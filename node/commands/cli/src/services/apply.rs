@@ -9,18 +9,22 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
+use super::project::Preparation;
 use super::{
     ApplyFlags, ChangeFlags, Lines, await_deployment, change, check_indexes, many_sites, native,
     path_of, plan, report, stop_at,
 };
+use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::list::confirm;
 use crate::output::{OutputForm, say, text_at};
 use crate::site_rollouts;
 
 pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
-    let mut definitions = flags.input.load()?;
+    let mut definitions = crate::images::pin(client, flags.input.load()?)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
+    let project = Project::of(&definitions);
+    let preparation = Preparation::review(client, project.as_deref(), &definitions)?;
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;
@@ -31,9 +35,13 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     if definitions.len() > 1 {
         plan::check_together(client, &definitions)?;
     }
-    for one in many.iter().filter(|_| definitions.len() + many.len() > 1) {
+    for one in many
+        .iter()
+        .filter(|_| project.is_some() || definitions.len() + many.len() > 1)
+    {
         site_rollouts::plan(client, one, flags.change.force)?;
     }
+    preparation.run(client, &definitions, flags.change)?;
     let mut run = Run {
         client,
         flags,

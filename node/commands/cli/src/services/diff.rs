@@ -19,8 +19,10 @@ use shoal_workload::compile;
 
 use super::history::timestamp;
 use super::plan::{apps_of, removed_by, stored_apps};
+use super::project::Preparation;
 use super::stored::found;
 use super::{older, pods};
+use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind, VariableFlags, Warnings, load};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 use crate::response::{parse, to_json};
@@ -31,7 +33,7 @@ pub struct DiffFlags {
     /// A service, such as /shop/web, or a file as for `shoal apply`.
     #[arg(value_name = "SERVICE|FILE")]
     pub name: String,
-    /// The old version, from `shoal history` [default: the previous version].
+    /// The old version, from `shoal history`, or a Compose override [default: the previous version].
     #[arg(value_name = "VERSION")]
     pub from: Option<String>,
     /// The new version [default: the current version].
@@ -66,11 +68,18 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
     let mut rows = Vec::new();
     let file = Path::new(&flags.name);
     if file.is_file() || flags.name == "-" {
-        if flags.from.is_some() {
+        let paths = [&flags.name]
+            .into_iter()
+            .chain(&flags.from)
+            .chain(&flags.to);
+        let paths = Vec::from_iter(paths.map(std::path::PathBuf::from));
+        if !paths[1..].iter().all(|it| it.is_file()) {
             let why = "a file can only be compared with the current version";
             return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
         }
-        let definitions = load(&[file.to_owned()], &flags.variables, Warnings::Print)?;
+        let definitions = load(&paths, &flags.variables, Warnings::Print)?;
+        Preparation::review(client, Project::of(&definitions).as_deref(), &definitions)?;
+        let definitions = crate::images::pin(client, definitions)?;
         let (native, foreign): (Vec<_>, Vec<_>) =
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {

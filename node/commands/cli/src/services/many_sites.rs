@@ -4,6 +4,7 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::read::{self, MultiSite};
+use shoal_spec::site_rollouts::RolloutState;
 
 use super::{ApplyFlags, ChangeFlags, ServicesCommand};
 use crate::definitions::{Definition, Kind};
@@ -79,7 +80,35 @@ pub(super) fn check(client: &Client, ordinary: &[Definition]) -> Result<(), Fail
     Ok(())
 }
 
-/// Runs a command that found no service, if it names a definition for many sites. Otherwise it returns `failure`.
+/// Stops a group, or resumes those of its definitions for many sites that are paused.
+fn of_group(
+    client: &Client,
+    form: OutputForm,
+    command: &ServicesCommand,
+    name: &str,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let mut group = crate::group::Group::instead(client, name, failure.clone())?;
+    if let ServicesCommand::Stop(flags) = command {
+        return super::project::stop(client, form, &group, flags.change);
+    }
+    group.rollouts.retain(|it| {
+        matches!(
+            it.state,
+            RolloutState::AwaitingPromotion | RolloutState::Paused | RolloutState::Halted
+        )
+    });
+    if group.rollouts.is_empty() || !matches!(command, ServicesCommand::Resume(_)) {
+        let hint = format!("name one of the services in `shoal status {name}`");
+        return Err(Failure { hint, ..failure });
+    }
+    group
+        .rollouts
+        .iter()
+        .try_for_each(|it| site_rollouts::steer(client, form, &it.wanted, "resume"))
+}
+
+/// Runs a command that found no service, if it names a group or a definition for many sites. Otherwise it returns `failure`.
 pub(super) fn retry(
     client: &Client,
     form: OutputForm,
@@ -97,7 +126,7 @@ pub(super) fn retry(
         Apply(_) | Plan(_) | Services | Deployments(_) => return Err(failure),
     };
     let Ok(Some(rollout)) = site_rollouts::find(client, name) else {
-        return Err(failure);
+        return of_group(client, form, command, name, failure);
     };
     let (wanted, name) = (&rollout.wanted, &rollout.wanted.name);
     match command {

@@ -9,10 +9,12 @@ pub mod deployments;
 pub mod diff;
 mod fit;
 mod history;
+mod local_data;
 mod many_sites;
 mod native;
 mod plan;
 pub mod pods;
+mod project;
 mod removal;
 pub mod scaling;
 mod stored;
@@ -52,7 +54,7 @@ pub enum ServicesCommand {
     Restart(AlterFlags),
     /// Stop all instances of a service, and keep its definition.
     Suspend(AlterFlags),
-    /// Remove a service. Its persistent volumes move to the trash; see `shoal trash`.
+    /// Remove a service or a project. Sized volumes move to the trash; see `shoal trash`.
     Stop(AlterFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
@@ -155,7 +157,7 @@ pub struct FileFlags {
     /// The variables of the files.
     #[command(flatten)]
     pub variables: VariableFlags,
-    /// A TOML, YAML or JSON file, a directory of such files, or - for standard input. Marathon and Chronos definitions work too.
+    /// A TOML, YAML or JSON file, a directory of such files, or - for standard input. Compose, Marathon and Chronos files work too.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
 }

@@ -22,8 +22,10 @@ use shoal_workload::KeyError;
 use super::dependencies::Outlook;
 use super::diff::changed_keys;
 use super::pods::{self, is_pod};
+use super::project::Preparation;
 use super::stored::{current, found};
 use super::{PlanFlags, fit, is_group, native, path_of};
+use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 use crate::response::parse;
@@ -153,8 +155,9 @@ fn effect(replaced: u64, (had, count): (u64, u64)) -> String {
 }
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
-    let mut definitions = flags.input.load()?;
+    let mut definitions = crate::images::pin(client, flags.input.load()?)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
+    Preparation::review(client, Project::of(&definitions).as_deref(), &definitions)?;
     let (many, lines) = super::many_sites::plan(client, &mut definitions, flags.force)?;
     check_together(client, &definitions)?;
     let (all, forecast) = Rows::of(client, &definitions, flags)?;

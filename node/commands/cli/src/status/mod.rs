@@ -14,6 +14,7 @@ use shoal_http::query::encode;
 use shoal_v1::published::{self, Published, PublishedPort};
 use shoal_v1::status::{Detail, Overview, PATH, Problem};
 
+use crate::group::{self, Group};
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
 use crate::response::parse;
@@ -26,7 +27,7 @@ pub(crate) use text::span;
 /// `shoal status`.
 #[derive(Args, Clone, Debug)]
 pub struct StatusFlags {
-    /// A service or a job [default: the whole cluster].
+    /// A service, a job or a project [default: the whole cluster].
     pub name: Option<String>,
 }
 
@@ -64,7 +65,10 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
     if let Some(rollout) = site_rollouts::find(client, name)? {
         return site_rollouts::status(form, &rollout);
     }
-    let detail: Detail = parse(find(client, name)?)?;
+    let detail: Detail = match find(client, name) {
+        Ok(found) => parse(found)?,
+        Err(failure) => return of_group(client, form, &Group::instead(client, name, failure)?),
+    };
     let id = detail
         .service
         .as_ref()
@@ -72,6 +76,17 @@ pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<
     let published = published(client, Some(id), &detail.problems)?;
     detail::write(&mut page, &detail, &published);
     print(form, &detail, &published, &[], page)
+}
+
+fn of_group(client: &Client, form: OutputForm, group: &Group) -> Result<(), Failure> {
+    let mut page = Page::new(Style::stdout());
+    let mut published = published(client, None, &group.status.problems)?;
+    published
+        .ports
+        .retain(|port| group::contains(&group.path, &port.service));
+    overview::write(&mut page, &group.status, &published, &Lanes::default());
+    page.push(&site_rollouts::summary(&group.rollouts));
+    print(form, &group.status, &published, &[], page)
 }
 
 fn print(

@@ -31,7 +31,12 @@ pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published,
     }
 
     let mut services: Vec<&ServiceSummary> = overview.services.iter().collect();
-    services.sort_by_key(|service| matches!(service.state.as_str(), "healthy" | "suspended"));
+    services.sort_by_key(|service| {
+        matches!(
+            service.state.as_str(),
+            "healthy" | "suspended" | "completed"
+        )
+    });
     let rows = services
         .iter()
         .take(STATUS_ROWS)

@@ -147,6 +147,35 @@ impl<W: Write> Write for Tail<W> {
     }
 }
 
+/// Copies a local directory into a named volume that no task uses.
+pub(crate) fn import_directory(
+    client: &Client,
+    volume: &str,
+    directory: &Path,
+) -> Result<VolumeImport, Failure> {
+    let unreadable = |error: io::Error| {
+        let why = format!("cannot read the files in {}: {error}", directory.display());
+        Failure::new(
+            Exit::Failed,
+            why,
+            "run the command as a user who can read them",
+        )
+    };
+    let (reader, writer) = io::pipe().map_err(unreadable)?;
+    let root = directory.to_owned();
+    let packer = std::thread::spawn(move || archive::pack(&root, writer));
+    let sent = client
+        .put_archive(&route("import", &[("name", Some(volume))]), reader)
+        .and_then(parse_slow);
+    // After a refusal, nothing reads the pipe.
+    let packed = (sent.is_ok() || packer.is_finished())
+        .then(|| packer.join().expect("packing does not panic"));
+    match packed {
+        Some(Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(unreadable(error)),
+        Some(_) | None => sent,
+    }
+}
+
 pub(super) fn import(
     client: &Client,
     form: OutputForm,

@@ -11,6 +11,7 @@ use shoal_http::query::encode;
 use shoal_v1::volumes::{PATH, VolumeSelector};
 
 use crate::output::OutputForm;
+pub(crate) use archives::import_directory;
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]

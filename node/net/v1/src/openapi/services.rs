@@ -2,8 +2,8 @@
 
 use super::Operation;
 use crate::services::{
-    AlterService, RollBackService, ScaleService, ServiceChanged, ServiceEntry, ServiceList,
-    SpecText, TomlPlan, TomlPlanRequest,
+    AlterService, FilePlan, RollBackService, ScaleService, ServiceChanged, ServiceEntry,
+    ServiceList, SpecText, TomlPlanRequest,
 };
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -34,6 +34,6 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<SpecText>(),
         Operation::post("plan-toml", "Check a TOML file, and plan its changes")
             .takes::<TomlPlanRequest>()
-            .returns::<TomlPlan>(),
+            .returns::<FilePlan>(),
     ]
 }

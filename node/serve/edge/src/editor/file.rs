@@ -12,8 +12,14 @@ use shoal_workload::Workload;
 use crate::limits::EDITOR_DEFINITIONS;
 
 /// The definitions of a file, each service under its absolute id.
-pub(super) fn read(text: &str) -> Result<Vec<Object>, Vec<Diagnostic>> {
-    let documents = Format::Toml.parse(text).map_err(|error| vec![error])?;
+pub(super) fn read(
+    text: &str,
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Vec<Object>, Vec<Diagnostic>> {
+    let documents = match shoal_compose::is_compose(text) {
+        true => vec![super::compose::translate(text, warnings)?],
+        false => Format::Toml.parse(text).map_err(|error| vec![error])?,
+    };
     let source = |_: &str| Err("only `shoal apply` can read a file; use `content`".to_owned());
     let mut errors = Vec::new();
     let mut objects = read::read(
@@ -63,6 +69,17 @@ mod tests {
     fn each_error_has_its_line_and_nothing_is_read_from_the_master() {
         for (text, line, expected) in [
             ("\n[service.a", 2, "]"),
+            ("services:\n  a:\n    image: ${PATH:?unset}", 3, "PATH"),
+            (
+                "services:\n  a:\n    image: a\n    env_file: /etc/passwd",
+                4,
+                "shoal apply",
+            ),
+            (
+                "services:\n  a:\n    image: a\n    volumes: ['./a.conf:/a.conf']",
+                4,
+                "shoal apply",
+            ),
             ("# empty", 1, "defines nothing"),
             ("[job.a]\ncommand = 'x'\ncron = '* * * * *'", 3, "`cron`"),
             ("[service.a]\ncommand = '${var.PATH}'", 2, "has no value"),
@@ -77,7 +94,7 @@ mod tests {
                 "service /a is already defined on line 1",
             ),
         ] {
-            let error = read(text).unwrap_err().remove(0);
+            let error = read(text, &mut Vec::new()).unwrap_err().remove(0);
             assert_eq!(error.position.line, line, "{text}: {error}");
             assert!(error.message.contains(expected), "{text}: {error}");
         }

@@ -2,6 +2,7 @@
 //!
 //! The routes live in this crate because a definition can have `sites`. They change nothing.
 
+mod compose;
 mod export;
 mod file;
 mod plan;

@@ -10,29 +10,35 @@ use shoal_serve_native::v1::apply::{Foreign, Planner, Refusal, describe};
 use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::export::Specs;
 use shoal_spec::read::{MultiSite, Object};
-use shoal_v1::services::{PlannedChange, SpecError, TomlPlan};
+use shoal_v1::services::{FilePlan, PlannedChange, SpecError, TomlPlan};
 
 use super::file;
 use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
 
 /// The errors of a file, or else what applying it would do.
-pub(super) fn plan(api: &Arc<Api>, caller: &Caller, view: &View, text: &str) -> TomlPlan {
-    let planned = file::read(text)
+pub(super) fn plan(api: &Arc<Api>, caller: &Caller, view: &View, text: &str) -> FilePlan {
+    let mut warnings = Vec::new();
+    let planned = file::read(text, &mut warnings)
         .and_then(|objects| plan_objects(api, caller, view, &objects).map_err(|it| vec![it]));
-    planned.unwrap_or_else(|mut errors| {
-        errors.sort();
-        errors.dedup();
-        let errors = errors.into_iter().map(|error| SpecError {
-            line: error.position.line,
-            column: error.position.column,
-            message: error.message,
-        });
-        TomlPlan {
-            errors: errors.take(EDITOR_ERRORS).collect(),
+    FilePlan {
+        plan: planned.unwrap_or_else(|errors| TomlPlan {
+            errors: listed(errors),
             ..TomlPlan::default()
-        }
-    })
+        }),
+        warnings: listed(warnings),
+    }
+}
+
+fn listed(mut all: Vec<Diagnostic>) -> Vec<SpecError> {
+    all.sort();
+    all.dedup();
+    let all = all.into_iter().map(|it| SpecError {
+        line: it.position.line,
+        column: it.position.column,
+        message: it.message,
+    });
+    all.take(EDITOR_ERRORS).collect()
 }
 
 fn plan_objects(
@@ -44,7 +50,7 @@ fn plan_objects(
     let (sight, mut request) = (api.policy.sight(caller), Apply::default());
     let deployed = Vec::from_iter(rollouts::visible(&view.state, &sight).map(|it| it.wanted));
     let (mut changes, mut multi_site) = (Vec::new(), Vec::new());
-    for object in objects {
+    for object in &pinned(caller, view, objects) {
         let (kind, name) = (file::kind(object), &object.name);
         let old = (deployed.iter()).find(|it| it.kind.table() == kind && it.name == *name);
         let refused = |why: String| Diagnostic::new(object.position, why);
@@ -96,6 +102,24 @@ fn plan_objects(
         requests: Vec::from_iter(has_request.then_some(request)),
         multi_site,
     })
+}
+
+/// The definitions with the references of loaded images, as `shoal apply` sends them.
+fn pinned(caller: &Caller, view: &View, objects: &[Object]) -> Vec<Object> {
+    let (images, mut objects) = (
+        shoal_serve_native::v1::loaded_images(&view.state, caller.prefix()),
+        objects.to_vec(),
+    );
+    for Object {
+        name, spec, sites, ..
+    } in &mut objects
+    {
+        images.pin(name, spec);
+        sites
+            .iter_mut()
+            .for_each(|it| images.pin_keys(name, &mut it.definition));
+    }
+    objects
 }
 
 fn index_of(objects: &[Object], (kind, name): (&str, &str)) -> Option<usize> {

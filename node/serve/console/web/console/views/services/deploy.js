@@ -21,7 +21,7 @@ export function Deploy() {
   const denied = html`<${Card}><${Empty} title="You may not deploy">Sign in with a token that has the role deployer or admin.<//><//>`;
   return html`
     <${Page} title=${name ? `Edit ${name}` : "Deploy"} parent=${{ title: section, href: href(section.toLowerCase()) }}
-      summary=${html`Define services, jobs and lanes in the TOML format of <code>shoal apply</code>. Nothing changes until you apply the plan.`}>
+      summary=${html`Define services, jobs and lanes in the TOML format of <code>shoal apply</code>, or paste a Compose file. Nothing changes until you apply the plan.`}>
       ${can("POST plan-toml") ? html`<${Source} key="${kind} ${name}" name=${name} kind=${kind} />` : denied}
     <//>
   `;

@@ -40,9 +40,10 @@ function shortfall(unplaced) {
 }
 
 /** @param {{plan: Api<"TomlPlan">}} props */
-export function Plan({ plan: { changes, forecast } }) {
+export function Plan({ plan: { changes, forecast, warnings } }) {
   const isTried = changes.some(({ kind, outcome, sites }) => kind !== "lane" && outcome !== "unchanged" && !sites);
   return html`
+    ${warnings?.map(({ line, message }) => html`<${Notice} tone="warning">Line ${line}: <${Message} text=${message} /><//>`)}
     ${forecast.unplaced.map((unplaced) => html`
       <${Notice} tone="warning" title=${shortfall(unplaced)}>
         <${Reasons} placement=${unplaced.placement} />

@@ -1,0 +1,184 @@
+//! The parts of `apply`, `plan`, `diff` and `stop` that concern a Compose project as a whole.
+
+use serde_json::json;
+use shoal_client::client::Client;
+use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_v1::placement::PlanRequest;
+
+use super::local_data::{self, Upload};
+use super::{
+    AlterFlags, ChangeFlags, Lines, await_deployment, change, fit, many_sites, native, removal,
+    report,
+};
+use crate::definitions::Definition;
+use crate::definitions::compose::Project;
+use crate::group::{self, Group};
+use crate::list::confirm;
+use crate::output::{OutputForm, say};
+use crate::response::to_json;
+use crate::{named_volumes, site_rollouts};
+
+/// What must be in the cluster before the services of a project start.
+#[derive(Default)]
+pub(super) struct Preparation<'a> {
+    secrets: Vec<(SecretName, &'a SecretValue)>,
+    uploads: Vec<Upload<'a>>,
+}
+
+impl<'a> Preparation<'a> {
+    /// Compares a project with the cluster, and prints the differences that its definitions do not show.
+    pub fn review(
+        client: &Client,
+        project: Option<&'a Project>,
+        definitions: &[Definition],
+    ) -> Result<Self, Failure> {
+        let Some(project) = project else {
+            return Ok(Preparation::default());
+        };
+        let uploads = local_data::pending(client, project, definitions)?;
+        if let Some(group) = Group::find(client, &project.name)? {
+            let deployed = group
+                .ordinary()
+                .chain(group.rollouts.iter().map(|it| &*it.wanted.name));
+            let is_known = |id: &str| {
+                project.disabled.iter().any(|it| *it == id[1..])
+                    || definitions.iter().any(|it| it.name == id)
+                    || uploads.iter().any(|it| it.placeholder() == id)
+            };
+            for id in deployed.filter(|it| it.starts_with('/') && !is_known(it)) {
+                say(format!(
+                    "warning: {id} is not in the Compose file, and stays deployed; `shoal stop {id}` removes it"
+                ));
+            }
+        }
+        let mut secrets = Vec::new();
+        for (name, value) in &project.secrets {
+            let parsed = name.parse::<SecretName>();
+            let name =
+                parsed.map_err(|why| Failure::new(Exit::Usage, format!("{name}: {why}"), ""))?;
+            let state = match client
+                .get(&name.route())
+                .map(serde_json::from_value::<Revealed>)
+            {
+                Ok(Ok(stored)) if stored.value.expose() == value.expose() => continue,
+                Ok(_) => "has changed, so its services restart".to_owned(),
+                Err(failure) if failure.exit == Exit::NotFound => "is new".to_owned(),
+                Err(failure) if failure.exit == Exit::NoMaster => return Err(failure),
+                // A viewer may plan, but cannot read secrets.
+                Err(failure) => format!("cannot be compared: {}", failure.error),
+            };
+            say(format!("note: the secret {name} {state}"));
+            secrets.push((name, value));
+        }
+        Ok(Preparation { secrets, uploads })
+    }
+
+    /// Copies the data and stores the secrets, unless the master would refuse the definitions.
+    pub fn run(
+        self,
+        client: &Client,
+        definitions: &[Definition],
+        flags: ChangeFlags,
+    ) -> Result<(), Failure> {
+        if self.secrets.is_empty() && self.uploads.is_empty() {
+            return Ok(());
+        }
+        let mut request = PlanRequest::default();
+        request
+            .apply
+            .insert(native::request(definitions.iter()))
+            .force = flags.force;
+        fit::ask(client, &request)?;
+        for (name, value) in self.secrets {
+            let value = SecretValue::new(value.expose().to_vec());
+            let stored = client.post(
+                &format!("{}/set", name.route()),
+                &to_json(&NewValue { value }),
+            );
+            stored.map_err(|it| Failure {
+                error: format!("cannot store the secret {name}: {}", it.error),
+                ..it
+            })?;
+        }
+        self.uploads
+            .iter()
+            .try_for_each(|it| it.run(client, definitions, flags))
+    }
+}
+
+/// Removes the services and the jobs of a group. Its named volumes and its secrets stay.
+pub(super) fn stop(
+    client: &Client,
+    form: OutputForm,
+    group: &Group,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    let (services, jobs): (Vec<_>, Vec<_>) = group.ordinary().partition(|it| it.starts_with('/'));
+    let path = &group.path;
+    if let Some(id) = services
+        .iter()
+        .find(|id| !removal::notes(client, id).is_empty())
+    {
+        let why = format!("cannot stop {path}: {id} has sized volumes, which are removed with it");
+        return Err(Failure::new(
+            Exit::Failed,
+            why,
+            format!("run `shoal stop {id}` first"),
+        ));
+    }
+    let mut removal = None;
+    if group.rollouts.is_empty() {
+        removal = Some(change(
+            client,
+            "DELETE",
+            &format!("/v2/groups{path}"),
+            None,
+            flags,
+        )?);
+    } else {
+        for service in services.iter().map(ToString::to_string) {
+            super::stop(
+                client,
+                form,
+                &AlterFlags {
+                    change: flags,
+                    service,
+                },
+            )?;
+        }
+    }
+    for job in jobs {
+        client.send(
+            "DELETE",
+            &format!("/v1/scheduler/job/{}", encode(job)),
+            None,
+        )?;
+        confirm(
+            form,
+            &json!({ "job": job }),
+            &format!("job {job} is removed\n"),
+        )?;
+    }
+    for one in &group.rollouts {
+        site_rollouts::remove(client, form, &one.wanted, many_sites::wait(flags))?;
+    }
+    if let Some(made) = removal {
+        await_deployment(client, flags, &made, None)?;
+        for id in services {
+            let (started, done) = (format!("{id}: removal started"), format!("{id} is removed"));
+            report(form, flags, &made, Lines { started, done })?;
+        }
+    }
+    for volume in named_volumes::list(client)?
+        .iter()
+        .map(|it| &it.name)
+        .filter(|it| group::contains(path, it))
+    {
+        say(format!(
+            "the volume {volume} stays; `shoal volumes remove {volume}` moves it to the trash"
+        ));
+    }
+    Ok(())
+}
