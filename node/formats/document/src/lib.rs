@@ -4,6 +4,7 @@
 
 mod cause;
 mod diagnostic;
+pub mod env_file;
 mod format;
 mod json;
 pub mod limits;
@@ -20,3 +21,4 @@ pub use format::Format;
 pub use node::{Content, Node};
 pub use schema::{Checked, Schema, Type, UnknownKey};
 pub use suggest::nearest;
+pub use yaml::parse_compose;

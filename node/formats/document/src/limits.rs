@@ -6,3 +6,7 @@ pub const DEPTH: usize = 100;
 pub const ALIAS_BYTES: usize = 64 * 1024 * 1024;
 /// Characters of a value that an error quotes; the rest is cut off.
 pub const QUOTED_CHARACTERS: usize = 60;
+/// Bytes of the values in an environment file, after interpolation. More: refused. Ours.
+pub const ENV_FILE_BYTES: usize = 1 << 20;
+/// Defaults within defaults in an environment file. More: refused. Ours.
+pub const ENV_NESTING: usize = 16;

@@ -18,6 +18,22 @@ pub(crate) fn number(text: &str) -> Option<Value> {
     }
 }
 
+/// A number as Go's YAML library reads it: underscores separate digits, and a leading zero means octal.
+pub(crate) fn go_number(text: &str) -> Option<Value> {
+    let digits = Some(text)
+        .filter(|it| !it.starts_with('_'))?
+        .replace('_', "");
+    if has_leading_zero(&digits) {
+        let octal = i64::from_str_radix(&digits, 8).ok().map(Value::from);
+        return octal.or_else(|| Number::from_f64(digits.parse().ok()?).map(Value::Number));
+    }
+    digits
+        .parse::<u64>()
+        .ok()
+        .map(Value::from)
+        .or_else(|| number(&digits))
+}
+
 pub(crate) fn has_leading_zero(text: &str) -> bool {
     let digits = text.trim_start_matches(['+', '-']);
     matches!(digits.as_bytes(), [b'0', b'0'..=b'9', ..])

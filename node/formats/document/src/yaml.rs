@@ -13,7 +13,27 @@ use crate::node::{Content, Node, check_depth, insert};
 use crate::scalar;
 
 pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
+    read(text, Dialect::Core)
+}
+
+/// Reads YAML as Docker Compose does. `022` and `1_000` are numbers, and a value with the tag `!reset` or `!override`
+/// becomes a mapping from that tag to the value.
+///
+/// # Errors
+/// The first syntax error, duplicate key or exceeded limit.
+pub fn parse_compose(text: &str) -> Result<Vec<Node>, Diagnostic> {
+    read(text, Dialect::Compose).map_err(|error| crate::cause::explain(text, false, error))
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Dialect {
+    Core,
+    Compose,
+}
+
+fn read(text: &str, dialect: Dialect) -> Result<Vec<Node>, Diagnostic> {
     let mut reader = Reader {
+        dialect,
         parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         copied: 0,
@@ -36,6 +56,7 @@ fn position(marker: &Marker) -> Position {
 }
 
 struct Reader<'a> {
+    dialect: Dialect,
     parser: Parser<'a, StrInput<'a>>,
     anchors: BTreeMap<usize, Node>,
     /// Bytes copied into and out of `anchors`.
@@ -65,12 +86,13 @@ impl<'a> Reader<'a> {
         depth: usize,
     ) -> Result<Node, Diagnostic> {
         check_depth(depth, position)?;
-        let (content, anchor, tag) = match event {
+        let (mut content, anchor, mut tag) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let content = match &tag {
                     Some(tag) if tag.suffix == "str" => Content::String(text.into_owned()),
-                    None if style != ScalarStyle::Plain => Content::String(text.into_owned()),
-                    Some(_) | None => resolve(text.into_owned()),
+                    Some(tag) if is_supported(tag) => resolve(text.into_owned(), self.dialect),
+                    _ if style != ScalarStyle::Plain => Content::String(text.into_owned()),
+                    Some(_) | None => resolve(text.into_owned(), self.dialect),
                 };
                 (content, anchor, tag)
             }
@@ -85,6 +107,12 @@ impl<'a> Reader<'a> {
             }
             _ => return Err(Diagnostic::new(position, "invalid YAML: expected a value")),
         };
+        if self.dialect == Dialect::Compose
+            && let Some(tag) = tag.take_if(|it| matches!(it.suffix.as_str(), "reset" | "override"))
+        {
+            content =
+                Content::Object([(format!("!{}", tag.suffix), Node { position, content })].into());
+        }
         if let Some(tag) = tag.filter(|tag| !is_supported(tag)) {
             let message =
                 format!("unsupported YAML tag `{tag}`; quote a string that starts with !");
@@ -150,12 +178,13 @@ fn is_supported(tag: &Tag) -> bool {
 }
 
 /// The type of an unquoted scalar.
-fn resolve(text: String) -> Content {
+fn resolve(text: String, dialect: Dialect) -> Content {
     let value = match text.as_str() {
         "" => Some(Value::Null),
         "~" | "null" | "Null" | "NULL" => return Content::Null,
         "true" | "True" | "TRUE" => Some(Value::Bool(true)),
         "false" | "False" | "FALSE" => Some(Value::Bool(false)),
+        text if dialect == Dialect::Compose => scalar::go_number(text),
         text => scalar::number(text),
     };
     match value {

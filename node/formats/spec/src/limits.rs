@@ -13,8 +13,3 @@ pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;
 /// Bytes of a definition with `sites` as JSON, added up over the sites that it names. A larger definition is refused.
 pub const SITE_SAMPLES_BYTES: usize = 16 * 1024 * 1024;
 
-/// Bytes of the values in an environment file, after interpolation. More: refused. Ours.
-pub const ENV_FILE_BYTES: usize = 1 << 20;
-
-/// Defaults within defaults in an environment file. More: refused. Ours.
-pub const ENV_NESTING: usize = 16;
