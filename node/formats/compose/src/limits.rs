@@ -1,0 +1,26 @@
+//! Limits on one Compose project. A project that exceeds one is refused, unless its comment says otherwise.
+
+/// Bytes of memory that the project expands to, through aliases, variables, `extends`, port ranges and mounted files.
+pub const EXPANSION_BYTES: usize = 32 * 1024 * 1024;
+/// Bytes of one Compose file or environment file.
+pub const SOURCE_BYTES: usize = 4 * 1024 * 1024;
+/// Reads of Compose files and environment files.
+pub const SOURCES: usize = 2_000;
+/// Levels of `include`, of `extends`, and of a directory that is copied.
+pub const NESTING: usize = 32;
+/// Departures from YAML 1.2 in one file that Compose accepts, such as a `]` that is not indented.
+pub const REPAIRS: usize = 200;
+/// Enabled services.
+pub const SERVICES: usize = 500;
+/// Mounts of all services.
+pub const MOUNTS: usize = 2_000;
+/// Bytes of a key or a path.
+pub const NAME_BYTES: usize = 1_024;
+/// Ports in one range.
+pub const RANGE_PORTS: usize = 1_024;
+/// Bytes of a file or a directory that is copied into a definition. A larger directory becomes a volume.
+pub const COPY_BYTES: usize = 1024 * 1024;
+/// Entries of a directory that is copied into a definition. A larger directory becomes a volume.
+pub const COPY_ENTRIES: usize = 1_000;
+/// Errors, and warnings, that are reported. One more says that the rest are omitted.
+pub const DIAGNOSTICS: usize = 500;

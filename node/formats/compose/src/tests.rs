@@ -1,0 +1,66 @@
+//! Loads and translates projects in memory.
+
+mod loading;
+mod translation;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::Value;
+use shoal_document::Diagnostic;
+
+use crate::{Report, Request, Translation, load, translate};
+
+struct Outcome {
+    model: Value,
+    /// The table `service`.
+    native: Value,
+    translation: Option<Translation>,
+    errors: String,
+    warnings: String,
+}
+
+/// Reads /shop/compose.yaml. `keys` continues its service `a`, whose keys are indented by two spaces.
+fn read(keys: &str, others: &[(&str, &str)]) -> Outcome {
+    let text = format!("services:\n a:\n  image: i\n  {keys}");
+    let all = [("compose.yaml", text.as_str())]
+        .into_iter()
+        .chain(others.iter().copied());
+    let files: BTreeMap<PathBuf, Vec<u8>> = all
+        .map(|(name, text)| (format!("/shop/{name}").into(), text.into()))
+        .collect();
+    let request = Request {
+        files: vec!["/shop/compose.yaml".into()],
+        environment: [("GIVEN".to_owned(), "caller".to_owned())].into(),
+        ..Request::default()
+    };
+    let mut report = Report::default();
+    let project = load(&request, &files, &mut report);
+    let translation = project
+        .as_ref()
+        .and_then(|it| translate(it, &files, &mut report));
+    assert_eq!(translation.is_some(), report.errors.is_empty());
+    let line = |it: &Diagnostic| {
+        let (path, position) = report.locate(it.position);
+        format!("{}:{position}: {}\n", path.display(), it.message)
+    };
+    Outcome {
+        model: project.map(|it| it.to_json()).unwrap_or_default(),
+        native: translation
+            .as_ref()
+            .map(|it| it.document.to_value()["service"].take())
+            .unwrap_or_default(),
+        translation,
+        errors: report.errors.iter().map(line).collect(),
+        warnings: report.warnings.iter().map(line).collect(),
+    }
+}
+
+/// Asserts that `found` has the members of a YAML mapping, which is written without its braces.
+#[track_caller]
+fn assert_has(found: &Value, members: &str) {
+    let expected = shoal_document::parse_compose(&format!("{{{members}}}")).unwrap();
+    for (key, value) in expected[0].members().unwrap() {
+        assert_eq!(found[key], value.to_value(), "`{key}` in {found}");
+    }
+}

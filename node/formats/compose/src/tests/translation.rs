@@ -1,0 +1,193 @@
+//! The native document.
+
+use serde_json::{Value, json};
+
+use super::{assert_has, read};
+use crate::load::schema::{SERVICE, Shape};
+
+/// Compose keys, and the native keys that they give.
+const MEANINGS: &[(&str, &str)] = &[
+    (
+        "",
+        "limits: {cpus: unlimited, memory: unlimited}, health: {image: true, failures: 0}, image: {name: i, docker_defaults: true}",
+    ),
+    (
+        "",
+        "restart: {on_success: false, on_apply: false, max_failures: 1}, update: {surge: 0%, min_healthy: 0%}",
+    ),
+    (
+        "restart: always\n  expose: [1]",
+        "restart: null, update: null, ports: null",
+    ),
+    (
+        "command: a $${var.b}\n  entrypoint: ''",
+        "args: [a, '$${var.b}'], entrypoint: [], command: null",
+    ),
+    (
+        "mem_limit: 8m",
+        "memory: 8MiB, limits: {cpus: unlimited, memory: 8MiB}",
+    ),
+    (
+        "ports: ['127.0.0.1:1:2/udp', 3]",
+        "ports: {udp-1: {container: 2, publish: 1, protocol: udp, publish_address: 127.0.0.1}, tcp-3-any: {container: 3, host: 0}}",
+    ),
+    (
+        "container_name: c\n b: {image: i, links: ['a:l']}",
+        "private_network: [{name: default, aliases: [c, l]}]",
+    ),
+    (
+        "networks: [n, my_app_default]\nnetworks: {n: {internal: true}, my_app_default: {external: true}}",
+        "private_network: [{name: my-app/default}, {name: n, internal: true}]",
+    ),
+    (
+        "\n b: {image: i, depends_on: {a: {condition: service_completed_successfully}}}",
+        "oneshot: true, health: null, restart: {max_failures: 1}",
+    ),
+    (
+        "deploy: {mode: global, placement: {constraints: [node.labels.z==e]}}",
+        "instances: all, constraints: [z == e], restart: null, health: {image: true}",
+    ),
+    (
+        "volumes_from: [b:ro]\n b: {image: i, volumes: [/x/y]}",
+        "volumes: [{path: /x/y, source: b.x.y, read_only: true}], depends_on: [shop/b]",
+    ),
+    (
+        "x-shoal: {health: {http: /}, sites: {wave: '${N:-2}'}}\nx-shoal: {sites: {match: s}}",
+        "health: {http: /}, sites: {match: s, wave: 2}",
+    ),
+    (
+        "secrets: [s]\nsecrets: {s: {environment: GIVEN}}",
+        "volumes: [{path: /run/secrets/s, secret: shop/s, mode: '0444'}]",
+    ),
+];
+
+#[test]
+fn keys_keep_their_meaning() {
+    for (keys, expected) in MEANINGS {
+        assert_has(&read(keys, &[]).native["shop/a"], expected);
+    }
+}
+
+#[test]
+fn a_database_image_keeps_its_data_without_a_mount() {
+    let native = read(
+        "\n db: {image: 'mysql:8'}\n c: {image: mysql, command: mysqldump}",
+        &[],
+    )
+    .native;
+    assert_has(&native["shop/db"]["volumes"][0], "source: db.var.lib.mysql");
+    assert_has(&native["shop/c"], "args: [mysqldump], volumes: null");
+}
+
+#[test]
+fn a_shared_network_makes_a_pod_without_a_dependency_cycle() {
+    let keys = "container_name: n\n b: {image: i, network_mode: 'container:n', depends_on: [c]}\n c: {image: i, depends_on: [a]}";
+    let Value::Object(native) = read(keys, &[]).native else {
+        panic!("refused")
+    };
+    assert_eq!(Vec::from_iter(native.keys()), ["shop/a", "shop/c"]);
+    assert_has(
+        &native["shop/a"],
+        "depends_on: null, private_network: [{name: default, aliases: [b, n]}]",
+    );
+    assert_has(&native["shop/a"]["sidecars"]["b"]["image"], "name: i");
+}
+
+#[test]
+fn local_paths_become_copies_or_volumes_and_data_is_reported() {
+    let large = "x".repeat(crate::limits::COPY_BYTES + 1);
+    let files = [("d/f", "{{ a }}"), ("s/a.db", "\0"), ("large/f", &large)];
+    for (keys, expected, data) in [
+        ("[./d/f:/t]", "file: {content: '{{ a }}'}", 0),
+        ("[./d:/etc/app]", "files: {f: {content: '{{ a }}'}}", 0),
+        (
+            "[./s:/t:ro]",
+            "files: {a.db: {base64: AA==}}, read_only: true",
+            0,
+        ),
+        ("[./s:/etc/app]", "source: dir-s", 1),
+        ("[/shop/d:/t]", "source: dir-d, no_copy: true", 1),
+        ("[./d:/t:ro, ./d:/usr/local/etc/app]", "source: dir-d", 1),
+        ("[./large:/t:ro]", "source: dir-large", 1),
+        ("[../new/x:/t]", "source: dir-up.new.x", 0),
+        (
+            "[./d:/t]\nx-shoal: {mounts: {./d: empty}}",
+            "source: dir-d",
+            0,
+        ),
+        ("[/srv:/t]", "host: /srv", 0),
+    ] {
+        let outcome = read(&format!("volumes: {keys}"), &files);
+        assert_has(&outcome.native["shop/a"]["volumes"][0], expected);
+        assert_eq!(outcome.translation.unwrap().data.len(), data, "{keys}");
+    }
+}
+
+#[test]
+fn a_refusal_names_the_next_step() {
+    for (keys, expected) in [
+        (
+            "\n b: {build: .}",
+            "docker save shop-b | shoal image load -",
+        ),
+        ("volumes: [/run/docker.sock:/s]", "shoal ingress"),
+        ("volumes: [./a.db:/a.db]", "move it to a directory"),
+        ("volumes: [./x/y:/a, ./x.y:/b]", "rename the directory"),
+        ("\n A: {image: i}", "rename one of them"),
+    ] {
+        let errors = read(keys, &[("a.db", "")]).errors;
+        assert!(errors.contains(expected), "{errors}");
+    }
+}
+
+/// One value for each key below `shape`.
+fn samples(shape: &Shape) -> Vec<Value> {
+    match shape {
+        Shape::Any | Shape::Text | Shape::Command => vec![json!("z")],
+        Shape::Word(words) => vec![json!(words.split(' ').nth(1))],
+        Shape::Scalar(parse) => Vec::from_iter(
+            ["true", "7", "7s", "always"]
+                .into_iter()
+                .find_map(|it| parse(it).ok()),
+        ),
+        Shape::Pairs | Shape::Hosts => vec![json!({ "k": "v" })],
+        Shape::List(inner) | Shape::Short(_, inner) | Shape::Or(_, inner) => samples(inner),
+        Shape::Map(inner) | Shape::Names(inner) => samples(inner)
+            .iter()
+            .map(|it| json!({ "default": it }))
+            .collect(),
+        Shape::Table(keys) => {
+            let keys = keys
+                .iter()
+                .flat_map(|(names, shape)| names.split(' ').map(move |it| (it, shape)));
+            keys.flat_map(|(key, shape)| {
+                samples(shape).into_iter().map(move |it| json!({ key: it }))
+            })
+            .collect()
+        }
+    }
+}
+
+#[test]
+fn every_key_changes_the_result_or_is_reported() {
+    // As a server, the service has the same defaults with and without a health check.
+    let server = "x-shoal: {ports: {}}";
+    let (plain, mut silent) = (read(server, &[]).native, Vec::new());
+    for sample in samples(&SERVICE)
+        .iter()
+        .filter(|it| it.get("image").is_none())
+    {
+        let outcome = read(&format!("{server}\n  <<: {sample}"), &[]);
+        assert!(!outcome.warnings.contains("does not apply"), "{sample}");
+        if outcome.native == plain && outcome.warnings.is_empty() {
+            silent.push(sample.to_string());
+        }
+    }
+    // A period needs a quota, all ports are reachable, and only a stack replaces unhealthy instances.
+    let expected = [
+        r#"{"cpu_period":7}"#,
+        r#"{"expose":"z"}"#,
+        r#"{"healthcheck":{"retries":7}}"#,
+    ];
+    assert_eq!(silent, expected);
+}

@@ -1,0 +1,373 @@
+//! Decides what a mounted path beside the Compose file becomes: a copy in the definition, or a named volume.
+//!
+//! Writes to a copy are lost, so a writable directory is a volume unless it is evidently configuration.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
+use shoal_document::{Node, Position};
+
+use super::{LocalData, Translation, names};
+use crate::files::{self, Entry, Files, join};
+use crate::limits::{COPY_BYTES, COPY_ENTRIES, NESTING};
+use crate::load::Project;
+use crate::report::Report;
+use crate::tree::{Tree, placed};
+
+const CONFIGURATION_TARGETS: [&str; 6] = [
+    "/etc/",
+    "/docker-entrypoint",
+    "/usr/local/etc/",
+    "/usr/local/apache2/",
+    "/usr/share/nginx/",
+    "/usr/share/caddy",
+];
+const DATA_WORDS: &str = "acme backup backups cache data database dump dumps gitea gitlab letsencrypt log logs pihole state storage upload uploads wireguard";
+const DATA_EXTENSIONS: &str = "aof db mdb rdb sqlite sqlite3";
+const FILE_EXTENSIONS: &str =
+    "cfg cnf conf crt db env ini js json key pem php properties py sh sql toml txt xml yaml yml";
+
+/// The keys of the native volume for each local path.
+pub(super) type Local = BTreeMap<PathBuf, Node>;
+
+/// The path that a mount binds, also through a volume with `o: bind`.
+pub(super) fn bound(project: &Project, mount: &Node) -> Option<PathBuf> {
+    let volume = || {
+        project
+            .find("volumes", mount.str("source"))
+            .filter(|it| it.str("driver_opts.o").contains("bind"))
+    };
+    let path = match mount.str("type") {
+        "bind" => mount.str("source"),
+        "volume" => volume()?.str("driver_opts.device"),
+        _ => "",
+    };
+    (!path.is_empty()).then(|| {
+        join(
+            Path::new("/"),
+            &format!("{path}/{}", mount.str("volume.subpath")),
+        )
+    })
+}
+
+/// Whether `x-shoal.volumes` has another mount for the same target.
+pub(super) fn is_replaced(service: &Node, mount: &Node) -> bool {
+    service
+        .list("x-shoal.volumes")
+        .iter()
+        .any(|it| Path::new(it.str("path")) == Path::new(mount.str("target")))
+}
+
+/// A native file. Text that could be read as a native variable is encoded like binary data.
+pub(super) fn file(bytes: &[u8], mode: u32) -> Value {
+    let is_binary = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
+    let text = str::from_utf8(bytes)
+        .ok()
+        .filter(|it| !it.contains("${site.") && !it.contains(is_binary));
+    let mode = Some(mode & 0o777)
+        .filter(|it| *it != 0o644)
+        .map(|it| format!("{it:04o}"));
+    json!({ "content": text, "base64": text.is_none().then(|| BASE64_STANDARD.encode(bytes)), "mode": mode })
+}
+
+/// The mounts of each local path. Also checks `choices`, the entries of `x-shoal.mounts`.
+fn uses<'a>(
+    project: &'a Project,
+    choices: &BTreeMap<PathBuf, &Node>,
+    report: &mut Report,
+) -> BTreeMap<PathBuf, Vec<&'a Node>> {
+    let mut uses = BTreeMap::<PathBuf, Vec<&Node>>::new();
+    let is_inside =
+        |it: &Path| project.directory.parent().is_some() && it.starts_with(&project.directory);
+    for (_, service) in project.root.entries("services") {
+        for mount in service
+            .list("volumes")
+            .iter()
+            .filter(|it| !is_replaced(service, it))
+        {
+            if let Some(path) = bound(project, mount).filter(|it| {
+                project.relative.contains(it) || is_inside(it) || choices.contains_key(it)
+            }) {
+                uses.entry(path).or_default().push(mount);
+            }
+        }
+    }
+    if let Some(block) = project
+        .root
+        .at("x-shoal.mounts")
+        .filter(|it| it.members().is_none())
+    {
+        report.error(
+            block.position,
+            "x-shoal.mounts",
+            "expected a mapping such as `./data: volume`",
+        );
+    }
+    for (path, choice) in choices {
+        if !matches!(choice.str(""), "volume" | "empty" | "files" | "host") {
+            report.error(
+                choice.position,
+                "x-shoal.mounts",
+                "expected volume, empty, files or host",
+            );
+        } else if !uses.contains_key(path) {
+            report.warn(
+                choice.position,
+                "x-shoal.mounts",
+                &format!("no enabled service mounts {}", path.display()),
+            );
+        }
+    }
+    uses
+}
+
+pub(super) fn survey(
+    project: &Project,
+    files: &dyn Files,
+    result: &mut Translation,
+    report: &mut Report,
+) -> Option<Local> {
+    let choices = BTreeMap::from_iter(
+        project
+            .root
+            .entries("x-shoal.mounts")
+            .map(|(path, it)| (join(&project.directory, path), it)),
+    );
+    let uses = uses(project, &choices, report);
+    let (mut local, mut volumes) = (Local::new(), BTreeMap::<String, &Path>::new());
+    for (path, mounts) in &uses {
+        let (at, choice) = (
+            mounts[0].position,
+            choices.get(path).map_or("", |it| it.str("")),
+        );
+        let shown = relative(&project.directory, path);
+        let mut source = Source {
+            path,
+            shown: &shown,
+            mounts,
+            choice,
+            at,
+            files,
+            report,
+        };
+        let (keys, has_data) = match source.classify() {
+            Some(Kind::Copy(keys)) => (keys, false),
+            Some(Kind::Volume { has_data }) => (
+                json!({ "source": names::directory(&shown), "no_copy": true }),
+                has_data,
+            ),
+            None => continue,
+        };
+        if let Some(name) = keys["source"].as_str() {
+            if let Some(outer) = volumes.values().find(|it| path.starts_with(it)) {
+                let outer = relative(&project.directory, outer);
+                report.warn(at, &shown, &format!("becomes a volume of its own, whose files do not appear in {outer}; to share them, mount the same directory"));
+            }
+            if volumes.insert(name.to_owned(), path).is_some()
+                || project.find("volumes", name).is_some()
+            {
+                report.error(
+                    at,
+                    &shown,
+                    &format!(
+                        "becomes the volume `{name}`, as another mount does; rename the directory"
+                    ),
+                );
+            }
+            let volume = format!("{}/{name}", result.name);
+            result.data.extend(has_data.then(|| LocalData {
+                path: path.clone(),
+                volume,
+                position: at,
+            }));
+        }
+        local.insert(path.clone(), report.copy(&placed(keys, at))?);
+    }
+    report.check().map(|()| local)
+}
+
+/// A path as `./a` or `../a`.
+fn relative(directory: &Path, path: &Path) -> String {
+    let found = directory
+        .ancestors()
+        .enumerate()
+        .find_map(|(up, it)| Some((up, path.strip_prefix(it).ok()?)));
+    match found.unwrap_or((0, path)) {
+        (0, rest) => format!("./{}", rest.display()),
+        (up, rest) => format!("{}{}", "../".repeat(up), rest.display()),
+    }
+}
+
+fn has_extension(path: &str, extensions: &str) -> bool {
+    Path::new(path)
+        .extension()
+        .is_some_and(|own| extensions.split(' ').any(|it| own == it))
+}
+
+enum Kind {
+    Copy(Value),
+    Volume { has_data: bool },
+}
+
+/// A local path, with all its mounts.
+struct Source<'a> {
+    path: &'a Path,
+    shown: &'a str,
+    mounts: &'a [&'a Node],
+    /// Its value in `x-shoal.mounts`.
+    choice: &'a str,
+    at: Position,
+    files: &'a dyn Files,
+    report: &'a mut Report,
+}
+
+impl Source<'_> {
+    fn is_writable(&self) -> bool {
+        self.choice != "files" && self.mounts.iter().any(|it| !it.is("read_only"))
+    }
+
+    fn fail(&mut self, why: &str) -> Option<Kind> {
+        self.report.fail(self.at, self.shown, why)
+    }
+
+    /// `None` if the path stays a host path, or after an error.
+    fn classify(&mut self) -> Option<Kind> {
+        let is_marker = |name: &String| {
+            [".gitkeep", ".gitignore", ".keep", ".DS_Store"].contains(&name.as_str())
+        };
+        let is_required = self.choice == "files"
+            || self
+                .mounts
+                .iter()
+                .any(|it| it.str("bind.create_host_path") == "false");
+        let empty = Some(Kind::Volume { has_data: false });
+        match self.files.entry(self.path) {
+            _ if self.choice == "host" => None,
+            Ok(Entry::File { mode, .. }) => self.file(mode),
+            _ if self.choice == "empty" => empty,
+            Ok(Entry::Special) => self.fail("a socket or a device cannot be sent to an agent; share its directory as a named volume"),
+            Ok(Entry::Missing) if is_required => self.fail("does not exist; create it"),
+            Ok(Entry::Missing) => {
+                if !self.is_writable() || has_extension(self.shown, FILE_EXTENSIONS) || self.is_for_configuration() {
+                    self.report.warn(self.at, self.shown, "does not exist, so it becomes an empty directory, as in Compose; create it if the service needs its contents");
+                }
+                empty
+            }
+            Ok(Entry::Directory(names)) if names.iter().all(is_marker) => empty,
+            // A database's directory often belongs to another user, and cannot be listed.
+            Ok(Entry::Directory(_)) | Err(_) => self.directory(),
+        }
+    }
+
+    fn file(&mut self, mode: u32) -> Option<Kind> {
+        if matches!(self.choice, "volume" | "empty")
+            || self.is_writable() && has_extension(self.shown, DATA_EXTENSIONS)
+        {
+            return self.fail(
+                "changes to a single file cannot be kept; move it to a directory, and mount that",
+            );
+        }
+        match files::read(self.files, self.path, COPY_BYTES) {
+            Ok(bytes) => Some(self.copy(json!({ "file": file(&bytes, mode) }))),
+            Err(why) => self.fail(&format!(
+                "{why}; put it into the image, or mount its directory"
+            )),
+        }
+    }
+
+    fn is_for_configuration(&self) -> bool {
+        let is_data = |path: &str| {
+            path.split(|c: char| !c.is_alphanumeric())
+                .any(|word| DATA_WORDS.split(' ').any(|it| it == word))
+        };
+        let mut targets = self
+            .mounts
+            .iter()
+            .filter(|it| !it.is("read_only"))
+            .map(|it| it.str("target"));
+        // A directory that one service writes and another mounts is a channel between them.
+        let is_channel = self.mounts.iter().any(|it| it.is("read_only"));
+        !is_channel
+            && targets.all(|path| {
+                path.starts_with("/docker-entrypoint")
+                    || CONFIGURATION_TARGETS.iter().any(|it| path.starts_with(it))
+                        && !is_data(path)
+                        && !is_data(self.shown)
+            })
+    }
+
+    fn directory(&mut self) -> Option<Kind> {
+        let data = Some(Kind::Volume { has_data: true });
+        if self.choice == "volume" || self.is_writable() && !self.is_for_configuration() {
+            return data;
+        }
+        match self.walk() {
+            Ok(all)
+                if all.is_empty()
+                    || self.is_writable()
+                        && all.keys().any(|it| has_extension(it, DATA_EXTENSIONS)) =>
+            {
+                data
+            }
+            Ok(all) => Some(self.copy(json!({ "files": all }))),
+            Err(why) if self.choice == "files" => self.fail(&format!(
+                "{why}; put the files into the image, or choose `volume`"
+            )),
+            Err(why) => {
+                self.report.warn(self.at, self.shown, &format!("{why}, so it becomes a volume that is filled once; later changes are not sent"));
+                data
+            }
+        }
+    }
+
+    fn walk(&self) -> Result<BTreeMap<String, Value>, String> {
+        let (mut all, mut next) = (BTreeMap::new(), vec![String::new()]);
+        let (mut entries, mut total) = (0, 0);
+        while let Some(name) = next.pop() {
+            let path = join(self.path, &name);
+            let unreadable = |why| format!("cannot read {}: {why}", path.display());
+            match self.files.entry(&path).map_err(unreadable)? {
+                Entry::Directory(names) => {
+                    entries += names.len();
+                    if entries > COPY_ENTRIES || name.matches('/').count() > NESTING {
+                        return Err(format!(
+                            "has more than {COPY_ENTRIES} entries or {NESTING} levels"
+                        ));
+                    }
+                    next.extend(
+                        names
+                            .iter()
+                            .filter(|it| *it != ".git")
+                            .map(|it| Path::new(&name).join(it).display().to_string()),
+                    );
+                }
+                Entry::File { bytes, mode } => {
+                    total = bytes.saturating_add(total);
+                    if total > COPY_BYTES as u64 {
+                        return Err(format!("is larger than {} KiB", COPY_BYTES / 1024));
+                    }
+                    all.insert(
+                        name,
+                        file(&self.files.read(&path).map_err(unreadable)?, mode),
+                    );
+                }
+                Entry::Missing | Entry::Special => {
+                    return Err(format!("contains {name}, which is not a regular file"));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    fn copy(&mut self, keys: Value) -> Kind {
+        if self.is_writable() {
+            self.report.warn(self.at, self.shown, "each task gets a copy, and its changes are not kept; add `:ro`, or choose `volume` for a directory in `x-shoal.mounts`");
+        }
+        if keys.to_string().contains("PRIVATE KEY-----") {
+            self.report.warn(self.at, self.shown, "contains a private key, which is stored in the definition in the clear; use `secrets`");
+        }
+        Kind::Copy(keys)
+    }
+}

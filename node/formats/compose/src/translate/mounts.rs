@@ -1,0 +1,362 @@
+//! Volumes, bind mounts, tmpfs, configs and secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde_json::{Value, json};
+use shoal_document::Node;
+
+use super::local::{self, Local};
+use super::{Service, names, size};
+use crate::files::{self, Entry, Files};
+use crate::limits::COPY_BYTES;
+use crate::load::short;
+use crate::tree::{Tree, placed};
+
+const SOCKET: &str = "tasks do not run under Docker, so they get no Docker socket; remove this, and use `shoal ingress` for routing, or Shoal's API for logs, metrics and updates";
+
+/// Where database images declare a `VOLUME`, which Compose keeps across updates.
+const IMAGE_VOLUMES: [(&str, &str); 3] = [
+    (
+        "postgres postgis pgvector timescaledb",
+        "/var/lib/postgresql",
+    ),
+    ("mysql mariadb percona", "/var/lib/mysql"),
+    ("mongo", "/data/db"),
+];
+
+pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> {
+    if let Some(key) = service.rest.take("use_api_socket").filter(|it| it.is("")) {
+        service.refuse(&key, "use_api_socket", SOCKET);
+    }
+    service.rest.take("volumes");
+    service.rest.take("volumes_from");
+    for item in service.rest.take_list("tmpfs") {
+        short_tmpfs(service, &item);
+    }
+    for (owner, mut rest) in collect(service)?.into_values() {
+        let mount = rest.clone();
+        for key in [
+            "type",
+            "source",
+            "target",
+            "read_only",
+            "consistency",
+            "tmpfs",
+            "volume.nocopy",
+            "volume.subpath",
+            "bind.create_host_path",
+        ] {
+            rest.take(key);
+        }
+        rest.take_if("bind.propagation", |it| it.ends_with("private"));
+        // Tasks have no SELinux label of their own, so there is nothing to relabel.
+        rest.take("bind.selinux");
+        service.rest.push("volumes", rest);
+        if let Some(mut native) = volume(service, owner, &mount, local) {
+            if native.has("source") && service.is_global() {
+                service.warn(&mount, "volumes", "each instance of a global service gets its own empty volume of 1GiB; set another `size` in `x-shoal.volumes`");
+                native.put("", json!({ "size": "1GiB" }));
+            } else if mount.is("read_only") && native.entries("").len() > 0 {
+                native.put("read_only", true);
+            }
+            if native.has("source") && service.is_replicated() {
+                service.warn(
+                    &mount,
+                    "volumes",
+                    "all instances share the volume, so they run on one agent",
+                );
+            }
+            native.position = mount.position;
+            native.put("path", mount.str("target"));
+            service.native.push("volumes", native);
+        }
+    }
+    Some(())
+}
+
+/// The mounts by target, each with the service that declares it. Parents come before the paths below them.
+fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, Node)>> {
+    let mut all = BTreeMap::<&str, _>::new();
+    let mut seen = BTreeSet::new();
+    let mut next = vec![(service.name, service.written, false)];
+    while let Some((owner, node, read_only)) = next.pop() {
+        for mount in node
+            .list("volumes")
+            .iter()
+            .filter(|it| !local::is_replaced(node, it))
+        {
+            let mut copy = service.report.copy(mount)?;
+            copy.put("read_only", read_only || mount.is("read_only"));
+            all.entry(mount.str("target")).or_insert((owner, copy));
+        }
+        for item in node.list("volumes_from") {
+            let (name, mode) = item.str("").split_once(':').unwrap_or((item.str(""), ""));
+            match service.project.find("services", name) {
+                Some(other) => next.extend(seen.insert(name).then_some((
+                    name,
+                    other,
+                    read_only || mode == "ro",
+                ))),
+                None => service.refuse(
+                    item,
+                    "volumes_from",
+                    "can name only a service of this project; share an external volume instead",
+                ),
+            }
+        }
+    }
+    if let Some(path) = image_volume(service) {
+        let others = service
+            .native
+            .list("tmpfs")
+            .iter()
+            .chain(service.extension.list("volumes"));
+        let mut targets = all
+            .keys()
+            .copied()
+            .chain(others.map(|it| it.str("path")))
+            .map(Path::new);
+        if !targets.any(|it| {
+            it.starts_with(path) && it.extension().is_none() || Path::new(path).starts_with(it)
+        }) {
+            let mount = json!({ "type": "volume", "target": path });
+            all.insert(
+                path,
+                (service.name, placed(mount, service.written.position)),
+            );
+        }
+    }
+    Some(all)
+}
+
+/// The data directory of a well-known database server. With another command, its image is usually a client.
+fn image_volume(service: &Service<'_>) -> Option<&'static str> {
+    let written = service.written;
+    let image = written
+        .str("image")
+        .rsplit('/')
+        .next()?
+        .split([':', '@'])
+        .next()?;
+    let (_, path) = IMAGE_VOLUMES
+        .iter()
+        .find(|it| it.0.split(' ').any(|it| it == image))?;
+    let program = written.list("command").first().map_or("-", |it| it.str(""));
+    let is_server =
+        program.starts_with('-') || ["postgres", "mysqld", "mariadbd", "mongod"].contains(&program);
+    (is_server && !written.has("entrypoint")).then_some(path)
+}
+
+/// The source of a native volume, if the mount needs one.
+fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -> Option<Node> {
+    let (project, target) = (service.project, mount.str("target"));
+    if let Some(path) = local::bound(project, mount) {
+        return match local.get(&path) {
+            Some(keys) => service.report.copy(keys),
+            None => host(service, mount, &path.to_string_lossy()),
+        };
+    }
+    let mut name = match (
+        mount.str("type"),
+        project.find("volumes", mount.str("source")),
+    ) {
+        ("tmpfs", _) => {
+            let mut options = placed(mount.value("tmpfs"), mount.position);
+            options.put("path", target);
+            tmpfs(service, options);
+            return None;
+        }
+        ("volume", Some(declared)) => names::resource(project, declared),
+        ("volume", None) if service.is_replicated() && owner == service.name => {
+            service.warn(mount, "volumes", &format!("with several instances, {target} lasts only as long as its task; for a lasting volume, set `size` in `x-shoal.volumes`"));
+            return Some(placed(json!({}), mount.position));
+        }
+        ("volume", None) => names::segment(&format!("{owner}{target}")),
+        (kind, _) => {
+            service.refuse(
+                mount,
+                "volumes",
+                &format!("the type `{kind}` is not supported; use a volume, a bind mount or tmpfs"),
+            );
+            return None;
+        }
+    };
+    // A name with a slash would be one volume for all sites.
+    if service.extension.has("sites") || project.root.has("x-shoal.sites") {
+        name = names::segment(&name);
+    }
+    if let Some(subpath) = mount.at("volume.subpath") {
+        name = format!("{name}.{}", names::segment(subpath.str("")));
+        service.warn(
+            subpath,
+            "volumes",
+            &format!("the subpath becomes the separate volume `{name}`"),
+        );
+    }
+    Some(placed(
+        json!({ "source": name, "no_copy": mount.is("volume.nocopy").then_some(true) }),
+        mount.position,
+    ))
+}
+
+fn host(service: &mut Service<'_>, mount: &Node, path: &str) -> Option<Node> {
+    if [path, mount.str("target")]
+        .iter()
+        .any(|it| it.ends_with("/docker.sock"))
+    {
+        service.refuse(mount, "volumes", SOCKET);
+        return None;
+    }
+    if short::is_windows(mount.str("source")) {
+        service.refuse(
+            mount,
+            "volumes",
+            "agents have no Windows paths; use a path that is relative to the Compose file",
+        );
+    }
+    if matches!(path, "/etc/localtime" | "/etc/timezone") {
+        service.report.warn(
+            mount.position,
+            path,
+            "not mounted, so the service uses its image's time zone; set `TZ` in `environment`",
+        );
+        return None;
+    }
+    let advice = if mount.is("read_only") {
+        ""
+    } else {
+        "; its files do not follow the service, so add a constraint or use a named volume"
+    };
+    service.report.warn(
+        mount.position,
+        path,
+        &format!("must exist on the agent, and be in its `host_paths`{advice}"),
+    );
+    Some(placed(json!({ "host": path }), mount.position))
+}
+
+fn owner(options: &Node) -> Option<String> {
+    let id = |key| options.get(key).map_or("0", |it| it.str(""));
+    (options.has("uid") || options.has("gid")).then(|| format!("{}:{}", id("uid"), id("gid")))
+}
+
+fn short_tmpfs(service: &mut Service<'_>, item: &Node) {
+    let (path, written) = item.str("").split_once(':').unwrap_or((item.str(""), ""));
+    let mut options = placed(json!({ "path": path }), item.position);
+    for option in written.split_terminator(',') {
+        let (key, text) = option.split_once('=').unwrap_or((option, ""));
+        let value = match key {
+            "size" => short::bytes(text).ok(),
+            "mode" | "uid" | "gid" => Some(json!(text)),
+            "rw" | "exec" | "nosuid" | "nodev" => continue,
+            _ => None,
+        };
+        match value {
+            Some(value) => options.put(key, value),
+            None => service.warn(item, "tmpfs", &format!("the option `{option}` is ignored; a size in bytes, `mode`, `uid` and `gid` apply")),
+        }
+    }
+    tmpfs(service, options);
+}
+
+fn tmpfs(service: &mut Service<'_>, options: Node) {
+    // The native default is the small reservation, and Docker's is half of the host's memory.
+    let size = options
+        .get("size")
+        .filter(|it| it.str("") != "0")
+        .map_or(json!("4GiB"), |it| size(it).to_value());
+    let native = json!({ "path": options.str("path"), "size": size, "mode": options.value("mode"), "owner": owner(&options) });
+    match options.str("path") {
+        "/dev/shm" => service.native.put("shm_size", size),
+        _ => service
+            .native
+            .push("tmpfs", placed(native, options.position)),
+    }
+}
+
+/// Mounts the configs and secrets, and adds the values of the secrets to `secrets`.
+pub(super) fn grants(
+    service: &mut Service<'_>,
+    files: &dyn Files,
+    secrets: &mut BTreeMap<String, Vec<u8>>,
+) -> Option<()> {
+    let project = service.project;
+    for kind in ["configs", "secrets"] {
+        for grant in service.rest.take_list(kind) {
+            let declared = project.find(kind, grant.str("source"))?;
+            let (key, mut name) = (
+                format!("{kind}.{}", grant.str("source")),
+                declared.str("name").to_owned(),
+            );
+            let mut file = Value::Null;
+            if !declared.is("external") {
+                let content = content(service, declared, files);
+                let Some((bytes, mode)) = service.report.accept(declared.position, &key, content)
+                else {
+                    continue;
+                };
+                service.report.charge(grant.position, 2 * bytes.len())?;
+                let own = name
+                    .strip_prefix(&format!("{}_", project.name))
+                    .unwrap_or(&name);
+                name = format!("{}/{}", names::label(&project.name), names::segment(own));
+                match kind {
+                    "configs" => {
+                        file = local::file(
+                            &bytes,
+                            u32::from_str_radix(grant.str("mode"), 8).unwrap_or(mode),
+                        )
+                    }
+                    _ => _ = secrets.insert(name.clone(), bytes),
+                }
+            } else if kind == "configs" {
+                service.report.warn(declared.position, &key, &format!("an external config is read from the secret `{name}`; create it with `shoal secret`"));
+            }
+            let (path, owner) = (grant.str("target"), owner(&grant));
+            if !file.is_null() && owner.is_some() {
+                service.warn(&grant, kind, "`uid` and `gid` are ignored; use a `mode` that lets the service read the file, or a secret");
+            }
+            let native = match file {
+                Value::Null => {
+                    json!({ "path": path, "secret": name, "mode": grant.get("mode").map_or("0444", |it| it.str("")), "owner": owner })
+                }
+                file => json!({ "path": path, "file": file }),
+            };
+            service
+                .native
+                .push("volumes", placed(native, grant.position));
+        }
+    }
+    Some(())
+}
+
+/// The bytes and the default mode of a config or a secret.
+fn content(
+    service: &Service<'_>,
+    declared: &Node,
+    files: &dyn Files,
+) -> Result<(Vec<u8>, u32), String> {
+    match ["file", "environment", "content"].map(|key| declared.get(key).and_then(Node::text)) {
+        [Some(path), None, None] => {
+            let path = files::join(Path::new("/"), path);
+            let is_executable =
+                matches!(files.entry(&path), Ok(Entry::File { mode, .. }) if mode & 0o100 != 0);
+            Ok((
+                files::read(files, &path, COPY_BYTES)?,
+                if is_executable { 0o555 } else { 0o444 },
+            ))
+        }
+        [None, Some(name), None] => match declared
+            .get("environment")
+            .and_then(|it| service.project.contents.get(&it.position))
+        {
+            Some(value) => Ok((value.clone().into_bytes(), 0o444)),
+            None => Err(format!(
+                "variable `{name}` is not set; set it in `.env` or in the environment"
+            )),
+        },
+        [None, None, Some(text)] => Ok((text.into(), 0o444)),
+        _ => Err("set exactly one of `file`, `environment`, `content` and `external`".to_owned()),
+    }
+}

@@ -1,0 +1,150 @@
+//! Networks, the names of a service in them, and published ports.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde_json::json;
+use shoal_document::Node;
+
+use super::{Service, names};
+use crate::load::short;
+use crate::tree::{Tree, placed};
+
+pub(super) fn translate(service: &mut Service<'_>) {
+    // Every port is reachable in a private network, and `aliases` reads the other two keys.
+    for key in ["expose", "links", "container_name"] {
+        service.rest.take(key);
+    }
+    if let Some(mode) = service
+        .rest
+        .take("network_mode")
+        .filter(|_| !service.is_sidecar)
+    {
+        match mode.str("") {
+            "host" | "none" => service.native.set("network", mode),
+            // The native bridge would give every port a host port, even one that is published only on loopback.
+            "bridge" | "default" => service.native.push("private_network", placed("bridge", mode.position)),
+            other if other.contains(':') => service.refuse(&mode, "network_mode", "can share only the network of an enabled service of this project; write `service:NAME`"),
+            other => {
+                let name = names::resource(service.project, &placed(json!({ "name": other }), mode.position));
+                service.native.push("private_network", placed(json!({ "name": name, "aliases": aliases(service) }), mode.position));
+            }
+        }
+    }
+    let shared = aliases(service);
+    for (name, attachment) in service.rest.make("networks").map() {
+        let Some(network) = service.project.find("networks", name) else {
+            continue;
+        };
+        if network.is("external") && matches!(network.str("name"), "host" | "none") {
+            service.native.put("network", network.str("name"));
+            continue;
+        }
+        let own = attachment.take_list("aliases");
+        let aliases = BTreeSet::from_iter(
+            own.iter()
+                .map(|it| it.str(""))
+                .chain(shared.iter().copied())
+                .filter(|it| !it.is_empty()),
+        );
+        let native = json!({
+            "name": names::resource(service.project, network),
+            "aliases": (!aliases.is_empty()).then_some(aliases),
+            "internal": network.is("internal").then_some(true),
+        });
+        let native = service.report.copy(&placed(native, attachment.position));
+        let Some(native) = native else { return };
+        service.native.push("private_network", native);
+    }
+    if !service.native.has("network")
+        && !matches!(service.extension.str("network"), "host" | "none")
+    {
+        for mut item in service.rest.take_list("ports") {
+            port(service, &mut item);
+            service.rest.push("ports", item);
+        }
+    }
+}
+
+/// The other names by which Docker resolves the service and its sidecars.
+fn aliases<'a>(service: &Service<'a>) -> BTreeSet<&'a str> {
+    let (project, mut all) = (service.project, BTreeSet::new());
+    for (name, other) in project.root.entries("services") {
+        if names::main(project, name) == service.name {
+            all.extend([name, other.str("container_name"), other.str("hostname")]);
+        }
+        let links = other
+            .list("links")
+            .iter()
+            .filter_map(|it| it.str("").split_once(':'));
+        all.extend(links.filter(|it| it.0 == service.name).map(|it| it.1));
+    }
+    let id = names::service(project, service.name);
+    let is_label = |it: &str| (1..64).contains(&it.len()) && !it.contains("{{");
+    all.retain(|it| it.split('.').all(is_label) && id.rsplit('/').next() != Some(it));
+    all
+}
+
+fn port(service: &mut Service<'_>, rest: &mut Node) {
+    let item = rest.clone();
+    rest.map().retain(|key, _| key.starts_with("x-"));
+    let (protocol, target) = (item.str("protocol"), item.value("target"));
+    let (range, address) = (
+        short::range(item.str("published")),
+        item.str("host_ip").parse::<IpAddr>().ok(),
+    );
+    if range.is_some() != item.has("published") || address.is_some() != item.has("host_ip") {
+        return service.refuse(
+            &item,
+            "ports",
+            "`published` must be a port or a range, and `host_ip` an IP address",
+        );
+    }
+    if protocol == "sctp" {
+        return service.refuse(
+            &item,
+            "ports",
+            "SCTP cannot be published; use `network_mode: host`",
+        );
+    }
+    let address = address
+        .filter(|it| !it.is_unspecified())
+        .map(|it| it.to_string());
+    let fixed = range.as_ref().map(|it| *it.start()).filter(|it| *it != 0);
+    let number = fixed.map_or(target.clone(), |it| json!(it));
+    if range.is_some_and(|it| it.len() > 1) || fixed.is_none() && address.is_some() {
+        service.warn(
+            &item,
+            "ports",
+            &format!(
+                "all instances share the published port {number}; Shoal does not choose a free one"
+            ),
+        );
+    }
+    let mut native = json!({ "container": target, "protocol": (protocol == "udp").then_some(protocol), "publish_address": address });
+    let mut name = format!("{protocol}-{number}");
+    match (fixed, address) {
+        (None, None) => (native["host"], name) = (json!(0), format!("{name}-any")),
+        (Some(_), None) if item.str("mode") == "host" => native["host"] = number.clone(),
+        _ => native["publish"] = number.clone(),
+    }
+    if item.has("app_protocol") {
+        native["labels"] = json!({ "app_protocol": item.str("app_protocol") });
+    }
+    let (native, ports) = (
+        placed(native, item.position),
+        service.native.make("ports").map(),
+    );
+    let name = item
+        .get("name")
+        .map(|it| it.str("").to_owned())
+        .filter(|it| !ports.contains_key(it))
+        .unwrap_or(name);
+    if ports.entry(name).or_insert(native.clone()).to_value() != native.to_value() {
+        service.warn(
+            &item,
+            "ports",
+            &format!("ignored; port {number}/{protocol} can be published once, on one address"),
+        );
+    }
+}
