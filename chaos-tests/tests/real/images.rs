@@ -87,3 +87,62 @@ fn no_task_writes_to_its_keeper(cluster: &Cluster) {
         assert!(flags.contains(StatVfsMountFlags::RDONLY), "{line}");
     }
 }
+
+/// Writes `app:latest` as `docker save` does. The image has only a shell, and the variable `VERSION`.
+fn save(directory: &Path, version: &str) -> String {
+    fs::create_dir(directory).unwrap();
+    let shell = |line| {
+        Command::new("sh")
+            .args(["-c", line])
+            .current_dir(directory)
+            .output()
+            .unwrap()
+            .stdout
+    };
+    let layer = add(
+        directory,
+        &shell("tar -chf - -C / bin/sh bin/sleep $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-)"),
+    );
+    let config = json!({
+        "os": "linux",
+        "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+        "config": { "Env": [format!("VERSION={version}")], "Cmd": ["/bin/sleep", "1000"] },
+        "rootfs": { "diff_ids": [layer["digest"]] },
+    });
+    let config = add(directory, config.to_string().as_bytes());
+    let manifest = json!([{ "Config": config["digest"], "RepoTags": ["app:latest"], "Layers": [layer["digest"]] }]);
+    fs::write(directory.join("manifest.json"), manifest.to_string()).unwrap();
+    shell("tar -cf app.tar *");
+    directory.join("app.tar").display().to_string()
+}
+
+#[test]
+fn a_loaded_image_reaches_every_agent_and_a_reloaded_tag_is_an_update() {
+    if !rustix::process::getuid().is_root() {
+        return shoal_testkit::skip("images need root");
+    }
+    // Two agents store the image at once, and the third when it needs it.
+    let cluster = Cluster::start(1, 3);
+    let file = cluster.scratch("app.toml").display().to_string();
+    fs::write(
+        &file,
+        "service.app = { image = 'app', instances = 'all', update.watch = '0s' }",
+    )
+    .unwrap();
+    let versions = || {
+        ["app:0", "app:1", "app:2"]
+            .map(|it| cluster.run(&["exec", it, "--", "/bin/sh", "-c", "printf $VERSION"]))
+    };
+    for version in ["1", "2"] {
+        cluster.run(&["image", "load", &save(&cluster.scratch(version), version)]);
+        cluster.run(&["apply", "--wait", &file]);
+        assert_eq!(versions(), [version; 3]);
+    }
+    assert!(cluster.run(&["apply", &file]).contains("unchanged"));
+    assert!(!cluster.output(&["image", "remove", "app"]).status.success());
+    cluster.run(&["rollback", "--wait", "app"]);
+    assert_eq!(versions(), ["1"; 3]);
+    cluster.run(&["stop", "--wait", "app"]);
+    assert_eq!(cluster.run(&["image", "remove", "app"]).lines().count(), 2);
+    cluster.end();
+}

@@ -73,6 +73,16 @@ conditions! {
         "A healthy service cannot place a new instance.";
     ORPHANS_RUNNING = "orphans_running", "service", Some(PROBLEM_ALERT),
         "After a restore, tasks of a service run that no service manages.";
+    IMAGE_UNAVAILABLE = "image_unavailable", "image", Some(PROBLEM_ALERT),
+        "No connected agent stores a loaded image.";
+    INGRESS_CERTIFICATE_FAILING = "ingress_certificate_failing", "certificate", Some(PROBLEM_ALERT),
+        "The certificate of a host name cannot be issued, renewed or read from its secret.";
+    INGRESS_CERTIFICATE_EXPIRING = "ingress_certificate_expiring", "certificate", Some(PROBLEM_ALERT),
+        "The certificate of a host name has less than a sixth of its lifetime and less than 30 days left.";
+    INGRESS_WITHOUT_AGENTS = "ingress_without_agents", "port", Some(PROBLEM_ALERT),
+        "The ingress is enabled, but no agent runs it.";
+    PRIVATE_NETWORK_FAILING = "private_network_failing", "network", Some(PROBLEM_ALERT),
+        "An agent cannot join the private networks or reach a peer, or their address range is exhausted.";
     VOLUME_MOVE_STALLED = "volume_move_stalled", "volume", Some(PROBLEM_ALERT),
         "A move or a restore of volumes is failing, or waits for an agent.";
     SNAPSHOT_FAILING = "snapshot_failing", "volume", Some(PROBLEM_ALERT),

@@ -146,6 +146,28 @@ catalogue! {
         "Scheduled backups of this master, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
         "Unix time of this master's latest successful scheduled backup.";
+    INGRESS_REQUESTS = Kind::Counter, "shoal_ingress_requests_total", ["code"],
+        "Responses of this node's ingress, by class of status code: 1xx to 5xx.";
+    INGRESS_ERRORS = Kind::Counter, "shoal_ingress_errors_total", ["reason"],
+        "Requests and connections that this node's ingress could not serve, by reason: no_route, no_instance, backend, timeout, bad_request, handshake or overload.";
+    INGRESS_RETRIES = Kind::Counter, "shoal_ingress_retries_total", [],
+        "Failed attempts to forward a request, after which the ingress tried again.";
+    INGRESS_OPEN = Kind::Gauge, "shoal_ingress_open_connections", [],
+        "Open client connections to this node's ingress.";
+    IMAGE_DELIVERIES = Kind::Counter, "shoal_image_deliveries_total", ["result"],
+        "Deliveries of loaded images to agents that this master directed, by result (ok or failed).";
+    INGRESS_CERTIFICATES = Kind::Gauge, "shoal_ingress_certificates", ["state"],
+        "Host names with TLS on the ingress, by the state of their certificate: valid, pending, failing or expiring. Only the leader counts them.";
+    INGRESS_ISSUANCES = Kind::Counter, "shoal_ingress_issuances_total", ["issuer", "result"],
+        "Attempts of this master to obtain a certificate for the ingress, by issuer (acme, private) and result (issued, failed).";
+    PROXY_FLOWS = Kind::Gauge, "shoal_proxy_udp_flows", [],
+        "Clients of the published UDP ports of this node's agent.";
+    PROXY_DATAGRAMS = Kind::Counter, "shoal_proxy_datagrams_total", ["result"],
+        "Datagrams through published UDP ports, by result: forwarded or dropped.";
+    DATAPLANE_FAILURES = Kind::Counter, "shoal_dataplane_failures_total", [],
+        "Times that this node's data plane process crashed, hung or could not start.";
+    NETWORK_ADDRESSES_USED = Kind::Gauge, "shoal_private_network_used_ratio", ["pool"],
+        "The used share of the fullest address range of private networks, by pool: agents or services.";
     VOLUME_COPIES = Kind::Counter, "shoal_volume_copies_total", ["kind", "result"],
         "Copies of volumes that this master directed, by kind (transfer, snapshot or import) and result (ok or failed).";
     VOLUME_FROZEN = Kind::Gauge, "shoal_volume_snapshot_frozen_seconds", [],

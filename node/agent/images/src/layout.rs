@@ -171,7 +171,35 @@ impl Layout {
         }
     }
 
-    fn of_oci(
+    /// The tagged names of its images.
+    ///
+    /// # Errors
+    /// It is not an archive of images.
+    pub fn names(&self) -> Result<Vec<ImageName>, String> {
+        let names: Vec<String> =
+            match (
+                self.document::<Vec<Saved>>("manifest.json")?,
+                self.document::<Document>("index.json")?,
+            ) {
+                (Some(all), _) => all
+                    .into_iter()
+                    .filter_map(|it| it.repo_tags)
+                    .flatten()
+                    .collect(),
+                (None, Some(index)) => match index.parts()? {
+                    Parts::List(list) => list.into_iter().filter_map(tagged_name).collect(),
+                    Parts::Image(..) => Vec::new(),
+                },
+                (None, None) => return Err(
+                    "it has neither an index.json nor a manifest.json; write it with `docker save`"
+                        .to_owned(),
+                ),
+            };
+        names.iter().map(|name| ImageName::parse(name)).collect()
+    }
+
+    /// The image with this manifest or index.
+    pub fn of_oci(
         &self,
         mut document: Document,
         name: &ImageName,
@@ -246,7 +274,16 @@ impl Layout {
     }
 }
 
-fn blob_name(digest: &Digest) -> String {
+/// The name in an entry of an OCI index, unless it is only a tag.
+fn tagged_name(entry: Descriptor) -> Option<String> {
+    let mut annotations = entry.annotations?;
+    let name = annotations.remove("io.containerd.image.name");
+    name.or(annotations.remove("org.opencontainers.image.ref.name"))
+        .filter(|it| it.contains(':'))
+}
+
+/// The path of a blob in an OCI layout.
+pub fn blob_name(digest: &Digest) -> String {
     format!("blobs/sha256/{}", digest.hexadecimal())
 }
 
@@ -284,7 +321,7 @@ pub fn check(bytes: &[u8], wanted: &Digest) -> Result<(), String> {
 }
 
 /// Where the files of an archive begin, and how long they are. Some of Docker's link layers to others that are alike.
-fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
+pub fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
     let packed =
         || io::Error::other("it is not a tar archive; decompress it first if it is compressed");
     let (mut parts, mut links) = (BTreeMap::new(), Vec::new());

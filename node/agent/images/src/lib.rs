@@ -3,6 +3,7 @@
 //! ```text
 //! images/known/…      what is known of an image, by the digest of its name
 //! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
+//! images/loaded/…     the blobs of the images from `shoal image load`
 //! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
 //! images/roots/…      one folder for each task: its layers, and what it changed
 //! images/mounts/…     mount points for the tasks of all images
@@ -24,6 +25,7 @@ mod health;
 mod layers;
 mod layout;
 pub mod limits;
+mod loaded;
 mod merged;
 mod pax;
 mod pull;

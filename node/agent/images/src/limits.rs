@@ -52,3 +52,8 @@ pub const ARCHIVE_FILES: usize = 100_000;
 
 // Cleanup treats anything older than the longest pull as abandoned.
 const _: () = assert!(SPARE_ROOT_FOR.as_secs() < PULL_TIME.as_secs());
+
+/// How long an unused blob of a loaded image is kept, because its image may not be recorded yet.
+pub const LOADED_BLOB_GRACE: Duration = Duration::from_secs(3600);
+/// Image names in one archive for `shoal image load`. More: refused.
+pub const LOADED_NAMES: usize = 100;

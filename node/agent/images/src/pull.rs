@@ -39,6 +39,10 @@ impl Images {
         allowance: &Allowance,
     ) -> Result<Pulled<'a>, String> {
         tracing::info!(image = %name, "pulling an image");
+        if let Some(id) = name.loaded_id() {
+            let (layout, draft) = self.await_loaded(name, id, allowance)?;
+            return self.build_from(&layout, &draft, name, first, allowance);
+        }
         let mut why = Vec::new();
         let mut note = |place: String, found: Result<Option<Pulled<'a>>, String>| {
             match found {
@@ -92,21 +96,31 @@ impl Images {
             let Some(draft) = layout.draft(name, naming).map_err(failed)? else {
                 continue;
             };
-            let bring = |layer: &Part, plain: &Digest, tree: Tree| {
-                let part = layout
-                    .part(&layer.name)
-                    .map_err(|error| error.to_string())?;
-                let part = part.ok_or_else(|| format!("{} is missing", layer.name))?;
-                let packed = layer.known.as_ref().map(|(digest, size)| (digest, *size));
-                unpack(part, Expected { packed, plain }, tree, allowance)
-                    .map_err(|error| error.to_string())
-            };
-            let source = Source { name, place: "" };
             return self
-                .build(source, &draft, first, allowance, bring)
+                .build_from(&layout, &draft, name, first, allowance)
                 .map(Some);
         }
         Ok(None)
+    }
+
+    fn build_from(
+        &self,
+        layout: &Layout,
+        draft: &Draft<Part>,
+        name: &ImageName,
+        first: Option<u32>,
+        allowance: &Allowance,
+    ) -> Result<Pulled<'_>, String> {
+        let bring = |layer: &Part, plain: &Digest, tree: Tree| {
+            let part = layout
+                .part(&layer.name)
+                .map_err(|error| error.to_string())?;
+            let part = part.ok_or_else(|| format!("{} is missing", layer.name))?;
+            let packed = layer.known.as_ref().map(|(digest, size)| (digest, *size));
+            unpack(part, Expected { packed, plain }, tree, allowance)
+                .map_err(|error| error.to_string())
+        };
+        self.build(Source { name, place: "" }, draft, first, allowance, bring)
     }
 
     fn ask_registry(

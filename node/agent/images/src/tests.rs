@@ -1,6 +1,7 @@
 //! Images as strangers make them, from folders, archives, and a registry that is played here.
 
 mod layering;
+mod loaded;
 mod registries;
 
 use std::collections::BTreeMap;

@@ -121,6 +121,16 @@ pub enum Order {
     Export(Source, Duration),
     /// The body is a tar archive that replaces the contents of the volume.
     Import(OwnedVolume),
+    /// The body is an archive of images. The result lists the name, the id and the size of each.
+    LoadImages,
+    /// Lists the blobs that the agent lacks of the loaded image with this id.
+    MissingBlobs(String),
+    /// The response is the blob with this digest.
+    GetBlob(String),
+    /// The body is the blob with this digest.
+    PutBlob(String),
+    /// The body is a JSON list of the ids of the loaded images to keep. The result is the number of blobs left.
+    RetainImages,
 }
 
 /// One line of a response. An empty line is a heartbeat.

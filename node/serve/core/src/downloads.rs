@@ -46,8 +46,10 @@ pub async fn request(
     (version, instances): (Timestamp, u32),
 ) -> Result<(), DownloadError> {
     for download in downloads {
+        let _requested;
         let (uri, body) = match download {
             Download::Image(image, secret) => {
+                _requested = api.image_requests.add(agent, &image.name);
                 let query = secret
                     .as_ref()
                     .map(|name| format!("?secret={}", encode(name)));

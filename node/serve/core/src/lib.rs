@@ -20,6 +20,7 @@ pub mod facts;
 pub mod followers;
 pub mod forward;
 pub mod identity;
+pub mod images;
 pub mod lanes;
 pub mod lease;
 pub mod limits;

@@ -77,6 +77,8 @@ pub struct Api {
     pub cluster: OnceLock<Cluster>,
     /// The ways to agents.
     pub tunnels: Tunnels,
+    /// The images that agents wait for before they have a task.
+    pub image_requests: crate::images::Requests,
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
     /// The placers of the lane tasks that were submitted to this node.
@@ -92,6 +94,13 @@ pub struct Api {
 }
 
 impl Api {
+    /// The key that encrypts secrets. Only a master with TLS or of a development cluster has one.
+    pub fn secrets_key(&self) -> Option<&ClusterKey> {
+        self.dev_secrets_key
+            .get()
+            .or_else(|| self.trust.get()?.cluster_key())
+    }
+
     /// The URL scheme that the HTTP ports of all nodes accept. During a migration to TLS, that is `http`.
     pub fn scheme(&self) -> &'static str {
         match self.trust.get() {
@@ -129,6 +138,7 @@ impl Api {
             ends: streams::Ends::default(),
             cluster: OnceLock::new(),
             tunnels,
+            image_requests: crate::images::Requests::default(),
             routes: Arc::default(),
             placers: Placers::default(),
             chaos: OnceLock::new(),

@@ -17,6 +17,6 @@ pub use healthcheck::{HealthTiming, ImageHealth};
 pub use keep::{Known, Unneeded, unneeded};
 pub use layer::{Mark, mark};
 pub use manifest::{Config, Descriptor, Document, Naming, Parts, of_name, of_platform};
-pub use name::{DOCKER_HUB, Digest, ImageName, Version, is_docker_hub};
+pub use name::{DOCKER_HUB, Digest, ImageName, LOADED_HOST, Version, is_docker_hub};
 pub use process::Process;
 pub use user::{Owner, find_home, find_user};

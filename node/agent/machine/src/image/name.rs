@@ -11,6 +11,9 @@ const TAG_CHARACTERS: usize = 128;
 /// The host of Docker Hub's registry.
 pub const DOCKER_HUB: &str = "registry-1.docker.io";
 
+/// The registry in the references of loaded images. An agent never connects to it.
+pub const LOADED_HOST: &str = "shoal.internal";
+
 /// Whether a host is one of the names of Docker Hub.
 pub fn is_docker_hub(host: &str) -> bool {
     matches!(host, "docker.io" | "index.docker.io" | DOCKER_HUB)
@@ -142,6 +145,14 @@ impl ImageName {
             repository: repository.to_owned(),
             version: digest.map_or_else(|| Version::Tag(tag.to_owned()), Version::Digest),
         })
+    }
+
+    /// The id of the image, if this is the reference of one that `shoal image load` stored.
+    pub fn loaded_id(&self) -> Option<&Digest> {
+        match &self.version {
+            Version::Digest(id) if self.host.as_deref() == Some(LOADED_HOST) => Some(id),
+            Version::Digest(_) | Version::Tag(_) => None,
+        }
     }
 
     /// Whether the name has no registry, or names Docker Hub.

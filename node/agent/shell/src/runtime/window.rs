@@ -219,6 +219,11 @@ impl Window {
             .map_err(|error| error.to_string())?
     }
 
+    /// The agent's image store.
+    pub fn images(&self) -> &shoal_images::Images {
+        &self.around.images
+    }
+
     /// Removes all images that no task uses, except those with these names and those in the site plan.
     ///
     /// # Errors

@@ -115,11 +115,11 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
         },
         Column {
             heading: "OLD",
-            cell: |row| shown(&row["old"]),
+            cell: |row| cell(row, "old"),
         },
         Column {
             heading: "NEW",
-            cell: |row| shown(&row["new"]),
+            cell: |row| cell(row, "new"),
         },
     ];
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
@@ -219,6 +219,15 @@ fn compare(service: &str, field: &str, old: &Value, new: &Value, rows: &mut Vec<
     if old == new {
         return;
     }
+    let has_files = |list: &Value| {
+        list.as_array()
+            .into_iter()
+            .flatten()
+            .any(|it| it.get("file").or(it.get("files")).is_some())
+    };
+    if has_files(old) || has_files(new) {
+        return compare(service, field, &by_path(old), &by_path(new), rows);
+    }
     let (Value::Object(a), Value::Object(b)) = (old, new) else {
         rows.push(json!({ "service": service, "field": field, "old": old, "new": new }));
         return;
@@ -238,6 +247,23 @@ fn compare(service: &str, field: &str, old: &Value, new: &Value, rows: &mut Vec<
         };
         let (old, new) = (a.get(key).unwrap_or(&empty), b.get(key).unwrap_or(&empty));
         compare(service, &field, old, new, rows);
+    }
+}
+
+/// A list of volumes as an object, so that each of their files gets its own row.
+fn by_path(volumes: &Value) -> Value {
+    let all = volumes.as_array().into_iter().flatten();
+    all.map(|it| (text_at(it, "/path"), it.clone())).collect()
+}
+
+/// The cell of one side. The content of a volume's file is too long for a table.
+fn cell(row: &Value, side: &str) -> String {
+    let field = text_at(row, "/field");
+    let is_file = field.contains("volumes.")
+        && matches!(field.rsplit('.').next(), Some("content" | "base64"));
+    match row[side].as_str().filter(|_| is_file) {
+        Some(text) => format!("({} characters)", text.chars().count()),
+        None => shown(&row[side]),
     }
 }
 

@@ -6,6 +6,7 @@ mod cluster;
 mod deployments;
 mod edge;
 mod events;
+mod images;
 mod jobs;
 mod kv;
 mod members;
@@ -35,6 +36,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
         ("overview", overview::operations()),
         ("services", services::operations()),
         ("deployments", deployments::operations()),
+        ("images", images::operations()),
         ("volumes", volumes::operations()),
         ("jobs", jobs::operations()),
         ("tasks", tasks::operations()),

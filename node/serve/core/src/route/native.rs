@@ -191,9 +191,9 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "site-rollouts/{name}/remove"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Remove, id);
     }
     |it| Endpoint::Ours(Ours::Images(it)) => {
-        GET    "images" VIEW   READ           Method Writes Node All "images" => ImageRoute::List;
-        PUT    "images" DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Load;
-        DELETE "images" DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Remove;
+        GET  "images"        VIEW   READ           Method Writes Node All "images" => ImageRoute::List;
+        PUT  "images/load"   DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Load;
+        POST "images/remove" DEPLOY some(RunTasks) Method Writes Node All "images" => ImageRoute::Remove;
     }
     |it| Endpoint::Ours(Ours::Volumes(it)) => {
         GET    "volumes/transfers"            VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::Transfers;

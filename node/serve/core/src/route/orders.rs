@@ -151,3 +151,14 @@ pub enum VolumeRoute {
     /// Fill a volume from a tar archive.
     Import,
 }
+
+/// A request about loaded images.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageRoute {
+    /// List them.
+    List,
+    /// Store an archive.
+    Load,
+    /// Remove one.
+    Remove,
+}

@@ -1,4 +1,4 @@
-//! The master's side of volume copies: it sends orders to agents, and relays the streams between them.
+//! The master's side of copies of volumes and images: it sends orders to agents, and relays the streams between them.
 //!
 //! Nothing here retries. Dropping a future cancels its order, and a later pass resumes.
 
@@ -140,9 +140,54 @@ impl Copier {
         outcome(to, self.ask(to, receive, difference).await?, progress).await
     }
 
+    /// Copies the blobs that an agent lacks of a loaded image, from the first source that has them.
+    pub async fn deliver_image(
+        &self,
+        id: &str,
+        sources: &[AgentId],
+        to: AgentId,
+    ) -> Result<(), CopyError> {
+        // The first round may bring only the manifest, which lists the other blobs.
+        for _ in 0..2 {
+            for blob in self
+                .run::<Vec<String>>(to, Order::MissingBlobs(id.to_owned()))
+                .await?
+            {
+                let mut copied = Err(Failure::Unavailable
+                    .error("no connected agent has the image")
+                    .into());
+                for from in sources.iter().filter(|it| **it != to) {
+                    copied = self.copy_blob(&blob, *from, to).await;
+                    if copied.is_ok() {
+                        break;
+                    }
+                }
+                copied?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_blob(&self, blob: &str, from: AgentId, to: AgentId) -> Result<u64, CopyError> {
+        let contents = self
+            .ask(from, Order::GetBlob(blob.to_owned()), Empty::<Bytes>::new())
+            .await?;
+        self.send(to, Order::PutBlob(blob.to_owned()), contents.into_body())
+            .await
+    }
+
+    /// Executes an order that has a body, and returns its result.
+    pub async fn send<T: DeserializeOwned>(
+        &self,
+        agent: AgentId,
+        order: Order,
+        body: impl RequestBody,
+    ) -> Result<T, CopyError> {
+        outcome(agent, self.ask(agent, order, body).await?, drop).await
+    }
+
     async fn run<T: DeserializeOwned>(&self, agent: AgentId, order: Order) -> Result<T, CopyError> {
-        let response = self.ask(agent, order, Empty::<Bytes>::new()).await?;
-        outcome(agent, response, drop).await
+        self.send(agent, order, Empty::<Bytes>::new()).await
     }
 
     async fn ask(
@@ -165,7 +210,7 @@ impl Copier {
         match response.status() {
             StatusCode::OK => Ok(response),
             StatusCode::NOT_FOUND => {
-                let why = format!("agent {agent} is too old to copy volumes; upgrade it");
+                let why = format!("agent {agent} is too old to copy volumes or images; upgrade it");
                 Err(Failure::Invalid.error(why).into())
             }
             _ => outcome::<()>(agent, response, drop)

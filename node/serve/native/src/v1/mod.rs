@@ -164,9 +164,8 @@ impl Call<'_> {
             Ours::TaskFile(task) => self.task_file(&task).await,
             Ours::Usage => self.usage(None).await,
             Ours::TaskUsage(task) => self.usage(Some(&task)).await,
-            Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => {
-                unreachable!("answered above")
-            }
+            // Answered above.
+            Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => unreachable!(),
             Ours::Resolve => self.resolve_name().await,
             Ours::Names => self.list_names().await,
             Ours::Timeline(task) => self.timeline(&task).await,

@@ -165,7 +165,12 @@ impl Call<'_> {
             let error = "cannot create the run";
             Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
         };
-        let run: NewRun = self.json()?;
+        let mut run: NewRun = self.json()?;
+        if let Some(image) = &mut run.image {
+            let (state, prefix) = (self.view().await?.state, self.caller.prefix());
+            super::images::records::visible(&state, prefix)
+                .resolve(prefix.map_or(&run.name, |it| it.stem()), image);
+        }
         let secrets = secrets(&run.secrets).map_err(bad)?;
         let demands = demands(&run).map_err(bad)?;
         let mut spec = spec(run).map_err(bad)?;

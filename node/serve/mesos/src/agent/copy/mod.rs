@@ -1,10 +1,11 @@
-//! Executes a master's orders to copy volumes. The master has authorized the caller.
+//! Executes a master's orders to copy volumes and loaded images. The master has authorized the caller.
 //!
 //! Each order runs on a blocking thread. Its response starts early and carries heartbeats, so that the other end can
 //! tell slow work from a lost agent.
 
 mod users;
 
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,6 +15,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
+use shoal_agent::image::Digest;
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::trash::Source;
 use shoal_chaos::freeze::Freezer;
@@ -54,11 +56,15 @@ pub(super) async fn answer(
     };
     let format = match order {
         Order::Describe(_) | Order::Send { .. } => Format::Frames,
-        Order::Export(..) => Format::Tar,
+        Order::Export(..) | Order::GetBlob(_) => Format::Tar,
         Order::Receive(..)
         | Order::Install(..)
         | Order::List
         | Order::Delete(_)
+        | Order::LoadImages
+        | Order::MissingBlobs(_)
+        | Order::PutBlob(_)
+        | Order::RetainImages
         | Order::Import(_) => Format::Reports,
     };
     let (window, freezer) = (window.clone(), Arc::clone(freezer));
@@ -73,7 +79,7 @@ pub(super) async fn answer(
             .err()
             .map(CopyError::from);
         if let Some(error) = &error {
-            tracing::warn!(%error, "cannot copy a volume");
+            tracing::warn!(%error, "cannot copy a volume or an image");
             let _disconnected = match format {
                 Format::Frames => copy::fail(&mut out, error),
                 Format::Reports => report(&mut out, &Report::<()>::Ended(Err(error.clone()))),
@@ -108,7 +114,20 @@ fn execute(
 ) -> io::Result<()> {
     let (trash, copies) = (&window.trash, &window.trash.copies);
     let view = || view(&Handle::current(), window.clone());
+    let (images, digest) = (window.images(), |text: &str| {
+        Digest::parse(text).map_err(io::Error::other)
+    });
     match order {
+        Order::LoadImages => done(out, images.load(body)?),
+        Order::MissingBlobs(id) => done(out, images.missing_blobs(&digest(&id)?)),
+        Order::GetBlob(blob) => {
+            io::copy(&mut File::open(images.blob(&digest(&blob)?))?, out).map(drop)
+        }
+        Order::PutBlob(blob) => done(out, images.put_blob(body, Some(&digest(&blob)?))?.1),
+        Order::RetainImages => done(
+            out,
+            images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,
+        ),
         Order::Describe(target) => copies.describe(&trash.target(target)?, out),
         Order::Send {
             source,

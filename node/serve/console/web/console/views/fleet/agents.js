@@ -5,6 +5,7 @@ import { useResource } from "../../lib/live.js";
 import { href, useQuery } from "../../lib/router.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
 import { AgentTable } from "./agent-table.js";
+import { LoadedImages } from "./images.js";
 import { FleetMap } from "./map.js";
 
 /** The map of a large cluster is too big to load after every event. */
@@ -23,6 +24,7 @@ export function Agents() {
         sites.length > 0 ? html`<${FleetMap} sites=${sites} />` : none
       )}<//>
       ${map.data?.sites.length !== 0 && html`<${AgentTable} filters=${{ site, status }} />`}
+      <${LoadedImages} />
     <//>
   `;
 }
