@@ -71,6 +71,7 @@ async fn listen(
 ) {
     let (mut site_routes, mut status) = (settings.site_routes.clone(), settings.ports.1.clone());
     let mut ingress = settings.ingress.dataplane.1.clone();
+    let mut ingress_config = settings.ingress.dataplane.0.subscribe();
     let mut awaited_until = None;
     loop {
         let all = merge(
@@ -83,12 +84,20 @@ async fn listen(
             .contains(&settings.info.node.into());
         settings.is_listed.send_replace(is_listed);
         let config = Config::of(&settings.info, &settings.addresses, &all);
-        let mut failures = port_failures(
-            &config,
-            status.borrow_and_update().as_ref(),
-            &mut awaited_until,
-        );
+        let reported = status.borrow_and_update().clone();
+        let lacks_ingress = ingress.borrow().is_none();
+        let wants_ingress =
+            (ingress_config.borrow_and_update().as_ref()).is_some_and(|it| it.encoded_len() > 0);
+        let unserved = config
+            .routes
+            .iter()
+            .filter(|_| reported.is_none())
+            .map(|it| (it.service.as_str(), it.port));
+        let unserved = unserved
+            .chain((wants_ingress && lacks_ingress).then_some((crate::ingress::SERVICE, 0)));
+        let mut failures = overdue(&Vec::from_iter(unserved), &mut awaited_until);
         let deadline = awaited_until.filter(|_| failures.is_empty());
+        failures.extend(reported.unwrap_or_default().failures);
         failures.extend(crate::ingress::failures(
             ingress.borrow_and_update().as_ref(),
         ));
@@ -113,26 +122,27 @@ async fn listen(
             Ok(()) = site_routes.changed() => {}
             Ok(()) = status.changed() => {}
             Ok(()) = ingress.changed() => {}
+            Ok(()) = ingress_config.changed() => {}
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     }
 }
 
-/// The failures that the data plane reports, or all ports once it has been absent for too long.
-fn port_failures(
-    config: &Config,
-    status: Option<&Status>,
-    awaited_until: &mut Option<Instant>,
-) -> Vec<Failure> {
-    if status.is_some() || config.routes.is_empty() {
-        *awaited_until = None;
-        return status.map(|it| it.failures.clone()).unwrap_or_default();
-    }
+/// The failures of the services and ports that wait for a data plane process, once it has been absent for too long.
+fn overdue(unserved: &[(&str, u32)], awaited_until: &mut Option<Instant>) -> Vec<Failure> {
     let now = Instant::now();
-    let is_late = *awaited_until.get_or_insert(now + limits::PROXY_ABSENT) <= now;
-    let error = "the data plane process is not running; see the agent's log";
-    let routes = config.routes.iter().filter(|_| is_late);
-    routes.map(|it| it.failure(error.to_owned())).collect()
+    let until = awaited_until.unwrap_or(now + limits::PROXY_ABSENT);
+    *awaited_until = (!unserved.is_empty()).then_some(until);
+    let failure = |(service, port): &(&str, u32)| Failure {
+        service: (*service).to_owned(),
+        port: *port,
+        error: "the data plane process is not running; see the agent's log".to_owned(),
+    };
+    unserved
+        .iter()
+        .filter(|_| until <= now)
+        .map(failure)
+        .collect()
 }
 
 /// The site's routes come first. A service that has moved to the site may still be in the saved routes of masters.
@@ -173,22 +183,14 @@ async fn save(file: PathBuf, mut routes: watch::Receiver<Routes>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::Route;
 
     #[test]
     fn all_ports_fail_when_the_data_plane_stays_absent() {
-        let config = Config {
-            routes: vec![Route::default()],
-            addresses: Vec::new(),
-        };
         let mut until = None;
-        assert_eq!(port_failures(&config, None, &mut until), []);
+        assert_eq!(overdue(&[("/web", 80)], &mut until), []);
         until = until.map(|it| it - limits::PROXY_ABSENT);
-        assert_eq!(port_failures(&config, None, &mut until).len(), 1);
-        assert_eq!(
-            port_failures(&config, Some(&Status::default()), &mut until),
-            []
-        );
+        assert_eq!(overdue(&[("/web", 80)], &mut until).len(), 1);
+        assert_eq!(overdue(&[], &mut until), []);
         assert_eq!(until, None);
     }
 }

@@ -28,6 +28,7 @@ pub async fn serve(
     masters: Handle,
     security: mpsc::Sender<Connection>,
     routes: mpsc::Sender<Connection>,
+    ingress: mpsc::Sender<Connection>,
 ) {
     let here = Handle::current();
     while let Some(connection) = accepted.recv().await {
@@ -36,12 +37,12 @@ pub async fn serve(
             Purpose::Raft | Purpose::Forward => &masters,
             Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
             Purpose::Routes => {
-                // These routes list the instances of the whole cluster, which an agent of a site must not learn.
-                let certificate = connection.peer.certificate.as_ref();
-                if certificate.is_none_or(|info| info.identity.site.is_none()) {
-                    // The connection closes if the receiver is behind. The agent retries.
-                    drop(routes.try_send(connection));
-                }
+                // The connection closes if the receiver is behind. The agent retries.
+                drop(routes.try_send(connection));
+                continue;
+            }
+            Purpose::Ingress => {
+                drop(ingress.try_send(connection));
                 continue;
             }
             Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
@@ -60,7 +61,11 @@ pub async fn serve(
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 // A founded quorum has no promises to make.
                 Purpose::Bootstrap => {}
-                Purpose::Enroll | Purpose::Trust | Purpose::Secrets | Purpose::Routes => {
+                Purpose::Enroll
+                | Purpose::Trust
+                | Purpose::Secrets
+                | Purpose::Routes
+                | Purpose::Ingress => {
                     unreachable!("passed on above")
                 }
             }

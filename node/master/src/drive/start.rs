@@ -53,6 +53,8 @@ pub struct MasterParts<'a> {
     pub security: mpsc::Sender<Connection>,
     /// Receives the connections of agents that follow the routes of published ports.
     pub routes: mpsc::Sender<Connection>,
+    /// Receives the connections of agents that follow the settings of the ingress.
+    pub ingress: mpsc::Sender<Connection>,
 }
 
 /// A running master.
@@ -131,6 +133,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         masters,
         parts.security,
         parts.routes,
+        parts.ingress,
     );
     tokio::spawn(serving);
     tokio::spawn(inbound::links(events, mailbox.clone()));

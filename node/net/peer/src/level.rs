@@ -33,7 +33,8 @@ impl SharedLevel {
             | Purpose::Enroll
             | Purpose::Trust
             | Purpose::Secrets
-            | Purpose::Routes => Protocol::FIRST,
+            | Purpose::Routes
+            | Purpose::Ingress => Protocol::FIRST,
         }
     }
 }

@@ -31,7 +31,9 @@ fn rule(purpose: Purpose) -> (Dialer, Proof) {
         Purpose::Raft | Purpose::Forward | Purpose::Bootstrap => {
             (Dialer::Master, Proof::Certificate)
         }
-        Purpose::Session | Purpose::Tunnel | Purpose::Routes => (Dialer::Agent, Proof::Certificate),
+        Purpose::Session | Purpose::Tunnel | Purpose::Routes | Purpose::Ingress => {
+            (Dialer::Agent, Proof::Certificate)
+        }
         Purpose::Secrets => (Dialer::Agent, Proof::CertificateAlways),
         Purpose::Trust => (Dialer::Any, Proof::KnownKey),
         Purpose::Enroll => (Dialer::Any, Proof::JoinToken),
@@ -68,7 +70,10 @@ mod tests {
         };
         assert_eq!(open(0), "enroll trust");
         assert_eq!(open(1), "raft forward bootstrap enroll trust");
-        assert_eq!(open(2), "session tunnel enroll trust secrets routes");
+        assert_eq!(
+            open(2),
+            "session tunnel enroll trust secrets routes ingress"
+        );
         for purpose in Purpose::ALL {
             let (both, agent) = (NodeRoles::from_bits(3), NodeRoles::from_bits(2));
             assert!(!allows(purpose, both, agent), "{purpose}");

@@ -119,8 +119,11 @@ impl Transport {
         let tcp: &TcpStream = shared.socket.tcp();
         let unread = u32::try_from(REMOTE_SILENCE.as_millis()).unwrap_or(u32::MAX);
         rustix::net::sockopt::set_tcp_user_timeout(tcp, unread)?;
-        // These have heartbeats of their own.
-        if matches!(purpose, Purpose::Session | Purpose::Trust) {
+        // These have heartbeats of their own, or carry nothing urgent.
+        if matches!(
+            purpose,
+            Purpose::Session | Purpose::Trust | Purpose::Ingress
+        ) {
             rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;
         }
         Ok(())

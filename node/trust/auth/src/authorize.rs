@@ -99,9 +99,9 @@ impl Policy {
         }
         match action {
             Action::Observe | Action::Read | Action::Call => Ok(()),
-            Action::Connect(Purpose::Session | Purpose::Tunnel | Purpose::Routes) => {
-                self.ask(List::RegisterAgents, None, Object::Everything)
-            }
+            Action::Connect(
+                Purpose::Session | Purpose::Tunnel | Purpose::Routes | Purpose::Ingress,
+            ) => self.ask(List::RegisterAgents, None, Object::Everything),
             Action::Connect(Purpose::Raft | Purpose::Forward | Purpose::Bootstrap) => Ok(()),
             // These are authenticated by a certificate or a join token.
             Action::Connect(Purpose::Enroll | Purpose::Trust | Purpose::Secrets) => Ok(()),

@@ -23,11 +23,13 @@ pub enum Purpose {
     Secrets,
     /// An agent follows the routes of published ports.
     Routes,
+    /// An agent follows the settings and certificates of the ingress.
+    Ingress,
 }
 
 impl Purpose {
     /// All of them.
-    pub const ALL: [Purpose; 9] = [
+    pub const ALL: [Purpose; 10] = [
         Purpose::Raft,
         Purpose::Forward,
         Purpose::Session,
@@ -37,6 +39,7 @@ impl Purpose {
         Purpose::Trust,
         Purpose::Secrets,
         Purpose::Routes,
+        Purpose::Ingress,
     ];
 
     /// The number in a handshake.
@@ -51,6 +54,7 @@ impl Purpose {
             Purpose::Trust => 7,
             Purpose::Secrets => 8,
             Purpose::Routes => 9,
+            Purpose::Ingress => 10,
         }
     }
 
@@ -66,6 +70,7 @@ impl Purpose {
             Purpose::Trust => "trust",
             Purpose::Secrets => "secrets",
             Purpose::Routes => "routes",
+            Purpose::Ingress => "ingress",
         }
     }
 

@@ -1,1 +1,22 @@
 //! Certificates of the ingress, from ACME, a secret or a private CA.
+//!
+//! An [`inventory`] lists the host names that need one. The leader's [`issuer`] stores them as [`records`], and every
+//! master's [`delivery`] sends them to the agents that run the ingress.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+mod acme;
+pub mod delivery;
+pub mod inventory;
+pub mod issuer;
+pub mod limits;
+mod master;
+pub mod pem;
+pub mod private_ca;
+pub mod records;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+pub use master::Master;

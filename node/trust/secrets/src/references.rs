@@ -1,5 +1,6 @@
 //! Finds what refers to a secret, so that a deletion does not break it by accident.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use shoal_api::job::JobName;
@@ -41,6 +42,9 @@ pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
         let containers = spec.containers().iter().flat_map(|one| &one.demands);
         let mut demands = spec.demands.iter().chain(containers);
         demands.any(|demand| matches!(demand, Demand::Secrets(all) if all.iter().any(is_it)))
+            || tls_secrets(spec)
+                .values()
+                .any(|it| it.parse().as_ref() == Ok(name))
     };
     let mut found = Vec::new();
     for (id, row) in state.services.services() {
@@ -69,4 +73,17 @@ pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
         found.extend(tasks.map(|task| Reference::Task(task.key.task.clone())));
     }
     found
+}
+
+/// The secrets that hold the certificates of a service, by the name of the port.
+pub fn tls_secrets(spec: &ServiceSpec) -> BTreeMap<String, String> {
+    // Searching is much faster than parsing.
+    if !std::str::from_utf8(&spec.definition).is_ok_and(|text| text.contains("\"tls_secret\"")) {
+        return BTreeMap::new();
+    }
+    let service = shoal_workload::model::Service::stored(&spec.definition).unwrap_or_default();
+    let secrets = service.tls_secrets();
+    secrets
+        .map(|(port, name)| (port.to_owned(), name.to_owned()))
+        .collect()
 }

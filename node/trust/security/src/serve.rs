@@ -52,6 +52,7 @@ async fn answer(master: Master, feed: Feed, connection: Connection) {
         | Purpose::Session
         | Purpose::Bootstrap
         | Purpose::Routes
+        | Purpose::Ingress
         | Purpose::Tunnel => {}
     }
 }

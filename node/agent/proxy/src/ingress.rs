@@ -1,0 +1,163 @@
+//! The ingress of one agent: follows its setup, stores it, and passes it to the data plane with the routes.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use prost::Message;
+use shoal_api::HostPort;
+use shoal_auth::purpose::Purpose;
+use shoal_ingress::config::{Config, Status};
+use shoal_peer::Identity;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::follow::Pause;
+use crate::limits::ROUTES_REDIAL_MAX;
+use crate::protocol::{Failure, Routes};
+use crate::setup::Setup;
+
+/// The last setup, in the agent's directory. It holds private keys.
+const FILE: &str = "ingress";
+/// Replaces the service id in the failures of the ingress.
+pub const SERVICE: &str = "ingress";
+
+/// What the ingress needs from its node.
+#[derive(Debug)]
+pub struct Channels {
+    /// The peer addresses of the masters, also for an agent whose gossip does not include them.
+    pub masters: watch::Receiver<Vec<HostPort>>,
+    /// The configuration and the status in the data plane.
+    pub dataplane: (
+        watch::Sender<Option<Config>>,
+        watch::Receiver<Option<Status>>,
+    ),
+}
+
+impl Channels {
+    pub(crate) async fn run(
+        &self,
+        me: &Identity,
+        directory: &Path,
+        addresses: &[IpAddr],
+        mut site: watch::Receiver<Routes>,
+        mut cluster: watch::Receiver<Routes>,
+    ) {
+        let file = directory.join(FILE);
+        let (received, mut setup) = watch::channel(load(&file));
+        let (want, mut wanted) = watch::channel(false);
+        let configure = async {
+            loop {
+                let routes = crate::http::merge(
+                    &site.borrow_and_update().http,
+                    &cluster.borrow_and_update().http,
+                );
+                let config = setup.borrow_and_update().config(addresses, &routes);
+                // A confined agent gets no routes from masters, so it cannot know whether the ingress is enabled.
+                want.send_replace(
+                    config.is_some()
+                        || cluster.borrow().ingress_enabled
+                        || !site.borrow().http.is_empty(),
+                );
+                self.dataplane
+                    .0
+                    .send_if_modified(|sent| sent.replace(config.unwrap_or_default()) != *sent);
+                tokio::select! {
+                    _ = setup.changed() => {}
+                    Ok(()) = site.changed() => {}
+                    Ok(()) = cluster.changed() => {}
+                }
+            }
+        };
+        let follow_while_wanted = async {
+            while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+                tokio::select! {
+                    () = follow(me, self.masters.clone(), &received) => return,
+                    _ = wanted.wait_for(|is_wanted| !is_wanted) => {}
+                }
+            }
+        };
+        tokio::join!(
+            configure,
+            follow_while_wanted,
+            save(file, received.subscribe())
+        );
+    }
+}
+
+/// The problems of the ingress, as they are reported to masters.
+pub(crate) fn failures(status: Option<&Status>) -> impl Iterator<Item = Failure> {
+    status
+        .into_iter()
+        .flat_map(|it| &it.problems)
+        .map(|problem| Failure {
+            service: SERVICE.to_owned(),
+            port: problem.port,
+            error: problem.error.clone(),
+        })
+}
+
+async fn follow(
+    me: &Identity,
+    mut masters: watch::Receiver<Vec<HostPort>>,
+    setup: &watch::Sender<Setup>,
+) {
+    let (mut pause, mut failures) = (Pause::default(), 0);
+    while let Ok(all) = (masters.wait_for(|all| !all.is_empty()).await).map(|all| all.clone()) {
+        let (master, began) = (&all[failures % all.len()], Instant::now());
+        tokio::select! {
+            Err(error) = receive(me, master, setup) => {
+                tracing::debug!(%master, error, "the settings of the ingress are not being updated");
+            }
+            true = async { masters.wait_for(|all| !all.contains(master)).await.is_ok() } => {}
+        }
+        failures += 1;
+        pause.wait(began).await;
+    }
+}
+
+async fn receive(
+    me: &Identity,
+    master: &HostPort,
+    setup: &watch::Sender<Setup>,
+) -> Result<Infallible, String> {
+    let dialled = shoal_peer::dial(me, master, Purpose::Ingress).await;
+    let mut connection = dialled.map_err(|error| error.to_string())?;
+    loop {
+        let new = connection
+            .receive()
+            .await
+            .map_err(|error| error.to_string())?;
+        setup.send_if_modified(|held| std::mem::replace(held, new) != *held);
+    }
+}
+
+fn load(file: &Path) -> Setup {
+    let setup =
+        std::fs::read(file).and_then(|bytes| Setup::decode(&bytes[..]).map_err(io::Error::other));
+    setup.unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(file = %file.display(), %error, "cannot read the saved certificates; waiting for a master");
+        }
+        Setup::default()
+    })
+}
+
+/// The next change may be months away, so a failed write is repeated.
+async fn save(file: PathBuf, mut setup: watch::Receiver<Setup>) {
+    let mut is_failing = false;
+    while is_failing || setup.changed().await.is_ok() {
+        let (path, bytes) = (file.clone(), setup.borrow_and_update().encode_to_vec());
+        let written =
+            tokio::task::spawn_blocking(move || shoal_disk::atomic_write_private(&path, &bytes));
+        let result = written.await.unwrap_or_else(|error| Err(error.into()));
+        if let (Err(error), false) = (&result, is_failing) {
+            tracing::warn!(file = %file.display(), %error, "cannot save the certificates of the ingress; retrying");
+        }
+        is_failing = result.is_err();
+        if is_failing {
+            sleep(ROUTES_REDIAL_MAX).await;
+        }
+    }
+}

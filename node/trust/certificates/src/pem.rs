@@ -1,0 +1,69 @@
+//! Reads certificate chains and private keys in PEM.
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::ParsedCertificate;
+use rustls::sign::CertifiedKey;
+
+use crate::limits::{CHAIN_BYTES, EXPIRING};
+
+/// When a certificate is valid, in seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Validity {
+    /// The first second.
+    #[prost(int64, tag = "1")]
+    pub start: i64,
+    /// The last second.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+
+impl Validity {
+    pub(crate) fn lifetime(self) -> i64 {
+        self.end - self.start
+    }
+
+    /// Whether it should have been replaced by now.
+    pub fn is_expiring(self, now: i64) -> bool {
+        self.end - now < (self.lifetime() / 6).min(EXPIRING.as_secs().cast_signed())
+    }
+}
+
+/// The certificates in a text. Other sections are skipped.
+///
+/// # Errors
+/// It has none, a malformed one, or too many bytes.
+pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    if text.len() > CHAIN_BYTES {
+        return Err(format!("has more than {CHAIN_BYTES} bytes"));
+    }
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let all = all.ok().filter(|all| !all.is_empty());
+    all.ok_or_else(|| "contains no certificate in PEM format".to_owned())
+}
+
+/// Checks that a server can present a chain with a key for a host. An error quotes neither.
+pub(crate) fn check(host: &str, chain: &str, key: &str) -> Result<Validity, String> {
+    const MALFORMED: &str = "has a certificate that is not valid X.509 version 3";
+    let chain = certificates(chain)?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+    let key = key.map_err(|_| "contains no unencrypted private key in PEM format")?;
+    let key = shoal_auth::tls::provider()
+        .key_provider
+        .load_private_key(key);
+    let key = key.map_err(
+        |_| "has an unsupported private key; use ECDSA P-256 or RSA with 2048 to 4096 bits",
+    )?;
+    let leaf = ParsedCertificate::try_from(&chain[0]).map_err(|_| MALFORMED)?;
+    let matches = CertifiedKey::new(chain.clone(), key).keys_match();
+    matches.map_err(|_| "has a private key that does not match its first certificate")?;
+    let covers = |name: ServerName<'_>| rustls::client::verify_server_name(&leaf, &name).is_ok();
+    if !ServerName::try_from(host).is_ok_and(covers) {
+        return Err(format!("has no subject alternative name for {host}"));
+    }
+    let (_, parsed) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| MALFORMED)?;
+    Ok(Validity {
+        start: parsed.validity().not_before.timestamp(),
+        end: parsed.validity().not_after.timestamp(),
+    })
+}

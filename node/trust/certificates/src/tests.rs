@@ -1,0 +1,249 @@
+//! Issuance, renewal and delivery on a record store without a master.
+
+use std::time::{Duration, SystemTime};
+
+use http::{HeaderMap, StatusCode};
+use serde_json::{Value, json};
+use shoal_api::{ServiceId, ServiceSpec};
+use shoal_client::secrets::SecretValue;
+use shoal_ledger::records::{Records, Transaction};
+use shoal_pki::ClusterKey;
+use shoal_proxy::setup::{Acme, Settings};
+
+use crate::delivery::Audience;
+use crate::inventory::{Host, Inventory, Source};
+use crate::records::HostRecord;
+
+const NOW: i64 = 1_800_000_000;
+const DAY: i64 = 86_400;
+const DIRECTORY: &str = "https://ca.test/dir";
+
+struct Cluster {
+    key: ClusterKey,
+    records: Records,
+    settings: Settings,
+    services: Vec<(ServiceId, ServiceSpec)>,
+}
+
+impl Cluster {
+    /// One service with TLS for each site and port.
+    fn new(ports: &[(Option<&str>, Value)]) -> Cluster {
+        let services = ports.iter().enumerate().map(|(number, (site, port))| {
+            let mut service = json!({ "command": "true", "site": site, "ports": { "http": port } });
+            service["ports"]["http"]["tls"] = true.into();
+            shoal_workload::compile::service(
+                &format!("s{number}"),
+                &serde_json::from_value(service).unwrap(),
+            )
+            .unwrap()
+        });
+        let mut cluster = Cluster {
+            key: ClusterKey::generate(),
+            records: Records::default(),
+            settings: Settings::default(),
+            services: services.collect(),
+        };
+        assert_eq!(cluster.maintain(NOW), 0, "the first round creates the CA");
+        assert!(cluster.maintain(NOW) > 0);
+        cluster
+    }
+
+    fn inventory(&self) -> Inventory {
+        let services = self.services.iter().map(|(id, spec)| (id, spec));
+        Inventory::new(
+            self.settings.clone(),
+            services,
+            &self.records,
+            Some(&self.key),
+        )
+    }
+
+    fn first(&self) -> Host {
+        self.inventory().hosts.remove(0)
+    }
+
+    fn write<T>(&mut self, change: impl FnOnce(&Cluster, &mut Transaction) -> T) -> T {
+        let mut writes = Transaction::new(&self.records);
+        let result = change(self, &mut writes);
+        let stored = prost::Message::encode_to_vec(&writes);
+        assert!(!String::from_utf8_lossy(&stored).contains("PRIVATE KEY"));
+        assert!(self.records.apply(writes));
+        result
+    }
+
+    /// Returns the number of issued certificates.
+    fn maintain(&mut self, now: i64) -> usize {
+        let results = self.write(|it, writes| {
+            crate::issuer::maintain(&it.inventory(), &it.records, writes, &it.key, now)
+        });
+        assert!(!results.contains(&"failed"));
+        results.len()
+    }
+
+    fn set_secret(&mut self, text: &str) -> Host {
+        let (name, value) = ("shop/tls".parse().unwrap(), SecretValue::new(text.into()));
+        let now = shoal_pki::certificate::from_seconds(NOW);
+        self.write(|it, writes| {
+            shoal_secrets::store::set(&it.records, writes, &it.key, &name, &value, now).unwrap()
+        });
+        self.first()
+    }
+}
+
+fn named(name: &str) -> Value {
+    json!({ "hostnames": [name] })
+}
+
+#[test]
+fn the_private_ca_issues_once_for_a_host_and_renews() {
+    let mut cluster = Cluster::new(&[(None, named("A.test")), (None, named("a.test/api"))]);
+    let first = cluster.first();
+    assert_eq!(cluster.inventory().hosts.len(), 1);
+    assert_eq!(
+        [NOW, NOW + 340 * DAY].map(|now| first.state(now)),
+        ["valid", "expiring"]
+    );
+    assert_eq!(cluster.maintain(NOW + 240 * DAY), 0);
+    assert_eq!(cluster.maintain(NOW + 245 * DAY), 1);
+    assert_ne!(
+        cluster.first().served.unwrap().0.key_pem,
+        first.served.unwrap().0.key_pem
+    );
+    assert_eq!(cluster.maintain(NOW), 1, "the clock was corrected");
+    cluster.services.clear();
+    cluster.maintain(NOW);
+    assert_eq!(cluster.records.list::<HostRecord>().count(), 0);
+}
+
+#[test]
+fn an_agent_gets_only_the_keys_of_the_services_that_it_routes_to() {
+    let cluster = Cluster::new(&[
+        (None, named("hq")),
+        (Some("a"), named("a")),
+        (Some("b"), named("b")),
+    ]);
+    for (site, is_confined, expected) in [
+        (None, false, "hq"),
+        (Some("a"), true, "a"),
+        (Some("b"), false, "b hq"),
+        (Some("c"), true, ""),
+    ] {
+        let setup = Audience {
+            site: site.map(Into::into),
+            is_confined,
+        }
+        .setup(&cluster.inventory());
+        let hosts: Vec<_> = setup
+            .config
+            .certificates
+            .into_iter()
+            .flat_map(|it| it.hosts)
+            .collect();
+        assert_eq!(hosts.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_secret_is_followed_and_a_bad_version_is_skipped() {
+    let port = json!({ "hostnames": ["a.shop.test/api"], "tls_secret": "shop/tls" });
+    let mut cluster = Cluster::new(&[(None, named("a.shop.test")), (None, port)]);
+    assert_eq!(
+        cluster.first().error.unwrap(),
+        "secret /shop/tls does not exist"
+    );
+    let [wildcard, exact, foreign] = ["*.shop.test", "a.shop.test", "b.test"].map(|name| {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        [made.cert.pem(), made.signing_key.serialize_pem()]
+    });
+    for text in [wildcard.concat(), exact.concat()] {
+        let host = cluster.set_secret(&text);
+        assert_eq!(
+            (host.state(NOW), host.served.unwrap().0.chain_pem),
+            ("valid", text)
+        );
+    }
+    for (text, why) in [
+        (exact[0].clone(), "no unencrypted private key"),
+        (exact[1].clone(), "no certificate"),
+        (exact[0].clone() + &foreign[1], "does not match"),
+        (
+            foreign.concat(),
+            "version 6 of secret /shop/tls has no subject alternative name",
+        ),
+    ] {
+        let host = cluster.set_secret(&text);
+        assert!(host.error.unwrap().contains(why), "{why}");
+        assert_eq!(host.served.unwrap().0.chain_pem, exact.concat());
+    }
+}
+
+#[test]
+fn an_acme_certificate_is_ordered_once_and_outlives_its_service() {
+    let mut cluster = Cluster::new(&[(None, named("example.org")), (None, named("pos.internal"))]);
+    cluster.settings.acme = Some(Acme {
+        directory: DIRECTORY.to_owned(),
+        ..Acme::default()
+    });
+    assert_eq!(cluster.inventory().hosts[1].source, Source::Private);
+    assert_eq!(cluster.first().state(NOW), "pending");
+    let mut record = cluster.first().record;
+    assert!(record.needs_order(DIRECTORY, NOW));
+    let mut issued = record.issued.clone().unwrap();
+    issued.directory = Some(DIRECTORY.to_owned());
+    record.succeed(issued.clone(), NOW);
+    assert_eq!(
+        [240, 245].map(|days| record.needs_order(DIRECTORY, NOW + days * DAY)),
+        [false, true]
+    );
+    let wrong = NOW + 1000 * DAY;
+    record.succeed(issued, wrong);
+    assert!(
+        !record.needs_order(DIRECTORY, wrong + DAY),
+        "a wrong clock orders in a loop"
+    );
+    assert!(
+        record.needs_order(DIRECTORY, NOW + 245 * DAY),
+        "a wrong clock prevents the renewal"
+    );
+    cluster.write(|_, writes| writes.put("example.org", &record));
+    assert_eq!(cluster.first().state(NOW), "valid");
+    cluster.services.clear();
+    for (days, kept) in [(300, 1), (400, 0)] {
+        cluster.maintain(NOW + days * DAY);
+        assert_eq!(cluster.records.list::<HostRecord>().count(), kept);
+    }
+}
+
+#[test]
+fn failures_back_off_and_a_rate_limit_outlasts_a_requested_renewal() {
+    let mut record = HostRecord::default();
+    let minutes = [(); 40].map(|()| {
+        record.fail("refused", None, NOW);
+        (record.paused_until(NOW).unwrap() - NOW) / 60
+    });
+    assert_eq!(
+        (&minutes[..5], minutes[39]),
+        (&[1, 4, 16, 64, 256][..], 720)
+    );
+    for (status, header, expected) in [
+        (429, "86400", Some(DAY)),
+        (503, "Fri, 02 Jan 1970 00:00:00 GMT", Some(DAY)),
+        (429, "soon", Some(3600)),
+        (429, "18446744073709551615", Some(8 * DAY)),
+        (200, "3", None),
+    ] {
+        let headers = HeaderMap::from_iter([(http::header::RETRY_AFTER, header.parse().unwrap())]);
+        let pause: Option<Duration> = crate::transport::pause(
+            StatusCode::from_u16(status).unwrap(),
+            &headers,
+            SystemTime::UNIX_EPOCH,
+        );
+        record.fail("limited", pause, NOW);
+        record.request_renewal();
+        assert_eq!(
+            record.paused_until(NOW).map(|it| it - NOW),
+            expected,
+            "{header}"
+        );
+    }
+}
