@@ -36,7 +36,7 @@ pub enum TeamCommand {
     },
 }
 
-fn quota(text: &str) -> Result<u64, String> {
+pub(crate) fn quota(text: &str) -> Result<u64, String> {
     if text == "unlimited" {
         return Ok(0);
     }

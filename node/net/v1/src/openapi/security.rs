@@ -4,14 +4,41 @@ use shoal_auth::audit::query::Report;
 use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 
 use super::Operation;
+use crate::ingress::{Ingress, IngressChange, IngressRenewal};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, Enforce, NodeEntry, NodeList};
 use crate::teams::{Team, TeamChange, TeamList};
 use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
 
 pub(super) fn operations() -> Vec<Operation> {
-    let all = [tokens(), secrets(), certificates(), vec![audit()]];
+    let all = [
+        tokens(),
+        secrets(),
+        certificates(),
+        ingress(),
+        vec![audit()],
+    ];
     all.into_iter().flatten().collect()
+}
+
+fn ingress() -> Vec<Operation> {
+    vec![
+        Operation::get(
+            "ingress",
+            "Get the settings and certificates of the ingress",
+        )
+        .returns::<Ingress>(),
+        Operation::post(
+            "ingress/enable",
+            "Enable the ingress, or change its settings",
+        )
+        .takes::<IngressChange>()
+        .returns::<Ingress>(),
+        Operation::post("ingress/disable", "Disable the ingress").returns::<Ingress>(),
+        Operation::post("ingress/renew", "Replace certificates of the ingress")
+            .takes::<IngressRenewal>()
+            .returns::<Ingress>(),
+    ]
 }
 
 fn tokens() -> Vec<Operation> {

@@ -17,6 +17,21 @@ pub enum SecurityRoute {
     Audit,
     /// The scheduled backups of this master.
     Backups,
+    /// The ingress and its certificates.
+    Ingress(IngressRoute),
+}
+
+/// The routes below `ingress`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IngressRoute {
+    /// Its settings and certificates.
+    Show,
+    /// Enables it, or changes its settings.
+    Enable,
+    /// Disables it.
+    Disable,
+    /// Replaces certificates.
+    Renew,
 }
 
 /// The routes below `cluster`.

@@ -3,6 +3,7 @@
 mod audit;
 mod backups;
 mod cluster;
+mod ingress;
 mod join_tokens;
 mod secrets;
 mod teams;
@@ -28,6 +29,7 @@ impl Call<'_> {
             SecurityRoute::Tokens(route) => self.tokens(route).await,
             SecurityRoute::Teams(route) => self.teams(route).await,
             SecurityRoute::Secrets(route) => self.secrets(route).await,
+            SecurityRoute::Ingress(route) => self.ingress(route).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,
         }

@@ -1,0 +1,196 @@
+//! `shoal ingress`: enables the built-in HTTP router, and shows its certificates.
+
+use clap::{Args, Subcommand};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_v1::ingress::{Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH};
+use shoal_workload::model::{Duration, Size};
+
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, calendar, table};
+use crate::response::{read, to_json};
+
+/// `shoal ingress`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum IngressCommand {
+    /// Enable the ingress, or change the settings that you name.
+    Enable(Box<EnableFlags>),
+    /// Stop the ingress. Its settings and certificates stay.
+    Disable,
+    /// Show the settings, and the certificate of each host name.
+    Status,
+    /// Print the certificate of the private CA.
+    Ca,
+    /// Replace certificates now, with new keys.
+    Renew {
+        /// Their host names.
+        #[arg(required_unless_present = "new_ca")]
+        hostnames: Vec<String>,
+        /// Replace the private CA. All clients must install the new one.
+        #[arg(long)]
+        new_ca: bool,
+    },
+}
+
+/// `shoal ingress enable`.
+#[derive(Clone, Debug, Args)]
+pub struct EnableFlags {
+    /// The HTTP port, or 0 for none. At first 80.
+    #[arg(long, value_name = "PORT")]
+    http_port: Option<u16>,
+    /// The HTTPS port, or 0 for none. At first 443.
+    #[arg(long, value_name = "PORT")]
+    https_port: Option<u16>,
+    /// Select agents, as in 'edge == true'; '' for all.
+    #[arg(long, value_name = "COMPARISON")]
+    on: Option<Vec<String>>,
+    /// `letsencrypt`, a directory's URL, or `off`. Accepts the CA's terms.
+    #[arg(long, value_name = "SERVER")]
+    acme: Option<String>,
+    /// The contact of the ACME account.
+    #[arg(long, value_name = "ADDRESS")]
+    acme_email: Option<String>,
+    /// The CA of a private ACME server.
+    #[arg(long, value_name = "FILE", value_parser = content)]
+    acme_ca: Option<String>,
+    /// The largest request body, or `unlimited`.
+    #[arg(long, value_name = "SIZE", value_parser = crate::teams::quota)]
+    max_body: Option<u64>,
+    /// How long an instance may take to respond.
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    response_timeout: Option<u64>,
+    /// Keep the forwarding headers of these clients.
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    trusted_proxies: Option<Vec<String>>,
+}
+
+fn content(path: &str) -> std::io::Result<String> {
+    std::fs::read_to_string(path)
+}
+
+fn milliseconds(text: &str) -> Result<u64, serde_json::Error> {
+    serde_json::from_value(text.into()).map(|Duration(milliseconds)| milliseconds)
+}
+
+impl From<EnableFlags> for IngressChange {
+    fn from(flags: EnableFlags) -> IngressChange {
+        let list = |all: Vec<String>| all.into_iter().filter(|it| !it.is_empty()).collect();
+        IngressChange {
+            http_port: flags.http_port,
+            https_port: flags.https_port,
+            on: flags.on.map(list),
+            acme: flags.acme,
+            acme_email: flags.acme_email,
+            acme_ca: flags.acme_ca,
+            max_body_bytes: flags.max_body,
+            response_timeout_ms: flags.response_timeout,
+            trusted_proxies: flags.trusted_proxies.map(list),
+        }
+    }
+}
+
+const COLUMNS: [ColumnOf<IngressCertificate>; 5] = [
+    ColumnOf::new("HOST", |row| row.hostname.clone()),
+    ColumnOf::new("SERVICE", |row| row.service.clone()),
+    ColumnOf::new("SOURCE", |row| row.source.clone()),
+    ColumnOf::new("STATE", |row| row.state.clone()),
+    ColumnOf::new("EXPIRES", |row| calendar(row.expires)),
+];
+
+/// Runs `shoal ingress`.
+///
+/// # Errors
+/// The API refuses, or there is no CA to print.
+pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Result<(), Failure> {
+    let post =
+        |verb: &str, body: Option<_>| client.send("POST", &format!("{PATH}/{verb}"), body.as_ref());
+    let document = match command.clone() {
+        IngressCommand::Enable(flags) => {
+            post("enable", Some(to_json(&IngressChange::from(*flags))))?
+        }
+        IngressCommand::Disable => post("disable", None)?,
+        IngressCommand::Renew {
+            hostnames,
+            new_ca: ca,
+        } => post("renew", Some(to_json(&IngressRenewal { hostnames, ca })))?,
+        IngressCommand::Status | IngressCommand::Ca => client.get(PATH)?,
+    };
+    let ingress: Ingress = read(&document)?;
+    let text = match command {
+        IngressCommand::Enable(_) | IngressCommand::Disable => settings(&ingress),
+        IngressCommand::Status => settings(&ingress) + &state(&ingress),
+        IngressCommand::Renew { .. } => {
+            "renewal requested; `shoal ingress status` shows the result\n".to_owned()
+        }
+        IngressCommand::Ca => ingress.ca.ok_or_else(|| {
+            let hint = "`shoal ingress enable` creates it, in a cluster with TLS or in `shoal dev`";
+            Failure::new(Exit::Failed, "the ingress has no private CA", hint)
+        })?,
+    };
+    confirm(form, &document, &text)
+}
+
+fn settings(ingress: &Ingress) -> String {
+    if !ingress.enabled {
+        return "the ingress is disabled\n".to_owned();
+    }
+    let ports = [("HTTP", ingress.http_port), ("HTTPS", ingress.https_port)];
+    let ports = ports.iter().filter(|(_, port)| *port != 0);
+    let ports: Vec<_> = ports
+        .map(|(name, port)| format!("{name} on port {port}"))
+        .collect();
+    let issuer = match (&ingress.acme, &ingress.ca) {
+        (Some(directory), _) => directory,
+        (None, Some(_)) => "the private CA; `shoal ingress ca` prints its certificate",
+        (None, None) => "none; HTTPS needs a cluster with TLS",
+    };
+    let list = |all: &[String]| (!all.is_empty()).then(|| all.join(", "));
+    let plain = |value: serde_json::Value| value.to_string().replace('"', "");
+    let size = |bytes| match bytes {
+        0 => "unlimited".to_owned(),
+        _ => plain(to_json(&Size(bytes as f64 / f64::from(1 << 20)))),
+    };
+    let lines = [
+        ("the ingress is enabled", list(&ports)),
+        ("agents", Some(ingress.agents.to_string())),
+        ("selected by", list(&ingress.on)),
+        ("issuer", Some(issuer.to_owned())),
+        ("largest body", ingress.max_body_bytes.map(size)),
+        (
+            "response timeout",
+            ingress
+                .response_timeout_ms
+                .map(|it| plain(to_json(&Duration(it)))),
+        ),
+        ("trusted proxies", list(&ingress.trusted_proxies)),
+    ];
+    let lines = lines
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name}: {}\n", value?)));
+    lines.collect()
+}
+
+fn state(ingress: &Ingress) -> String {
+    let of_agents = ingress
+        .failures
+        .iter()
+        .map(|it| format!("{}: {}\n", it.agent, it.error));
+    let of_hosts = ingress.certificates.iter().filter_map(|it| {
+        let retry = it
+            .retry
+            .map(|_| format!("; next attempt at {}", calendar(it.retry)));
+        Some(format!(
+            "{}: {}{}\n",
+            it.hostname,
+            it.error.as_ref()?,
+            retry.unwrap_or_default()
+        ))
+    });
+    let rows = (!ingress.certificates.is_empty()).then(|| table(&ingress.certificates, &COLUMNS));
+    let parts = [
+        rows.unwrap_or_default(),
+        of_agents.chain(of_hosts).collect(),
+    ];
+    let parts = parts.iter().filter(|part| !part.is_empty());
+    parts.flat_map(|part| ["\n", part]).collect()
+}

@@ -1,0 +1,297 @@
+//! `/shoal/v1/ingress`: enables and disables the ingress, and requests renewals.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::StatusCode;
+use shoal_certificates::inventory::{Host, Inventory, Source};
+use shoal_certificates::pem;
+use shoal_certificates::private_ca::PrivateCa;
+use shoal_certificates::records::HostRecord;
+use shoal_http::reply::Reply;
+use shoal_ledger::records::Transaction;
+use shoal_master::Refused;
+use shoal_proxy::protocol::Selector;
+use shoal_proxy::setup::{Acme, LEVEL, Settings};
+use shoal_serve_core::publishing;
+use shoal_serve_core::route::security::IngressRoute;
+use shoal_v1::ingress::{IngressChange, IngressRenewal};
+use shoal_workload::model::Constraint;
+
+use super::{Call, Outcome, problem, refusal};
+use crate::ingress::{describe, stored};
+use crate::limits::{INGRESS_RESPONSE_TIMEOUT_MS, INGRESS_SETTINGS_BYTES};
+
+impl Call<'_> {
+    pub(super) async fn ingress(&self, route: IngressRoute) -> Outcome {
+        match route {
+            IngressRoute::Show => {}
+            IngressRoute::Enable => self.enable_ingress(&self.json()?).await?,
+            IngressRoute::Renew => self.renew_certificates(&self.json()?).await?,
+            IngressRoute::Disable => {
+                let disabled = self.update_records(|records, writes| {
+                    if let Some(mut settings) = Settings::of(records) {
+                        settings.is_enabled = false;
+                        writes.put(Settings::NAME, &settings);
+                    }
+                    Ok(())
+                });
+                disabled.await?;
+            }
+        }
+        let (api, sight) = (Arc::clone(self.api), self.sight());
+        self.written(self.view().await?, move |view| {
+            describe(&api, &view.state, &sight)
+        })
+        .await
+    }
+
+    async fn enable_ingress(&self, change: &IngressChange) -> Result<(), Box<Reply>> {
+        let state = self.view().await?.state;
+        if state.level() < LEVEL {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        }
+        let has_key = self.api.secrets_key().is_some();
+        let enabled = self.update_records(|records, writes| {
+            let old = stored(records);
+            let new = changed(old.clone(), change.clone())
+                .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+            if new.acme.is_some() && !has_key {
+                self.trust()?;
+            }
+            publishing::check_ingress(self.api, &state, &new)
+                .map_err(|it| problem(StatusCode::CONFLICT, it.error, it.hint))?;
+            if records.get::<PrivateCa>(PrivateCa::NAME).is_none() {
+                self.create_private_ca(writes)?;
+            }
+            if old.acme != new.acme {
+                for (name, mut record) in records.list::<HostRecord>() {
+                    record.forget_attempts();
+                    writes.put(name, &record);
+                }
+            }
+            writes.put(Settings::NAME, &new);
+            Ok(())
+        });
+        enabled.await
+    }
+
+    /// Does nothing in a cluster without a key.
+    fn create_private_ca(&self, writes: &mut Transaction) -> Result<(), Box<Reply>> {
+        if let Some(key) = self.api.secrets_key() {
+            let ca = PrivateCa::create(key)
+                .map_err(|why| problem(StatusCode::INTERNAL_SERVER_ERROR, why, ""))?;
+            writes.put(PrivateCa::NAME, &ca);
+        }
+        Ok(())
+    }
+
+    async fn renew_certificates(&self, renewal: &IngressRenewal) -> Result<(), Box<Reply>> {
+        let Some(inventory) = Inventory::of(&self.view().await?.state, None) else {
+            return Err(problem(
+                StatusCode::CONFLICT,
+                "the ingress is disabled",
+                "run `shoal ingress enable`",
+            ));
+        };
+        if self.api.secrets_key().is_none() {
+            self.trust()?;
+        }
+        for name in &renewal.hostnames {
+            let is_issued = |it: &Host| {
+                it.name.eq_ignore_ascii_case(name) && !matches!(it.source, Source::Secret(_))
+            };
+            if !inventory.hosts.iter().any(is_issued) {
+                let error = format!("the ingress issues no certificate for '{name:.253}'");
+                let hint = "`shoal ingress status` lists the host names; `shoal secret set` replaces a `tls_secret`";
+                return Err(problem(StatusCode::NOT_FOUND, error, hint));
+            }
+        }
+        let requested = self.update_records(|records, writes| {
+            if renewal.ca {
+                self.create_private_ca(writes)?;
+            }
+            for (name, mut record) in records.list::<HostRecord>() {
+                let is_named = renewal
+                    .hostnames
+                    .iter()
+                    .any(|it| it.eq_ignore_ascii_case(name));
+                if is_named || (renewal.ca && record.is_private()) {
+                    record.request_renewal();
+                    writes.put(name, &record);
+                }
+            }
+            Ok(())
+        });
+        requested.await
+    }
+}
+
+/// The enabled settings after a change, or why they are invalid.
+fn changed(mut settings: Settings, change: IngressChange) -> Result<Settings, String> {
+    settings.is_enabled = true;
+    settings.acme = changed_acme(settings.acme, &change)?;
+    if let Some(on) = change.on {
+        settings.on = on.iter().map(|it| selector(it)).collect::<Result<_, _>>()?;
+    }
+    let setup = &mut settings.setup;
+    setup.http_port = change.http_port.map_or(setup.http_port, u32::from);
+    setup.https_port = change.https_port.map_or(setup.https_port, u32::from);
+    if setup.http_port == setup.https_port {
+        return Err(format!(
+            "the HTTP port and the HTTPS port cannot both be {}",
+            setup.http_port
+        ));
+    }
+    if setup.http_port == 0 && settings.acme.is_some() {
+        return Err("ACME needs an HTTP port for its challenges".to_owned());
+    }
+    if change
+        .response_timeout_ms
+        .is_some_and(|it| !(1..=INGRESS_RESPONSE_TIMEOUT_MS).contains(&it))
+    {
+        return Err("the response timeout must be between 1ms and 24h".to_owned());
+    }
+    let config = &mut setup.config;
+    config.max_body_bytes = change.max_body_bytes.or(config.max_body_bytes);
+    config.response_timeout_ms = change.response_timeout_ms.or(config.response_timeout_ms);
+    if let Some(proxies) = change.trusted_proxies {
+        let is_invalid =
+            |it: &&String| it.parse::<IpAddr>().is_err() && it.parse::<ipnet::IpNet>().is_err();
+        if let Some(text) = proxies.iter().find(is_invalid) {
+            return Err(format!(
+                "the trusted proxy '{text:.100}' is not an IP address or a range such as 10.0.0.0/24"
+            ));
+        }
+        config.trusted_proxies = proxies;
+    }
+    if prost::Message::encoded_len(&settings) > INGRESS_SETTINGS_BYTES {
+        return Err(format!(
+            "the settings of the ingress have more than {INGRESS_SETTINGS_BYTES} bytes"
+        ));
+    }
+    Ok(settings)
+}
+
+fn selector(text: &str) -> Result<Selector, String> {
+    let constraint = serde_json::from_value(text.into())
+        .ok()
+        .filter(Constraint::is_comparison);
+    let selector = constraint.map(|it| Selector { words: it.words() });
+    selector.ok_or_else(|| format!("'{text:.100}' is not a comparison with `==`, `!=`, `=~` or `!~`, such as 'edge == true'"))
+}
+
+fn changed_acme(old: Option<Acme>, change: &IngressChange) -> Result<Option<Acme>, String> {
+    let directory = match change
+        .acme
+        .as_deref()
+        .or(old.as_ref().map(|it| &*it.directory))
+    {
+        None | Some("off") if change.acme_email.is_none() && change.acme_ca.is_none() => {
+            return Ok(None);
+        }
+        None | Some("off") => {
+            return Err("an ACME email address or CA needs an ACME server".to_owned());
+        }
+        Some("letsencrypt") => "https://acme-v02.api.letsencrypt.org/directory",
+        Some("letsencrypt-staging") => "https://acme-staging-v02.api.letsencrypt.org/directory",
+        Some(url) => url,
+    };
+    let url = shoal_http::client::url(directory).ok();
+    let url = url.filter(|it| {
+        it.scheme() == "https"
+            && !it.authority().contains('@')
+            && it.as_str().parse::<http::Uri>().is_ok()
+    });
+    let why = "the ACME server must be `letsencrypt`, `letsencrypt-staging`, `off` or an https:// URL without a password";
+    let (directory, old) = (url.ok_or(why)?.to_string(), old.unwrap_or_default());
+    let email = change
+        .acme_email
+        .clone()
+        .or(old.email)
+        .filter(|it| !it.is_empty());
+    let is_address = |text: &str| {
+        text.split_once('@').is_some_and(|(user, host)| {
+            !user.is_empty() && shoal_proxy::exposure::is_hostname(host)
+        })
+    };
+    if let Some(text) = email.as_ref().filter(|it| !is_address(it)) {
+        return Err(format!("'{text:.100}' is not an email address"));
+    }
+    let ca = match change.acme_ca.as_deref() {
+        None => old.ca.filter(|_| old.directory == directory),
+        Some("") => None,
+        // The file may also hold a private key, which must not be stored.
+        Some(text) => {
+            let all = pem::certificates(text)
+                .map_err(|why| format!("the CA of the ACME server {why}"))?;
+            Some(
+                all.iter()
+                    .map(|it| shoal_pki::certificate::pem(it))
+                    .collect(),
+            )
+        }
+    };
+    Ok(Some(Acme {
+        directory,
+        email,
+        ca,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_ledger::records::Records;
+
+    use super::*;
+
+    fn after(changes: &[&str]) -> Result<Settings, String> {
+        let mut changes = changes
+            .iter()
+            .map(|it| serde_json::from_str(&format!("{{{it}}}")).unwrap());
+        changes.try_fold(stored(&Records::default()), changed)
+    }
+
+    #[test]
+    fn a_change_keeps_the_settings_that_it_does_not_name() {
+        let bare = after(&[""]).unwrap();
+        assert_eq!(
+            (Vec::from_iter(bare.setup.ports()), bare.acme),
+            (vec![80, 443], None)
+        );
+        let first = r#""acme": "https://ca.test/dir", "on": ["edge == true"], "http_port": 81, "max_body_bytes": 0"#;
+        assert_eq!(after(&[first, ""]).unwrap(), after(&[first]).unwrap());
+        let cleared = after(&[first, r#""acme": "off", "on": []"#]).unwrap();
+        assert_eq!(
+            (cleared.acme, cleared.on, cleared.setup.http_port),
+            (None, Vec::new(), 81)
+        );
+    }
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        for (change, why) in [
+            (r#""http_port": 443"#, "cannot both be 443"),
+            (r#""on": ["unique rack"]"#, "not a comparison"),
+            (r#""trusted_proxies": ["10.0.0.0/33"]"#, "not an IP address"),
+            (r#""response_timeout_ms": 0"#, "between"),
+            (r#""acme_email": "a@b.test""#, "needs an ACME server"),
+            (r#""acme": "http://ca.test""#, "https://"),
+            (r#""acme": "https://a:b@ca.test""#, "password"),
+            (
+                r#""acme": "https://ca.test", "http_port": 0"#,
+                "needs an HTTP port",
+            ),
+            (
+                r#""acme": "https://ca.test", "acme_email": "ops""#,
+                "not an email",
+            ),
+            (
+                r#""acme": "https://ca.test", "acme_ca": "x""#,
+                "no certificate",
+            ),
+        ] {
+            assert!(after(&[change]).unwrap_err().contains(why), "{change}");
+        }
+    }
+}
