@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet};
+use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet, TunnelPort};
 
 use crate::key::{Setting, Shape};
 
@@ -74,6 +74,32 @@ impl Setting for Subnet {
 
     fn texts(&self) -> Vec<String> {
         vec![self.to_string()]
+    }
+}
+
+/// The tunnel outlives the node. On the gossip port, it would keep the node from restarting.
+pub(crate) fn tunnel_port(configured: TunnelPort, gossip: u16) -> TunnelPort {
+    match configured.0 == gossip {
+        true => TunnelPort(0),
+        false => configured,
+    }
+}
+
+impl Setting for TunnelPort {
+    const SHAPE: Shape = Shape::Number;
+    const RANGE: &'static str = "a port from 0 to 65535";
+    const PLACEHOLDER: &'static str = "PORT";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let [text] = texts else {
+            return Err("expected one port".to_owned());
+        };
+        let port = text.parse().map(TunnelPort);
+        port.map_err(|_| format!("'{text}' is not a port number"))
+    }
+
+    fn texts(&self) -> Vec<String> {
+        vec![self.0.to_string()]
     }
 }
 

@@ -372,6 +372,10 @@ fn holding(settings: &Settings) -> Holding {
             subnet: settings.network_bridge_subnet,
             configs: settings.network_cni_config_dir.clone(),
             plugins: settings.network_cni_plugins_dir.clone(),
+            wireguard_port: crate::network::tunnel_port(
+                settings.wireguard_port,
+                settings.gossip.port(),
+            ),
         },
         images: match settings.image_providers {
             Providers::Docker => Some(Sources {

@@ -191,6 +191,8 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
         tls: flags.tls,
         chaos: true,
+        // The tunnel listens on all addresses, so the agents cannot share a port.
+        wireguard_port: shoal_agent_shell::settings::network::TunnelPort(0),
         libprocess: ip.is_loopback(),
         // A single node runs in the process of `shoal dev`. All others are its children.
         supervised: flags.masters > 1 || flags.agents > 1 || flags.sites > 0,

@@ -42,6 +42,8 @@ pub struct Bridge {
     last: u32,
 }
 
+/// The routes of the calling thread's namespace.
+pub const ROUTES_FILE: &str = "/proc/thread-self/net/route";
 /// Where the kernel shows devices.
 const DEVICES: &str = "/sys/class/net";
 /// Whoever holds it looks for room for a bridge. Nobody but root can open it, and so lock it.
@@ -64,7 +66,7 @@ impl Bridge {
         // Another agent of this machine may be looking for its own.
         rustix::fs::flock(&turn, FlockOperation::LockExclusive)
             .map_err(|error| format!("cannot lock {TURN}: {error}"))?;
-        let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
+        let routes = fs::read_to_string(ROUTES_FILE).unwrap_or_default();
         let taken = subnets(&routes);
         let mut parts = pool.parts(limits::BRIDGE_PREFIX);
         let free = parts.find(|part| !taken.iter().any(|route| route.overlaps(*part)));
@@ -173,8 +175,7 @@ impl Bridge {
 
     /// Whether it is there, and not one of somebody else.
     pub fn is_there(&self) -> bool {
-        let address = Path::new(DEVICES).join(&self.device).join("address");
-        fs::read_to_string(address).is_ok_and(|address| address.trim() == self.hardware)
+        attribute(&self.device, "address").is_some_and(|address| address == self.hardware)
     }
 
     /// Removes it with all that leads to it, as far as it is there.
@@ -234,7 +235,7 @@ impl Bridge {
         let port = format!("{device}-{place}");
         if is_device(&port) {
             // Somebody had this address who is about to be gone.
-            run("ip", &["link", "delete", &port], "")?;
+            let _gone = run("ip", &["link", "delete", &port], "");
         }
         let size = size_of(device).map_or_else(String::new, |size| format!("mtu {size} "));
         let orders = format!(
@@ -344,13 +345,22 @@ fn elements(ports: &[(PortMapping, Ipv4Addr)], transport: Transport) -> String {
 }
 
 fn is_device(name: &str) -> bool {
-    Path::new(DEVICES).join(name).exists()
+    Path::new("/proc/sys/net/ipv4/conf").join(name).exists()
+}
+
+/// Asks `ip` if sysfs shows another network namespace, as it does under `unshare --net`.
+fn attribute(device: &str, key: &str) -> Option<String> {
+    if let Ok(text) = fs::read_to_string(Path::new(DEVICES).join(device).join(key)) {
+        return Some(text.trim().to_owned());
+    }
+    let links = run("ip", &["-json", "link", "show", "dev", device], "").ok()?;
+    let links: serde_json::Value = serde_json::from_str(&links).ok()?;
+    Some(links[0].get(key)?.to_string().replace('"', ""))
 }
 
 /// The bytes of the largest packet of a device.
 fn size_of(device: &str) -> Option<u32> {
-    let size = fs::read_to_string(Path::new(DEVICES).join(device).join("mtu"));
-    size.ok()?.trim().parse().ok()
+    attribute(device, "mtu")?.parse().ok()
 }
 
 /// The columns of a route: its device, its destination and its mask. Source: `/proc/net/route`, whose numbers are in
@@ -366,7 +376,7 @@ fn route(line: &str) -> Option<(&str, u32, u32)> {
 }
 
 /// Where the routes of a machine lead that are not for everything. Some tunnels have that in halves.
-fn subnets(routes: &str) -> Vec<Subnet> {
+pub fn subnets(routes: &str) -> Vec<Subnet> {
     let routes = routes.lines().filter_map(route);
     let routes = routes.filter(|(_, _, mask)| mask.count_ones() >= 8);
     routes

@@ -1,4 +1,4 @@
-//! Deletes UDP flows from the kernel's connection tracking table, over netlink.
+//! Deletes flows from the kernel's connection tracking table, over netlink.
 //!
 //! *Source*: `linux/netlink.h` and `linux/netfilter/nfnetlink_conntrack.h`.
 
@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+use shoal_api::network::Transport;
 
 use crate::limits;
 
@@ -37,24 +38,26 @@ pub struct Tuple {
     pub destination: SocketAddrV4,
 }
 
-/// A tracked UDP flow. Without NAT, `reply` is `original` reversed.
+/// A tracked flow. Without NAT, `reply` is `original` reversed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
     pub original: Tuple,
     pub reply: Tuple,
 }
 
-/// Deletes the IPv4 UDP flows that match.
+/// Deletes the IPv4 TCP and UDP flows that match.
 ///
 /// # Errors
 /// The kernel lacks `nf_conntrack_netlink`, or the process lacks `CAP_NET_ADMIN`.
-pub fn delete_udp(mut matches: impl FnMut(Flow) -> bool) -> io::Result<()> {
+pub fn delete(mut matches: impl FnMut(Transport, Flow) -> bool) -> io::Result<()> {
     let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::NETFILTER));
     let socket = rustix::net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     set_socket_timeout(&socket, Timeout::Recv, Some(limits::TOOL_TIME))?;
     let mut keys = Vec::new();
     request(&socket, CT_GET, libc::NLM_F_DUMP, &[], |entry| {
-        if flow(entry).is_some_and(&mut matches) {
+        if let (Some(transport), Some(flow)) = (transport(entry), flow(entry))
+            && matches(transport, flow)
+        {
             keys.push(key(entry));
         }
     })?;
@@ -131,14 +134,20 @@ fn value(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
     attributes(bytes).find_map(|(kind, value, _)| (kind == wanted).then_some(value))
 }
 
-/// The flow of an entry, if its protocol is UDP.
+fn transport(entry: &[u8]) -> Option<Transport> {
+    let protocol = value(value(entry, CTA_TUPLE_ORIG)?, CTA_TUPLE_PROTO)?;
+    match i32::from(*value(protocol, CTA_PROTO_NUM)?.first()?) {
+        libc::IPPROTO_TCP => Some(Transport::Tcp),
+        libc::IPPROTO_UDP => Some(Transport::Udp),
+        _ => None,
+    }
+}
+
+/// The flow of an entry, if its protocol has ports.
 fn flow(entry: &[u8]) -> Option<Flow> {
     let tuple = |direction| {
         let tuple = value(entry, direction)?;
         let (ips, protocol) = (value(tuple, CTA_TUPLE_IP)?, value(tuple, CTA_TUPLE_PROTO)?);
-        if value(protocol, CTA_PROTO_NUM)? != [libc::IPPROTO_UDP as u8] {
-            return None;
-        }
         let end = |ip, port| {
             let ip = Ipv4Addr::from(*value(ips, ip)?.first_chunk::<4>()?);
             let port = u16::from_be_bytes(*value(protocol, port)?.first_chunk()?);

@@ -57,12 +57,12 @@ impl Repair {
     }
 
     /// Logs and counts a repair.
-    pub fn report(self, bridge: &Bridge) {
-        let (part, device) = (self.label(), &bridge.device);
+    pub fn report(self, device: &str) {
+        let part = self.label();
         tracing::warn!(
             part,
             device,
-            "restored the bridge's firewall settings after an external change"
+            "restored firewall settings after an external change"
         );
         counter(&catalogue::AGENT_FIREWALL_REPAIRS, &[part]).increment(1);
     }
@@ -103,7 +103,7 @@ impl Firewall {
         }
         run("nft", &["-f", "-"], &rules)?;
         if intact.is_none() && self.installed.is_some() {
-            Repair::Nftables.report(bridge);
+            Repair::Nftables.report(&bridge.device);
         }
         let listing = listing(bridge);
         let udp = UdpRoutes::new(bridge, ports, self.forwarder.as_ref());
@@ -155,7 +155,9 @@ impl UdpRoutes {
                 .entry(ip)
                 .or_insert_with(|| UdpSocket::bind((ip, 0)).is_ok())
         };
-        if let Err(error) = conntrack::delete_udp(|flow| self.is_stale(flow, &mut is_local)) {
+        let is_stale =
+            |transport, flow| transport == Transport::Udp && self.is_stale(flow, &mut is_local);
+        if let Err(error) = conntrack::delete(is_stale) {
             tracing::warn!(%error, "cannot delete stale UDP flows; load the kernel module nf_conntrack_netlink");
         }
     }

@@ -1,4 +1,4 @@
-//! Relays the DNS queries of bridge tasks to the host's name servers, over UDP and TCP.
+//! Relays the DNS queries of tasks to the host's name servers, over UDP and TCP.
 //!
 //! NAT alone cannot do this: systemd-resolved and dnsmasq ignore queries from other interfaces, and `::1` is another
 //! address family. The firewall redirects port 53 of the gateway here, so that a resolver can bind `0.0.0.0:53`.
@@ -32,7 +32,19 @@ pub struct Forwarder {
     _stop: oneshot::Sender<()>,
 }
 
+/// What to do with a query.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Respond(Vec<u8>),
+    Forward,
+    Ignore,
+}
+
+type Names = dyn Fn(Ipv4Addr, &[u8], Transport) -> Verdict + Send + Sync;
+
 struct Relay {
+    /// Sees each query first.
+    names: Option<Box<Names>>,
     /// Queries from other addresses are dropped.
     clients: Subnet,
     servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
@@ -46,12 +58,42 @@ impl Forwarder {
             servers.retain(|server| server.ip() != gateway);
             servers
         });
-        Forwarder::spawn(gateway, Relay { clients, servers })
+        Forwarder::spawn(
+            gateway,
+            Relay {
+                names: None,
+                clients,
+                servers,
+            },
+        )
+    }
+
+    /// Serves on these sockets, and forwards only the queries that `names` leaves to the host's servers.
+    pub fn with_names(
+        udp: std::net::UdpSocket,
+        tcp: std::net::TcpListener,
+        clients: Subnet,
+        names: impl Fn(Ipv4Addr, &[u8], Transport) -> Verdict + Send + Sync + 'static,
+    ) -> io::Result<Forwarder> {
+        let relay = Relay {
+            names: Some(Box::new(names)),
+            clients,
+            servers: Box::new(|| ResolvConf::of_host().servers()),
+        };
+        Forwarder::serve(udp, tcp, relay)
     }
 
     fn spawn(address: Ipv4Addr, relay: Relay) -> io::Result<Forwarder> {
         let udp = std::net::UdpSocket::bind((address, 0))?;
         let tcp = std::net::TcpListener::bind((address, 0))?;
+        Forwarder::serve(udp, tcp, relay)
+    }
+
+    fn serve(
+        udp: std::net::UdpSocket,
+        tcp: std::net::TcpListener,
+        relay: Relay,
+    ) -> io::Result<Forwarder> {
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
         let (stop, stopped) = oneshot::channel();
@@ -89,6 +131,13 @@ impl Relay {
         matches!(client.ip(), IpAddr::V4(ip) if self.clients.contains(ip))
     }
 
+    fn verdict(&self, client: SocketAddr, query: &[u8], transport: Transport) -> Verdict {
+        match (&self.names, client.ip()) {
+            (Some(names), IpAddr::V4(ip)) => names(ip, query, transport),
+            _ => Verdict::Forward,
+        }
+    }
+
     async fn serve_udp(self: Arc<Self>, socket: UdpSocket) {
         let socket = Arc::new(socket);
         let slots = Arc::new(Semaphore::new(limits::FORWARDED_QUERIES));
@@ -98,6 +147,15 @@ impl Relay {
             let Some((length, client)) = received.filter(|(_, client)| self.serves(*client)) else {
                 continue;
             };
+            // Local names need no slot, so they resolve while the host's servers are silent.
+            match self.verdict(client, &buffer[..length], Transport::Udp) {
+                Verdict::Respond(response) => {
+                    let _lost = socket.send_to(&response, client).await;
+                    continue;
+                }
+                Verdict::Ignore => continue,
+                Verdict::Forward => {}
+            }
             let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
                 continue;
             };
@@ -134,7 +192,12 @@ impl Relay {
     async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
         loop {
             let query = timeout(limits::FORWARDED_IDLE, read_frame(&mut stream)).await??;
-            let Some(response) = self.resolve(query, Transport::Tcp).await else {
+            let response = match self.verdict(stream.peer_addr()?, &query, Transport::Tcp) {
+                Verdict::Respond(response) => Some(response),
+                Verdict::Ignore => None,
+                Verdict::Forward => self.resolve(query, Transport::Tcp).await,
+            };
+            let Some(response) = response else {
                 return Ok(());
             };
             timeout(limits::FORWARDED_IDLE, write_frame(&mut stream, &response)).await??;
@@ -240,6 +303,7 @@ mod tests {
 
     async fn ask(client: Ipv4Addr, servers: Vec<SocketAddr>, by: Transport) -> io::Result<Vec<u8>> {
         let relay = Relay {
+            names: None,
             clients: Subnet::around(client, 24),
             servers: Box::new(move || servers.clone()),
         };

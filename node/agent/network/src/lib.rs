@@ -14,36 +14,40 @@ mod conntrack;
 mod firewall;
 mod forwarder;
 mod iptables;
+mod lease;
 pub mod limits;
 mod names;
 mod plugins;
+pub mod private;
 mod resolver;
 pub mod settings;
 mod space;
 mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
 use std::{fs, io};
 
 use rustix::thread::{CapabilitySet, capabilities};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shoal_api::network::{Joined, Network, PortMapping, Transport};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId, TaskKey};
 use shoal_disk::atomic_write;
-use shoal_keeper::protocol::OwnNetwork;
+use tokio::sync::Notify;
 
 use bridge::Bridge;
 use firewall::{Firewall, Repair};
+use lease::{Lease, Member, Part};
 use plugins::{End, Plan};
-use resolver::ResolvConf;
+use private::Router;
 use settings::Networking;
 
+pub use lease::Place;
 pub use names::NameFile;
 pub use resolver::{HOST_FILE as RESOLV_CONF, UPSTREAM_FILE};
 pub use tools::{finish_within, missing, path as search_path};
@@ -52,6 +56,7 @@ pub use tools::{finish_within, missing, path as search_path};
 #[derive(Debug)]
 pub struct Networks {
     leases: Leases,
+    router: Router,
     told: Networking,
     /// The address of the bridge's device, which tells it from those of others.
     hardware: String,
@@ -70,47 +75,8 @@ struct Leases {
     bridge: Mutex<Option<Bridge>>,
     /// Locked after `bridge`.
     firewall: Mutex<Firewall>,
-}
-
-/// The networks of a task, or of the tasks of one executor.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Lease {
-    container: ContainerId,
-    /// Those that are in it and have not ended.
-    tasks: Vec<TaskKey>,
-    /// The name of the namespace.
-    space: String,
-    hostname: String,
-    /// In the order of the task's networks, each written down before it is made.
-    parts: Vec<Part>,
-    /// Whether all of it was made.
-    is_whole: bool,
-}
-
-/// One network of a lease.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum Part {
-    /// The agent's own bridge.
-    Bridge {
-        name: String,
-        address: Ipv4Addr,
-        ports: Vec<PortMapping>,
-    },
-    /// Made by plugins, with what came of it.
-    Plugins {
-        plan: Box<Plan>,
-        interface: String,
-        result: Value,
-    },
-}
-
-/// What a task is started with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// For the keeper.
-    pub network: OwnNetwork,
-    /// What it finds in the place of the machine's.
-    pub files: Vec<NameFile>,
+    /// Wakes the reconciliation of the router.
+    changed: Notify,
 }
 
 const BRIDGE: &str = "bridge.json";
@@ -122,8 +88,10 @@ impl Networks {
     /// The disk's.
     pub fn of(data: &Path, node: NodeId, told: Networking) -> io::Result<Networks> {
         let [.., a, b, c, d, e] = (node.0 ^ node.0 >> 64).to_be_bytes();
+        let leases = Leases::read(&folder(data))?;
         Ok(Networks {
-            leases: Leases::read(&folder(data))?,
+            router: Router::new(node, &leases),
+            leases,
             told,
             // An address that somebody chose, of one device.
             hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}"),
@@ -137,21 +105,13 @@ impl Networks {
     /// # Errors
     /// For people: which cannot be had, and why. Nothing is left of any.
     pub fn attach(&self, task: &Assignment) -> Result<Option<Place>, String> {
-        let wanted = task.spec.networks();
         if !task.needs_network_namespace() {
             return Ok(None);
         }
-        for (right, bit) in [
-            ("NET_ADMIN", CapabilitySet::NET_ADMIN),
-            ("SYS_ADMIN", CapabilitySet::SYS_ADMIN),
-        ] {
-            if !capabilities(None).is_ok_and(|own| own.effective.contains(bit)) {
-                return Err(format!(
-                    "the task requests a container network, but the agent must run as root to \
-                     create one (CAP_{right})"
-                ));
-            }
-        }
+        check_privileges(match task.spec.private_networks() {
+            Some(_) => "the task requests a private network",
+            None => "the task requests a container network",
+        })?;
         let container = owner(task);
         let turn = self.turn(container);
         let _held = lock(&turn);
@@ -179,7 +139,7 @@ impl Networks {
             parts: Vec::new(),
             is_whole: false,
         };
-        if let Err(why) = self.make(&mut lease, wanted) {
+        if let Err(why) = self.make(&mut lease, task) {
             if let Err(left) = self.leases.remove(&lease) {
                 tracing::warn!(%container, why = left, "cannot fully remove a network; will retry");
             }
@@ -188,9 +148,15 @@ impl Networks {
         Ok(Some(lease.place(self.leases.forwarder())))
     }
 
-    fn make(&self, lease: &mut Lease, wanted: &[Network]) -> Result<(), String> {
+    fn make(&self, lease: &mut Lease, task: &Assignment) -> Result<(), String> {
         self.leases.keep(lease)?;
         space::make(&lease.space)?;
+        let mut wanted = task.spec.networks();
+        if let Some(private) = task.spec.private_networks() {
+            // The router takes the place of the bridge.
+            self.router.attach(self, lease, task, private)?;
+            wanted = &[];
+        }
         for (at, network) in wanted.iter().enumerate() {
             let interface = format!("eth{at}");
             let name = network.name.as_deref();
@@ -424,6 +390,20 @@ pub fn clean_up(data: &Path) {
     leases.settle();
 }
 
+fn check_privileges(need: &str) -> Result<(), String> {
+    for (right, bit) in [
+        ("NET_ADMIN", CapabilitySet::NET_ADMIN),
+        ("SYS_ADMIN", CapabilitySet::SYS_ADMIN),
+    ] {
+        if !capabilities(None).is_ok_and(|own| own.effective.contains(bit)) {
+            return Err(format!(
+                "{need}, but the agent must run as root to create one (CAP_{right})"
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn folder(data: &Path) -> PathBuf {
     data.join("networks")
 }
@@ -467,6 +447,7 @@ impl Leases {
             all: Mutex::new(all),
             bridge: Mutex::new(bridge),
             firewall: Mutex::default(),
+            changed: Notify::new(),
         };
         // The agent may have been killed between the last task's end and that of the bridge.
         leases.settle();
@@ -488,7 +469,9 @@ impl Leases {
     /// Those that could not be removed when their last task ended.
     fn abandoned(&self) -> Vec<ContainerId> {
         let all = lock(&self.all);
-        let left = all.values().filter(|lease| lease.tasks.is_empty());
+        let left = all
+            .values()
+            .filter(|lease| lease.tasks.is_empty() && !lease.is_router());
         left.map(|lease| lease.container).collect()
     }
 
@@ -514,12 +497,16 @@ impl Leases {
     /// All addresses of the bridge that are in use.
     fn addresses(&self) -> BTreeSet<Ipv4Addr> {
         let all = lock(&self.all);
-        let parts = all.values().flat_map(|lease| &lease.parts);
-        let addresses = parts.filter_map(|part| match part {
-            Part::Bridge { address, .. } => Some(*address),
-            Part::Plugins { .. } => None,
-        });
-        addresses.collect()
+        all.values().flat_map(Lease::bridge_addresses).collect()
+    }
+
+    /// The leases on private networks.
+    fn members(&self) -> Vec<(Lease, Member)> {
+        let all = lock(&self.all);
+        let members = all
+            .values()
+            .filter_map(|lease| lease.member().map(|it| (lease.clone(), it.clone())));
+        members.collect()
     }
 
     /// Whoever had these ports of the machine has ended, though his network may not be removed so far.
@@ -530,7 +517,7 @@ impl Leases {
             .collect();
         for lease in lock(&self.all).values_mut() {
             for part in &mut lease.parts {
-                if let Part::Bridge { ports, .. } = part {
+                if let Part::Bridge { ports, .. } | Part::Private(Member { ports, .. }) = part {
                     ports.retain(|port| !outside.contains(&(port.host, port.transport)));
                 }
             }
@@ -553,10 +540,10 @@ impl Leases {
         };
         self.reconcile(bridge)?;
         if bridge.open(|bridge| self.note(bridge))? {
-            Repair::Iptables.report(bridge);
+            Repair::Iptables.report(&bridge.device);
         }
         if bridge.enable_routing()? {
-            Repair::Sysctl.report(bridge);
+            Repair::Sysctl.report(&bridge.device);
         }
         Ok(())
     }
@@ -571,19 +558,27 @@ impl Leases {
     fn reconcile(&self, bridge: &Bridge) -> Result<(), String> {
         // After a crash one may be known of two tasks for a moment, of which one has ended.
         let mut ports = BTreeMap::new();
-        for part in lock(&self.all).values().flat_map(|lease| &lease.parts) {
-            if let Part::Bridge {
-                address,
-                ports: own,
-                ..
-            } = part
-            {
-                let own = own
-                    .iter()
-                    .map(|port| ((port.host, port.transport), (*port, *address)));
-                ports.extend(own);
+        let all = lock(&self.all);
+        let router = all.values().find(|lease| lease.is_router());
+        let router = router.and_then(|lease| lease.bridge_addresses().next());
+        let mut add = |port: PortMapping, to| {
+            ports.insert((port.host, port.transport), (port, to));
+        };
+        for part in all.values().flat_map(|lease| &lease.parts) {
+            match (part, router) {
+                (Part::Bridge { address, ports, .. }, _) => {
+                    ports.iter().for_each(|port| add(*port, *address))
+                }
+                (Part::Private(member), Some(router)) => {
+                    for port in &member.ports {
+                        let container = port.host;
+                        add(PortMapping { container, ..*port }, router);
+                    }
+                }
+                (Part::Private(_) | Part::Plugins { .. }, _) => {}
             }
         }
+        drop(all);
         let ports: Vec<(PortMapping, Ipv4Addr)> = ports.into_values().collect();
         lock(&self.firewall).reconcile(bridge, &ports)
     }
@@ -619,6 +614,9 @@ impl Leases {
         }
         space::remove(&lease.space)?;
         lock(&self.all).remove(&lease.container);
+        if lease.member().is_some() {
+            self.changed.notify_one();
+        }
         self.settle();
         let file = self.folder.join(format!("{container}.json"));
         match fs::remove_file(&file) {
@@ -651,56 +649,4 @@ fn parse<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
     let text = fs::read(file)?;
     serde_json::from_slice(&text)
         .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
-}
-
-impl Lease {
-    fn place(&self, forwarder: Option<Ipv4Addr>) -> Place {
-        let joined = self.joined();
-        let mut addresses: Vec<IpAddr> = joined
-            .iter()
-            .flat_map(|one| one.addresses.clone())
-            .collect();
-        let resolver = self.parts.iter().find_map(|part| match part {
-            Part::Bridge { .. } => None,
-            Part::Plugins { result, .. } => plugins::resolver(result),
-        });
-        let forwarder = forwarder.filter(|_| joined.iter().any(|network| network.is_local));
-        let mut resolver = resolver.or_else(|| {
-            let gateway = forwarder?;
-            let fallback = ResolvConf::read(UPSTREAM_FILE);
-            Some(ResolvConf::of_host().for_bridge(gateway, &fallback))
-        });
-        if joined.is_empty() {
-            (addresses, resolver) = (vec![Ipv4Addr::LOCALHOST.into()], Some(String::new()));
-        }
-        Place {
-            network: OwnNetwork {
-                space: space::path(&self.space).display().to_string(),
-                hostname: self.hostname.clone(),
-            },
-            files: names::files(&self.hostname, &addresses, resolver),
-        }
-    }
-
-    fn joined(&self) -> Vec<Joined> {
-        let joined = self.parts.iter().map(|part| match part {
-            Part::Bridge {
-                name,
-                address,
-                ports,
-            } => Joined {
-                name: Arc::from(name.as_str()),
-                addresses: vec![IpAddr::V4(*address)],
-                ports: ports.clone(),
-                is_local: true,
-            },
-            Part::Plugins { plan, result, .. } => Joined {
-                name: Arc::from(plan.name.as_str()),
-                addresses: plugins::addresses(result),
-                ports: plan.ports.clone(),
-                is_local: false,
-            },
-        });
-        joined.collect()
-    }
 }

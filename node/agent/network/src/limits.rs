@@ -25,3 +25,29 @@ pub const FORWARDED_IDLE: Duration = Duration::from_secs(10);
 pub const FORWARDED_WAIT: Duration = Duration::from_secs(2);
 /// How long it waits for the last name server. Longer: SERVFAIL. Ours.
 pub const FORWARDED_LAST_WAIT: Duration = Duration::from_secs(10);
+/// How often the agent checks the rules and links of its private networks, and restores them. Ours.
+pub const ROUTER_CHECK: Duration = Duration::from_secs(3);
+/// How long a task on a private network waits for the agent's subnet. Longer: it fails. Ours.
+pub const SUBNET_WAIT: Duration = Duration::from_secs(60);
+/// How long it waits for names that are as new as its launch. Longer: it starts with the known names. Ours.
+pub const TABLE_WAIT: Duration = Duration::from_secs(5);
+/// How long it waits for the data plane's DNS server. Longer: it fails. Ours.
+pub const DATA_PLANE_WAIT: Duration = Duration::from_secs(30);
+/// How long it waits for the first handshakes of new tunnels. Longer: it starts. Ours.
+pub const HANDSHAKE_WAIT: Duration = Duration::from_secs(2);
+/// How often a waiting task checks those conditions. Ours.
+pub const ATTACH_POLL: Duration = Duration::from_millis(10);
+/// How often the agent looks up the host names of its WireGuard peers. Ours.
+pub const PEER_LOOKUP: Duration = Duration::from_secs(30);
+/// How long a task may be absent from the table of private networks. Longer: its connections are reset. Ours.
+pub const DEPARTURE_GRACE: Duration = Duration::from_secs(5);
+/// How long a TCP connection on a private network may be idle. Longer: reset at its next segment. Linux allows no
+/// more whole days.
+pub const FLOW_IDLE: Duration = Duration::from_secs(24 * 24 * 3600);
+/// The same for a half-closed connection. Ours.
+pub const FLOW_HALF_CLOSED: Duration = Duration::from_secs(6 * 3600);
+/// The TTL of names on private networks, in seconds. Ours.
+pub const PRIVATE_DNS_SECONDS: u32 = 5;
+/// Bytes of a DNS query on a private network, and of a response over UDP. More: dropped, or truncated. Source: DNS
+/// Flag Day 2020.
+pub const PRIVATE_DNS_BYTES: u16 = 1232;

@@ -17,10 +17,16 @@ pub struct NameFile {
 }
 
 /// Those of a task of this name with these addresses, which has a resolver of its own or the machine's.
-pub fn files(hostname: &str, addresses: &[IpAddr], resolver: Option<String>) -> Vec<NameFile> {
+pub fn files(
+    hostname: &str,
+    aliases: &[String],
+    addresses: &[IpAddr],
+    resolver: Option<String>,
+) -> Vec<NameFile> {
     let mut hosts = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n".to_owned();
     for address in addresses {
         hosts.push_str(&format!("{address} {hostname}\n"));
+        hosts.extend(aliases.iter().map(|alias| format!("{address} {alias}\n")));
     }
     let read = |path: &str| fs::read_to_string(path).ok();
     let resolver = resolver.or_else(|| {
@@ -77,6 +83,7 @@ mod tests {
     fn a_task_finds_itself() {
         let files = files(
             "web-1",
+            &[],
             &[[10, 0, 0, 2].into()],
             Some("nameserver 10.0.0.1\n".into()),
         );

@@ -60,6 +60,18 @@ impl ResolvConf {
         lines.extend(self.0.lines().filter(is_kept).map(str::to_owned));
         lines.join("\n") + "\n"
     }
+
+    /// The text for a task on a private network. `ndots:0` puts its neighbours before the host's search domains.
+    pub fn for_private(&self, gateway: Ipv4Addr) -> String {
+        let is_kept = |line: &&str| line.starts_with("search") || line.starts_with("domain");
+        let domains: String = self
+            .0
+            .lines()
+            .filter(is_kept)
+            .flat_map(|line| [line, "\n"])
+            .collect();
+        format!("nameserver {gateway}\n{domains}options ndots:0\n")
+    }
 }
 
 /// The bridge has its own loopback interface, and no IPv6.

@@ -15,6 +15,18 @@ pub struct Networking {
     pub configs: Option<PathBuf>,
     /// Where the plugins are that make these.
     pub plugins: Folders,
+    /// Where the tunnels of private networks listen.
+    pub wireguard_port: TunnelPort,
+}
+
+/// A UDP port. With 0, the agent chooses a free one and keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TunnelPort(pub u16);
+
+impl Default for TunnelPort {
+    fn default() -> TunnelPort {
+        TunnelPort(shoal_wireguard::DEFAULT_PORT)
+    }
 }
 
 /// What tasks call a network.

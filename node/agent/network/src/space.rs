@@ -42,17 +42,36 @@ pub fn remove(name: &str) -> Result<(), String> {
     }
 }
 
-/// Does something in a namespace, on a thread of its own: it cannot come back.
-fn within<T: Send + 'static>(
-    name: &str,
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    let space = File::open(path(name))?;
-    let thread = std::thread::spawn(move || {
-        let kind = Some(LinkNameSpaceType::Network);
-        rustix::thread::move_into_link_name_space(space.as_fd(), kind)?;
-        work()
-    });
-    let done = thread.join();
-    done.unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+/// Does something in a namespace. Sockets and child processes that `work` creates stay in it.
+pub fn within<T>(name: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    visit(&File::open(path(name))?, work)
+}
+
+/// Moves this thread into an open namespace for the duration of `work`.
+pub fn visit<T>(space: &File, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let home = File::open("/proc/thread-self/ns/net")?;
+    enter(space)?;
+    let _return = Return(home);
+    work()
+}
+
+/// Moves the thread back, also after a panic.
+struct Return(File);
+
+impl Drop for Return {
+    fn drop(&mut self) {
+        if let Err(error) = enter(&self.0) {
+            // Every later socket of this thread would open in the wrong network.
+            tracing::error!(%error, "cannot return to the host's network namespace");
+            std::process::abort();
+        }
+    }
+}
+
+fn enter(space: &File) -> io::Result<()> {
+    let kind = Some(LinkNameSpaceType::Network);
+    Ok(rustix::thread::move_into_link_name_space(
+        space.as_fd(),
+        kind,
+    )?)
 }

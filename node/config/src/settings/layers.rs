@@ -311,6 +311,7 @@ mod tests {
         ("network_bridge_subnet", "10.7.0.0/16"),
         ("network_cni_config_dir", "/cni"),
         ("network_cni_plugins_dir", "/a:/b"),
+        ("wireguard_port", "7000"),
         ("image_providers", "none"),
         ("docker_registry", "/srv/images,https://mirror.example"),
         ("docker_config", "/c.json"),

@@ -14,7 +14,7 @@ use shoal_agent_shell::settings::gpus::Gpu;
 use shoal_agent_shell::settings::isolation::{
     HostPath, Isolator, SandboxAccess, SysctlPattern, UserName,
 };
-use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet};
+use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet, TunnelPort};
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use shoal_api::agent::HostPort;
 use shoal_api::isolation::CapabilitySet;
@@ -213,6 +213,8 @@ settings! {
         "the directory with Container Network Interface (CNI) network configurations";
     network_cni_plugins_dir: Folders, Value("/opt/cni/bin:/usr/lib/cni"), Restart,
         "the directories with CNI plugins";
+    wireguard_port: TunnelPort, Value("7948"), Restart,
+        "the UDP port of the tunnels between agents, open only while private networks need it; with 0 or the gossip port, the agent chooses a free port and keeps it";
     image_providers: Providers, Value("docker"), Restart,
         "the image types that tasks may use; needs `filesystem/linux` in `isolation`";
     docker_registry: Vec<Place>, Value("https://registry-1.docker.io"), Restart,

@@ -215,6 +215,8 @@ pub struct Executor {
     /// Connections to masters who want to ask something; for one who answers. Where nobody takes them they are
     /// closed.
     pub tunnels: Option<mpsc::Receiver<Stream>>,
+    /// The networks of its tasks.
+    pub networks: Arc<network::Networks>,
     events: mpsc::Sender<Input>,
     drive: JoinHandle<Result<(), ExecutorError>>,
 }
@@ -238,7 +240,8 @@ impl Executor {
         let (store, records) = store::Store::start(&checkpoint, io, store_events)?;
         let mut around = prepare::Surroundings::of(&config, &data)?;
         around.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
-        tokio::spawn(network::watch_firewall(Arc::downgrade(&around.networks)));
+        let networks = Arc::clone(&around.networks);
+        tokio::spawn(network::watch_firewall(Arc::downgrade(&networks)));
         let (show, status) = watch::channel(Status::default());
         let agent = Agent::new(clock::now(), config.machine(boot), &Recovered { records });
         let (events, event_ears) = mpsc::channel(limits::EVENTS);
@@ -284,6 +287,7 @@ impl Executor {
             status,
             window,
             tunnels: Some(opened),
+            networks,
             events,
             drive: tokio::spawn(driver.run(ears)),
         })

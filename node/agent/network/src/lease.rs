@@ -1,0 +1,154 @@
+//! The record of one network namespace, and what a task in it is started with.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shoal_api::network::{Joined, PortMapping};
+use shoal_api::{ContainerId, TaskKey};
+use shoal_keeper::protocol::OwnNetwork;
+
+use crate::names::{self, NameFile};
+use crate::plugins::{self, Plan};
+use crate::resolver::{ResolvConf, UPSTREAM_FILE};
+use crate::space;
+
+/// The beginning of the name of a router's namespace.
+pub const ROUTER_PREFIX: &str = "shoal-router-";
+
+/// The networks of a task, or of the tasks of one executor.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Lease {
+    pub container: ContainerId,
+    /// Those that are in it and have not ended.
+    pub tasks: Vec<TaskKey>,
+    /// The name of the namespace.
+    pub space: String,
+    /// For the router, its address and the prefix length of the private range.
+    pub hostname: String,
+    /// In the order of the task's networks, each written down before it is made.
+    pub parts: Vec<Part>,
+    /// Whether all of it was made.
+    pub is_whole: bool,
+}
+
+/// One network of a lease.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Part {
+    /// The agent's own bridge.
+    Bridge {
+        name: String,
+        address: Ipv4Addr,
+        ports: Vec<PortMapping>,
+    },
+    /// Made by plugins, with what came of it.
+    Plugins {
+        plan: Box<Plan>,
+        interface: String,
+        result: Value,
+    },
+    /// A link to the router of private networks.
+    Private(Member),
+}
+
+/// A task's place on its private networks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub address: Ipv4Addr,
+    pub gateway: Ipv4Addr,
+    pub ports: Vec<PortMapping>,
+    /// Their full names.
+    pub networks: Vec<String>,
+    /// Whether the task is cut off from the outside.
+    pub is_internal: bool,
+    /// The task's instance names.
+    pub names: Vec<String>,
+}
+
+/// What a task is started with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// For the keeper.
+    pub network: OwnNetwork,
+    /// What it finds in the place of the machine's.
+    pub files: Vec<NameFile>,
+}
+
+impl Lease {
+    pub fn is_router(&self) -> bool {
+        self.space.starts_with(ROUTER_PREFIX)
+    }
+
+    pub fn member(&self) -> Option<&Member> {
+        self.parts.iter().find_map(|part| match part {
+            Part::Private(member) => Some(member),
+            Part::Bridge { .. } | Part::Plugins { .. } => None,
+        })
+    }
+
+    pub fn bridge_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Bridge { address, .. } => Some(*address),
+            Part::Plugins { .. } | Part::Private(_) => None,
+        })
+    }
+
+    pub fn place(&self, forwarder: Option<Ipv4Addr>) -> Place {
+        let joined = self.joined();
+        let mut addresses: Vec<IpAddr> = joined
+            .iter()
+            .flat_map(|one| one.addresses.clone())
+            .collect();
+        let resolver = self.parts.iter().find_map(|part| match part {
+            Part::Bridge { .. } => None,
+            Part::Plugins { result, .. } => plugins::resolver(result),
+            Part::Private(member) => Some(ResolvConf::of_host().for_private(member.gateway)),
+        });
+        let forwarder = forwarder.filter(|_| joined.iter().any(|network| network.is_local));
+        let mut resolver = resolver.or_else(|| {
+            let gateway = forwarder?;
+            let fallback = ResolvConf::read(UPSTREAM_FILE);
+            Some(ResolvConf::of_host().for_bridge(gateway, &fallback))
+        });
+        if joined.is_empty() {
+            (addresses, resolver) = (vec![Ipv4Addr::LOCALHOST.into()], Some(String::new()));
+        }
+        let aliases = self.member().map_or(&[][..], |member| &member.names);
+        Place {
+            network: OwnNetwork {
+                space: space::path(&self.space).display().to_string(),
+                hostname: self.hostname.clone(),
+            },
+            files: names::files(&self.hostname, aliases, &addresses, resolver),
+        }
+    }
+
+    pub fn joined(&self) -> Vec<Joined> {
+        let joined = self.parts.iter().map(|part| match part {
+            Part::Bridge {
+                name,
+                address,
+                ports,
+            } => Joined {
+                name: Arc::from(name.as_str()),
+                addresses: vec![IpAddr::V4(*address)],
+                ports: ports.clone(),
+                is_local: true,
+            },
+            Part::Plugins { plan, result, .. } => Joined {
+                name: Arc::from(plan.name.as_str()),
+                addresses: plugins::addresses(result),
+                ports: plan.ports.clone(),
+                is_local: false,
+            },
+            Part::Private(member) => Joined {
+                name: Arc::from(shoal_api::private_network::JOINED),
+                addresses: vec![IpAddr::V4(member.address)],
+                ports: member.ports.clone(),
+                is_local: true,
+            },
+        });
+        joined.collect()
+    }
+}

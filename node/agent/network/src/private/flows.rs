@@ -1,0 +1,58 @@
+//! Decides which of the router's tracked flows lead nowhere. Once a flow is deleted, its next TCP segment is answered
+//! with a reset, and its next datagram goes to a current instance.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use shoal_api::network::Transport;
+
+use super::plan::{Plan, gateway};
+use crate::conntrack::Flow;
+use crate::limits;
+use crate::settings::Subnet;
+
+/// The task addresses that have left the plan, and when. They get a grace period, because a table can lack a live
+/// task for a moment.
+#[derive(Debug, Default)]
+pub struct Departures(BTreeMap<Ipv4Addr, Instant>);
+
+impl Departures {
+    /// Notes the differences between two plans. Returns the addresses whose grace period has just ended.
+    pub fn advance(&mut self, old: Option<&Plan>, new: &Plan, now: Instant) -> BTreeSet<Ipv4Addr> {
+        let left = old.iter().flat_map(|old| old.tasks.difference(&new.tasks));
+        self.0.extend(left.map(|address| (*address, now)));
+        self.0.retain(|address, _| !new.tasks.contains(address));
+        let due = self
+            .0
+            .iter()
+            .filter(|(_, since)| now >= **since + limits::DEPARTURE_GRACE);
+        let gone: BTreeSet<Ipv4Addr> = due.map(|(address, _)| *address).collect();
+        self.0.retain(|address, _| !gone.contains(address));
+        gone
+    }
+
+    /// Whether to delete a flow. It also notes a destination that left while the agent was not running.
+    pub fn is_stale(
+        &mut self,
+        plan: &Plan,
+        gone: &BTreeSet<Ipv4Addr>,
+        transport: Transport,
+        flow: Flow,
+        now: Instant,
+    ) -> bool {
+        let (client, reached) = (flow.original.source.ip(), flow.reply.source.ip());
+        if gone.contains(client) || gone.contains(reached) {
+            return true;
+        }
+        let is_router = *reached == gateway(Subnet::around(*reached, plan.subnet.prefix()));
+        let is_unknown =
+            plan.range.contains(*reached) && !is_router && !plan.tasks.contains(reached);
+        if is_unknown {
+            self.0.entry(*reached).or_insert(now);
+        }
+        let backends = plan.services.get(flow.original.destination.ip());
+        transport == Transport::Udp
+            && (is_unknown || backends.is_some_and(|all| !all.contains(reached)))
+    }
+}

@@ -1,0 +1,136 @@
+//! Reconciles the router after each change and periodically, and reports its problems.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use shoal_host::stop::Stop;
+use tokio::net::lookup_host;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::plan::subnet_of;
+use super::router::Channels;
+use crate::settings::Subnet;
+use crate::{Networks, bridge, limits, lock};
+
+/// Runs the agent's side of private networks until `stop` is set. The router stays as it is then.
+pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop) {
+    let channels = networks.router.channels.get_or_init(|| channels);
+    tokio::select! {
+        () = reconcile(&networks, channels) => {}
+        () = resolve_hosts(&networks, channels) => {}
+        () = stop.wanted() => {}
+    }
+}
+
+async fn reconcile(networks: &Arc<Networks>, channels: &Channels) {
+    let mut table = channels.table.clone();
+    let mut next_check = Instant::now();
+    loop {
+        table.mark_unchanged();
+        let (own, is_due) = (Arc::clone(networks), Instant::now() >= next_check);
+        let outcome = tokio::task::spawn_blocking(move || {
+            let is_needed = own.router.reconcile(&own)?;
+            if is_due {
+                own.router.repair(&own)?;
+            }
+            Ok(is_needed)
+        });
+        let outcome = outcome.await.unwrap_or_else(|error| Err(error.to_string()));
+        if is_due {
+            next_check = Instant::now() + limits::ROUTER_CHECK;
+        }
+        let is_idle = outcome == Ok(false);
+        report(channels, outcome.err());
+        tokio::select! {
+            changed = table.changed() => if changed.is_err() { return },
+            () = networks.leases.changed.notified() => {}
+            () = sleep_until(next_check), if !is_idle => {}
+        }
+    }
+}
+
+/// Looks up the peers that advertise a host name. A failed lookup keeps the last address.
+async fn resolve_hosts(networks: &Networks, channels: &Channels) {
+    let mut table = channels.table.clone();
+    loop {
+        let current = table.borrow_and_update().clone();
+        let hosts = current
+            .iter()
+            .flat_map(|it| &it.peers)
+            .map(|it| it.host.clone());
+        let names: BTreeSet<String> = hosts.filter(|it| it.parse::<IpAddr>().is_err()).collect();
+        lock(&networks.router.hosts).retain(|name, _| names.contains(name));
+        for name in &names {
+            let found = lookup_host((name.as_str(), 0)).await.into_iter().flatten();
+            if let Some(ip) = found.map(|address| address.ip()).min()
+                && lock(&networks.router.hosts).insert(name.clone(), ip) != Some(ip)
+            {
+                networks.leases.changed.notify_one();
+            }
+        }
+        let is_new = |host: &String| host.parse::<IpAddr>().is_err() && !names.contains(host);
+        let has_new = table.wait_for(|it| {
+            it.iter()
+                .flat_map(|it| &it.peers)
+                .any(|it| is_new(&it.host))
+        });
+        tokio::select! {
+            is_closed = async { has_new.await.is_err() } => if is_closed { return },
+            () = sleep(limits::PEER_LOOKUP), if !names.is_empty() => {}
+        }
+    }
+}
+
+fn report(channels: &Channels, failure: Option<String>) {
+    let mut problems = Vec::from_iter(failure);
+    let range = channels
+        .table
+        .borrow()
+        .as_ref()
+        .map(|it| subnet_of(it.range));
+    if let Some(range) = range {
+        let routes = fs::read_to_string(bridge::ROUTES_FILE).unwrap_or_default();
+        problems.extend(clash(range, &bridge::subnets(&routes)));
+        if let Some(status) = &*channels.status.borrow() {
+            problems.push(status.error.clone());
+            problems.extend(status.wireguard.iter().filter_map(tunnel_problem));
+        }
+    }
+    problems.retain(|problem| !problem.is_empty());
+    channels.report.send_if_modified(|report| {
+        for problem in problems.iter().filter(|it| !report.problems.contains(it)) {
+            tracing::warn!(problem, "private networks are impaired");
+        }
+        std::mem::replace(&mut report.problems, problems) != report.problems
+    });
+}
+
+fn clash(range: Subnet, routes: &[Subnet]) -> Option<String> {
+    let route = routes.iter().find(|route| route.overlaps(range))?;
+    Some(format!(
+        "the private range {range} overlaps the host's route to {route}, and hides those addresses from \
+         tasks: choose another range with `shoal networks`"
+    ))
+}
+
+fn tunnel_problem(status: &shoal_wireguard::Status) -> Option<String> {
+    if !status.error.is_empty() {
+        let hint = match status.error.contains("in use") {
+            true => ": set another `wireguard_port`",
+            false => "",
+        };
+        return Some(format!("{}{hint}", status.error));
+    }
+    let mut down = status.peers.iter().filter(|peer| peer.down);
+    let first = down.next()?;
+    let more = match down.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
+    };
+    Some(format!(
+        "the tunnel to {}{more} is down: allow UDP to {}",
+        first.name, first.endpoint
+    ))
+}

@@ -1,0 +1,116 @@
+//! Combines the masters' table with the agent's own tasks. The table lags, so the agent decides about its subnet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use shoal_site::network::{self, Table};
+
+use super::protocol::{Client, Config, Record, Zone};
+use crate::lease::Member;
+use crate::settings::Subnet;
+
+/// What the router should do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// All private addresses of the cluster.
+    pub range: Subnet,
+    /// Those of this agent.
+    pub subnet: Subnet,
+    /// The tasks on this agent.
+    pub members: Vec<Member>,
+    /// The task addresses of each network that has a task on this agent.
+    pub networks: BTreeMap<String, BTreeSet<Ipv4Addr>>,
+    /// The instances behind each virtual address of those networks.
+    pub services: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
+    /// The task addresses of all networks.
+    pub tasks: BTreeSet<Ipv4Addr>,
+}
+
+impl Plan {
+    /// `down` has the routers whose tunnels are down. Their tasks are left out, so that clients fail over.
+    pub fn new(table: &Table, subnet: Subnet, mut members: Vec<Member>, down: &[Ipv4Addr]) -> Plan {
+        members.retain(|member| subnet.contains(member.address));
+        let mut networks = BTreeMap::<String, BTreeSet<Ipv4Addr>>::new();
+        let mut tasks = BTreeSet::new();
+        for member in &members {
+            tasks.insert(member.address);
+            for name in &member.networks {
+                networks
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(member.address);
+            }
+        }
+        for task in &table.tasks {
+            let home = Subnet::around(task.address.into(), subnet.prefix());
+            if home == subnet || down.contains(&gateway(home)) {
+                continue;
+            }
+            tasks.insert(task.address.into());
+            for name in &task.networks {
+                if let Some(addresses) = networks.get_mut(name) {
+                    addresses.insert(task.address.into());
+                }
+            }
+        }
+        let mut services = BTreeMap::new();
+        for service in &table.services {
+            if service
+                .networks
+                .iter()
+                .any(|it| networks.contains_key(&it.network))
+            {
+                let backends = table.backends(service).into_iter().map(Ipv4Addr::from);
+                let backends = backends.filter(|address| tasks.contains(address));
+                services.insert(service.address.into(), backends.collect());
+            }
+        }
+        Plan {
+            range: subnet_of(table.range),
+            subnet,
+            members,
+            networks,
+            services,
+            tasks,
+        }
+    }
+
+    /// The DNS server's part of the data plane's configuration.
+    pub fn names(&self, table: &Table) -> Config {
+        let zones = self.networks.keys().map(|network| {
+            let names = table.names(network).into_iter();
+            Zone {
+                network: network.clone(),
+                records: names
+                    .map(|(name, addresses)| Record { name, addresses })
+                    .collect(),
+            }
+        });
+        let clients = self.members.iter().map(|member| Client {
+            address: member.address.into(),
+            networks: member.networks.clone(),
+            is_internal: member.is_internal,
+        });
+        Config {
+            gateway: gateway(self.subnet).into(),
+            range_prefix: self.range.prefix().into(),
+            zones: zones.collect(),
+            clients: clients.collect(),
+            ..Config::default()
+        }
+    }
+}
+
+pub fn subnet_of(subnet: network::Subnet) -> Subnet {
+    Subnet::around(subnet.address.into(), subnet.prefix as u8)
+}
+
+/// The router's address in an agent's subnet.
+pub fn gateway(subnet: Subnet) -> Ipv4Addr {
+    (subnet.first.to_bits() | 1).into()
+}
+
+/// The address that stands for Docker's 127.0.0.11 between a task and the router.
+pub fn resolver_alias(subnet: Subnet) -> Ipv4Addr {
+    (subnet.first.to_bits() | 2).into()
+}
