@@ -335,7 +335,14 @@ fn first_tasks<'a>(
     tasks.retain(|task| !task.phase.has_ended());
     tasks.sort_by_key(|task| (task.index, task.number));
     if !tasks.iter().any(|task| task.phase == Phase::Running) {
-        let ended = names::last_failed(resolved, container).or(last);
+        // A one-shot service may have succeeded since.
+        let is_over = |it: &&ResolvedTask| {
+            tasks.is_empty()
+                && last.is_some_and(|last| last.number > it.number && last.index == it.index)
+        };
+        let ended = names::last_failed(resolved, container)
+            .filter(|it| !is_over(it))
+            .or(last);
         tasks.splice(..0, ended.filter(|task| task.phase.has_ended()));
     }
     Ok(tasks)

@@ -124,9 +124,13 @@ pub fn is_in_progress(
 ) -> bool {
     let row = services.service(&change.service);
     row.zip(change.wanted.spec()).is_some_and(|(row, new)| {
-        let (old, range) = (&row.spec, services.update_range(row.number));
+        let (old, range) = (
+            services.declared(&change.service, row),
+            services.update_range(row.number),
+        );
         (old.config, &old.definition, old.instances) == (new.config, &new.definition, new.instances)
             && range.as_deref() == indexes
+            && !row.awaits_retry()
             && !services.is_paused_at_gate(row.number)
             && locking(services, &change.service).next().is_some()
     })

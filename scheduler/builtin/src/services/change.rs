@@ -629,7 +629,10 @@ enum Left {
 
 impl Left {
     fn of(row: &ServiceRow) -> Left {
-        match row.goal.configured != row.configured || row.goal.former.is_some() {
+        match row.goal.configured != row.configured
+            || row.goal.former.is_some()
+            || row.awaits_retry()
+        {
             true => Left::Older,
             false => Left::Count(row.goal.instances),
         }

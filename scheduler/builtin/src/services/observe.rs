@@ -304,7 +304,14 @@ impl Services {
         };
         let (service, configured) = (service.clone(), row.configured);
         let (delay, backoff) = (known.delay, known.goal.spec.backoff);
-        let limit = known.goal.spec.restarts.limit;
+        // A failed pull or a lost agent does not use up the attempts of a service that runs once.
+        let has_run =
+            seen.state == TaskState::Failed && row.placed().is_some_and(|it| it.started.is_some());
+        let spec = &known.goal.spec;
+        let limit = spec
+            .restarts
+            .limit
+            .filter(|_| has_run || !spec.supervision().stays_finished);
         // After a long time without a failure the next one is a first one.
         let is_calm = delay.until + backoff.most <= now.time;
         let last = match is_calm {
@@ -434,7 +441,7 @@ mod tests {
 
     #[test]
     fn a_oneshot_holds_its_deployment_and_runs_once_for_each_definition() {
-        use super::super::{ServiceChange, Wanted};
+        use super::super::{Others, ServiceChange, Wanted};
         use shoal_api::supervision::Rule;
         let (mut world, mut once) = (World::new(1), spec(1, 1));
         for (_, info) in &mut world.agents.list {
@@ -442,7 +449,30 @@ mod tests {
         }
         once.restarts.finished = Finished::Done;
         once.demands = vec![Rule::Oneshot.into(), Rule::StaysFinished.into()];
-        let deployed = world.set(&[("/once", once.clone())]).unwrap().unwrap();
+        once.restarts.limit = Some(Attempts {
+            failures: 1,
+            within: Duration::from_secs(60),
+        });
+        world.set(&[("/once", once.clone())]).unwrap();
+        let never_started = world.claim();
+        world.hear(&never_started[0], TaskState::Failed);
+        world.pass(Duration::from_secs(5));
+        let crashed = world.place();
+        world.hear(&crashed[0], TaskState::Failed);
+        let row = world.services.service(&id("/once")).unwrap();
+        assert!(row.awaits_retry());
+        let (service, known) = (id("/once"), Some(row.version));
+        let wanted = Wanted::Kept(Box::new(once.clone()));
+        let retry = ServicesCommand::Change {
+            changes: vec![ServiceChange {
+                service,
+                known,
+                wanted,
+            }],
+            groups: Vec::new(),
+            others: Others::Cancel,
+        };
+        let deployed = world.apply(retry).unwrap().unwrap();
         let runs = |world: &World| {
             world
                 .services

@@ -80,6 +80,7 @@ impl Services {
                     && (spec.instances, goal.instances) == (wanted.instances, wanted.instances)
                     && goal.configured == row.configured
                     && goal.former.is_none()
+                    && !row.awaits_retry()
             })
         };
         changes.iter().all(is_current) && self.locked_by(&changes).is_empty()

@@ -39,6 +39,13 @@ pub struct ServiceRow {
     pub gave: Option<Box<RoomGiven>>,
 }
 
+impl ServiceRow {
+    /// Whether it has failed before it could finish, so that applying the same definition starts it again.
+    pub fn awaits_retry(&self) -> bool {
+        self.delay.is_for_ever() && self.spec.supervision().stays_finished
+    }
+}
+
 /// What instances there should be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goal {

@@ -5,6 +5,7 @@ use shoal_client::client::Client;
 use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::deployments::{self, DeploymentList};
 use shoal_v1::placement::PlanRequest;
 
 use super::local_data::{self, Upload};
@@ -17,7 +18,7 @@ use crate::definitions::compose::Project;
 use crate::group::{self, Group};
 use crate::list::confirm;
 use crate::output::{OutputForm, say};
-use crate::response::to_json;
+use crate::response::{parse, to_json};
 use crate::{named_volumes, site_rollouts};
 
 /// What must be in the cluster before the services of a project start.
@@ -128,6 +129,10 @@ pub(super) fn stop(
             format!("run `shoal stop {id}` first"),
         ));
     }
+    let flags = ChangeFlags {
+        force: flags.force || !shares_deployment(client, path)?,
+        ..flags
+    };
     let mut removal = None;
     if group.rollouts.is_empty() {
         removal = Some(change(
@@ -181,4 +186,13 @@ pub(super) fn stop(
         ));
     }
     Ok(())
+}
+
+/// Whether a deployment in progress changes services both inside and outside a group.
+fn shares_deployment(client: &Client, path: &str) -> Result<bool, Failure> {
+    let all = parse::<DeploymentList>(client.get(deployments::PATH)?)?.deployments;
+    let is_inside = |id: &String| group::contains(path, id);
+    Ok(all
+        .iter()
+        .any(|it| it.services.iter().any(is_inside) && !it.services.iter().all(is_inside)))
 }
