@@ -50,9 +50,12 @@ impl Service {
             };
             (exposure != Exposure::default()).then(|| (name.clone(), exposure))
         });
+        // The routers of other agents must drop an instance before it stops listening.
+        let implied = (!self.private_network.0.is_empty())
+            .then_some(shoal_builtin::limits::SHUTDOWN_DELAY.as_millis() as u64);
         Extension {
             ports: ports.collect(),
-            shutdown_delay_ms: self.shutdown_delay.map(|time| time.0),
+            shutdown_delay_ms: self.shutdown_delay.map(|time| time.0).or(implied),
             standby: self.standby,
             takeover_after_ms: self.takeover_after.map(|time| time.0),
             ..hooks!(self)

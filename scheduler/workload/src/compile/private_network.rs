@@ -167,6 +167,22 @@ mod tests {
     }
 
     #[test]
+    fn an_instance_leaves_its_virtual_address_before_it_is_stopped() {
+        let delay = |keys| {
+            serde_json::from_value::<crate::model::Service>(keys)
+                .unwrap()
+                .extension()
+                .shutdown_delay_ms
+        };
+        assert_eq!(delay(json!({})), None);
+        assert_eq!(delay(json!({ "private_network": "back" })), Some(2000));
+        assert_eq!(
+            delay(json!({ "private_network": "back", "shutdown_delay": "0s" })),
+            Some(0)
+        );
+    }
+
+    #[test]
     fn names_follow_the_group_and_the_site() {
         let joined = |name, keys| {
             let spec = service(name, keys).unwrap();

@@ -166,7 +166,8 @@ container! {
         pub takeover_after: Option<Duration>,
         /// The readiness check. An update waits until each new instance passes it.
         pub ready: Option<Ready>,
-        /// The time between leaving the routes and `pre_stop` or SIGTERM. Default: `"2s"` if a port is published.
+        /// The time between leaving the routes and `pre_stop` or SIGTERM. Default: `"2s"` with a published port or a
+        /// `private_network`.
         pub shutdown_delay: Option<Duration>,
         /// How a rolling update proceeds, and when it rolls back.
         pub update: Update,
