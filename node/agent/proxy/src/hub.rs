@@ -62,6 +62,11 @@ impl Hub {
         let Ok(Ok(greeting)) = timeout(shoal_peer::limits::PEER_HANDSHAKE, greeting).await else {
             return;
         };
+        let certificate = connection.peer.certificate.as_ref();
+        if certificate.is_some_and(|it| it.identity.site.is_some()) && !is_open_to_sites(&greeting)
+        {
+            return;
+        }
         let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
         open.increment(1.0);
         match (greeting.follows, greeting.network) {
@@ -102,5 +107,28 @@ impl Hub {
         if (reports.get(&node)).is_some_and(|newest| Arc::ptr_eq(newest, &report)) {
             reports.remove(&node);
         }
+    }
+}
+
+/// The routes and the table list the instances of the whole cluster, which an agent of a remote site must not learn.
+fn is_open_to_sites(greeting: &Greeting) -> bool {
+    !greeting.follows && greeting.network.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_of_a_remote_site_may_only_report_its_tunnel() {
+        let is_open = |(follows, is_network): (bool, bool)| {
+            is_open_to_sites(&Greeting {
+                follows,
+                network: is_network.then(Default::default),
+                ..Greeting::default()
+            })
+        };
+        let greetings = [(false, true), (true, true), (true, false), (false, false)];
+        assert_eq!(greetings.map(is_open), [true, false, false, false]);
     }
 }

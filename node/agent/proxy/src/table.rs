@@ -82,6 +82,8 @@ impl Deriver {
         let mut all = Vec::new();
         for (id, row) in state.services.services() {
             let ports = self.ports(&row.spec);
+            // Agents of release 0.2 cannot reach a private network, and skip a port with options.
+            let implied = row.spec.private_networks().map(|_| Listener::default());
             for (name, exposure) in &ports.exposures {
                 let (instances, backends) = self.backends(state, row, name, exposure);
                 all.push(Endpoint {
@@ -90,7 +92,7 @@ impl Deriver {
                     site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
                     name: name.clone(),
                     exposure: exposure.clone(),
-                    listener: ports.listeners.get(name).cloned(),
+                    listener: ports.listeners.get(name).or(implied.as_ref()).cloned(),
                     backends,
                     instances,
                 });

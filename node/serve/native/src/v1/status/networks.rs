@@ -1,8 +1,12 @@
 //! The problems of private networks: what agents report, and exhausted ranges.
 
+use std::collections::BTreeMap;
+
+use shoal_api::NodeId;
 use shoal_controllers::networks::Range;
 use shoal_host::telemetry::metrics::catalogue::conditions::PRIVATE_NETWORK_FAILING;
-use shoal_master::networks::{CLUSTER, Pool};
+use shoal_master::State;
+use shoal_master::networks::{CLUSTER, Pool, address_of};
 use shoal_serve_core::state::Api;
 use shoal_v1::status::{Problem, Severity};
 
@@ -14,11 +18,21 @@ impl Inspector<'_> {
             &self.view.state,
             api.routes.networks.problems.borrow().clone(),
         );
-        let mut failing = reports.iter().filter_map(|(node, problems)| {
-            let row = state.offers.agent(state.offers.agent_of(*node)?)?;
-            row.is_connected()
-                .then_some((&row.info.name, problems.first()?))
+        let reports = reports
+            .iter()
+            .filter_map(|(node, all)| Some((*node, all.first()?.as_str())));
+        let unregistered = unregistered(state).map(|node| {
+            (
+                node,
+                "its tunnel is not registered, so its tasks reach no other agent",
+            )
         });
+        let mut failing = BTreeMap::from_iter(unregistered.chain(reports))
+            .into_iter()
+            .filter_map(|(node, first)| {
+                let row = state.offers.agent(state.offers.agent_of(node)?)?;
+                row.is_connected().then_some((&row.info.name, first))
+            });
         let reported = failing.next().map(|(agent, first)| {
             let others = match failing.count() {
                 0 => String::new(),
@@ -53,4 +67,23 @@ impl Inspector<'_> {
         });
         reported.into_iter().chain(full).collect()
     }
+}
+
+/// The agents that have started tasks although the ledger lacks their key.
+fn unregistered(state: &State) -> impl Iterator<Item = NodeId> {
+    let leases = state
+        .records
+        .list::<Pool>()
+        .flat_map(|(_, pool)| pool.leases);
+    let nodes = leases
+        .filter(|it| it.tunnel.is_none())
+        .map(|it| it.node.into());
+    nodes.filter(|node| {
+        let agent = state.offers.agent_of(*node);
+        agent.is_some_and(|agent| {
+            state
+                .private_tasks(agent)
+                .any(|it| address_of(&it).is_some())
+        })
+    })
 }
