@@ -295,7 +295,7 @@ fn a_udp_client_keeps_its_instance_until_newer_clients_displace_it() {
 fn a_udp_client_leaves_an_instance_that_refuses_or_is_removed() {
     let (mut listeners, port) = (listeners(), free_udp_port());
     let refusing = Address {
-        host: "127.0.0.78".to_owned(),
+        host: "127.0.0.1".to_owned(),
         port: port.into(),
     };
     let client = udp_client(port);

@@ -6,12 +6,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery};
-use rustix::net::{RecvFlags, SendFlags, recv, send, sendto};
+use rustix::net::{RecvFlags, SendFlags, recvfrom, sendto};
 use shoal_api::HostPort;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -86,7 +86,8 @@ impl Forwarder {
         let back = &self.flows[&client].back;
         *back.active() = Instant::now();
         // tokio's `try_send` fails on a socket that its reactor has not polled yet.
-        let sent = send(&back.socket, datagram, SendFlags::empty()).map_err(io::Error::from);
+        let sent = sendto(&back.socket, datagram, SendFlags::empty(), &back.address)
+            .map_err(io::Error::from);
         if sent.as_ref().is_err_and(is_fatal) {
             self.pool.suspend(back.instance.clone());
             self.flows.remove(&client);
@@ -100,10 +101,11 @@ impl Forwarder {
             self.evict();
         }
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
-        let socket = shoal_network::private::udp_socket(address).ok()?;
+        let socket = socket_towards(address).ok()?;
         let back = Arc::new(Back {
             socket: UdpSocket::from_std(socket).ok()?,
             instance,
+            address,
             active: Mutex::new(Instant::now()),
         });
         let replies =
@@ -135,6 +137,16 @@ impl Forwarder {
                 && instances.contains(&it.back.instance)
         });
     }
+}
+
+/// In `shoal dev`, an instance at 127.0.0.2 that listens on all addresses replies from 127.0.0.1. A connected socket
+/// would drop those replies.
+fn socket_towards(instance: SocketAddr) -> io::Result<std::net::UdpSocket> {
+    if !matches!(instance.ip(), IpAddr::V4(ip) if ip.is_loopback() && ip != Ipv4Addr::LOCALHOST) {
+        return shoal_network::private::udp_socket(instance);
+    }
+    let socket = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    socket.set_nonblocking(true).map(|()| socket)
 }
 
 fn count(sent: Option<()>) {
@@ -171,6 +183,7 @@ impl Drop for Flow {
 struct Back {
     socket: UdpSocket,
     instance: HostPort,
+    address: SocketAddr,
     /// The time of the last datagram in either direction.
     active: Mutex<Instant>,
 }
@@ -187,7 +200,12 @@ impl Back {
         }
         let forward = || {
             BUFFER.with_borrow_mut(|buffer| {
-                let (length, _) = recv(&self.socket, &mut buffer[..], RecvFlags::empty())?;
+                let (length, _, from) =
+                    recvfrom(&self.socket, &mut buffer[..], RecvFlags::empty())?;
+                let from = from.and_then(|it| SocketAddr::try_from(it).ok());
+                if from.is_none_or(|it| it.port() != self.address.port()) {
+                    return Ok(());
+                }
                 *self.active() = Instant::now();
                 count(front.send(client, &buffer[..length]).ok());
                 Ok(())
