@@ -39,8 +39,8 @@ struct Attached {
 
 struct Applied {
     peer: Peer,
-    /// When this boot of the peer was first configured.
-    configured: Instant,
+    /// When this boot of the peer last had a session, or else was first configured.
+    alive: Instant,
     created: Instant,
 }
 
@@ -178,13 +178,16 @@ impl Attached {
         }
         self.peers.retain(|key, _| desired.contains_key(key));
         for (key, peer) in desired {
-            let applied = self.peers.get(key);
             let has_session = observed.get(key).is_some_and(|it| it.session_age.is_some());
+            if let Some(applied) = self.peers.get_mut(key).filter(|_| has_session) {
+                applied.alive = now;
+            }
+            let applied = self.peers.get(key);
             let has_rebooted = applied.is_some_and(|it| it.peer.boot != peer.boot);
             // Recreating a silent peer covers a reboot that no master reported, and an outdated
             // learned endpoint.
-            let is_stuck =
-                !has_session && applied.is_none_or(|it| now - it.created >= limits::DOWN);
+            let is_stuck = !has_session
+                && applied.is_none_or(|it| now - it.created.max(it.alive) >= limits::RECREATE);
             let is_new = has_rebooted || is_stuck || !observed.contains_key(key);
             if is_new {
                 self.backend.remove(key)?;
@@ -196,9 +199,7 @@ impl Attached {
             self.backend.set(key, endpoint, &peer.allowed_ips)?;
             let applied = Applied {
                 peer: peer.clone(),
-                configured: applied
-                    .filter(|_| !has_rebooted)
-                    .map_or(now, |it| it.configured),
+                alive: applied.filter(|_| !has_rebooted).map_or(now, |it| it.alive),
                 created: applied.filter(|_| !is_new).map_or(now, |it| it.created),
             };
             self.peers.insert(*key, applied);
@@ -217,7 +218,7 @@ impl Attached {
                 handshake_age_seconds: seen.session_age.map(|it| it.as_secs()),
                 received_bytes: seen.received_bytes,
                 sent_bytes: seen.sent_bytes,
-                down: seen.session_age.is_none() && now - applied.configured >= limits::DOWN,
+                down: seen.session_age.is_none() && now - applied.alive >= limits::DOWN,
             }
         });
         let mut peers: Vec<_> = peers.collect();
@@ -276,7 +277,7 @@ mod tests {
             .set(&[1; 32], learned.parse().ok(), &[])
             .unwrap();
         for (age, expected) in [
-            (limits::DOWN / 2, (false, learned)),
+            (limits::RECREATE / 2, (false, learned)),
             (limits::DOWN, (true, configured)),
         ] {
             attached.update_peers(&desired, start + age).unwrap();

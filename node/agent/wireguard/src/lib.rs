@@ -23,7 +23,7 @@ mod worker;
 
 pub use config::{Config, DEFAULT_PORT, Peer, Subnet};
 pub use key::{Key, generate_key, public_key};
-pub use link::{OVERHEAD_BYTES, mtu_towards};
+pub use link::mtu_towards;
 pub use probe::{PROBE_PORT, Probe, probe};
 pub use status::{PeerStatus, Status};
 pub use supervisor::WireGuard;

@@ -22,7 +22,10 @@ pub const KEEPALIVE_SECONDS: u16 = 25;
 pub const SESSION: Duration = Duration::from_secs(180);
 /// The earliest age at which an idle user-space session is renewed.
 pub const RENEW: Duration = Duration::from_secs(125);
-/// A peer without a session is down once it is this old, and is then recreated at this interval.
+/// A peer without a session is recreated at this interval. It is shorter than [`DOWN`], because a
+/// step of the wall clock makes the kernel's sessions look expired.
+pub const RECREATE: Duration = Duration::from_secs(15);
+/// A peer is down after this time without a session.
 pub const DOWN: Duration = Duration::from_secs(30);
 /// The resolution of the user-space timers.
 pub const TICK: Duration = Duration::from_millis(500);
@@ -42,3 +45,4 @@ pub const PROBE_ROUNDS: u32 = 4;
 pub const PROBE_WAIT: Duration = Duration::from_millis(750);
 
 const _: () = assert!(RENEW.as_secs() + DOWN.as_secs() < SESSION.as_secs());
+const _: () = assert!(RECREATE.as_secs() + RECONCILE.as_secs() < DOWN.as_secs());

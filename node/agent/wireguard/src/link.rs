@@ -19,7 +19,7 @@ const ROUTE_BYTES: usize = 12;
 /// An unassigned routing protocol number, which marks the routes of this module.
 const PROTOCOL: u8 = 83;
 /// The difference between the MTUs of a route and its tunnel: the IPv6, UDP and WireGuard headers.
-pub const OVERHEAD_BYTES: u32 = 80;
+const OVERHEAD_BYTES: u32 = 80;
 const ETHERNET_MTU: u32 = 1500;
 
 /// An existing device.
