@@ -13,6 +13,7 @@ mod keys;
 mod networks;
 mod ports;
 mod process;
+mod tunnels;
 mod upgrade;
 mod uplink;
 
@@ -109,6 +110,7 @@ pub fn examine(flags: &NodeFlags, target: &Target) -> Result<Vec<Finding>, Failu
         findings.extend(certificate::look(config));
         keys::look(config, &mut findings);
         networks::look(config, &mut findings);
+        tunnels::look(config, &mut findings);
         let target = own_cluster(target, config, file.as_deref());
         cluster::look(config, running, &target, &mut findings)?;
     }
