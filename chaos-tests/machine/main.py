@@ -17,7 +17,7 @@ from vm import HERE, QEMU, Machine
 # Each of these needs the cluster of `install`, and leaves it running.
 ON_CLUSTER = [steps.restart, steps.watchdog, steps.cgroups, steps.dns, steps.reboot, steps.power, netem.delay,
               netem.loopback, steps.reinstall, steps.purge, steps.rpm]  # fmt: skip
-STEPS = {step.__name__: step for step in [steps.install, *ON_CLUSTER, steps.upgrade]}
+STEPS = {step.__name__: step for step in [steps.install, *ON_CLUSTER, steps.upgrade, steps.wireguard]}
 
 DIAGNOSTICS = """
 set +e; exec 2>&1; set -x
@@ -38,6 +38,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("steps", nargs="*", help="default: all")
     parser.add_argument("--old", type=Path, metavar="DEB", help="the package to upgrade from (default: the same one)")
     parser.add_argument("--rpm", type=Path, help="the same build as an .rpm")
+    parser.add_argument("--tunnels", type=Path, metavar="PROGRAM", help="the test program `tunnels` of shoal-wireguard")
     parser.add_argument("--image", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument(
         "--keep", type=Path, metavar="DIR", help="use the machine in DIR, and leave it running; its pid is in DIR/pid"
@@ -91,6 +92,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     subprocess.run([HERE / "image", options.image], check=True)
     packages = {"new.deb": options.deb, "old.deb": options.old or options.deb, "new.rpm": options.rpm}
+    packages["tunnels"] = options.tunnels
     directory = (options.keep or Path(tempfile.mkdtemp(prefix="shoal-machine-"))).resolve()
     directory.mkdir(parents=True, exist_ok=True)
     machine = Machine(options.image, directory, {name: path for name, path in packages.items() if path})

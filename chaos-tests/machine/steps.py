@@ -222,3 +222,15 @@ def upgrade(vm: Machine) -> None:
         vm.wait("the upgrade is finalized", "cd /root; shoal upgrade finalize")
     expect_delegation(vm)
     reboot(vm)
+
+
+def wireguard(vm: Machine) -> None:
+    """The tunnel tests pass between the kernel's WireGuard and the user-space one."""
+    if "tunnels" not in vm.packages:
+        print("SKIP the kernel's WireGuard: pass --tunnels")
+        return
+    if not vm.pid():
+        vm.create()
+    output = vm.run("SHOAL_TEST_KERNEL_WIREGUARD=1 /payload/tunnels --skip wireguard_go 2>&1")
+    print(output)
+    check("SKIP" not in output, "a test was skipped")
