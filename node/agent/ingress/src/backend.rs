@@ -81,7 +81,9 @@ impl Backend {
             tracing::warn!(address = self.address, %error, "the ingress cannot connect to an instance");
         }
         let mut builder = Builder::new();
-        builder.max_buf_size(limits::INGRESS_BUFFER_BYTES);
+        builder
+            .writev(false)
+            .max_buf_size(limits::INGRESS_BUFFER_BYTES);
         let (sender, connection) = builder.handshake(TokioIo::new(stream.ok()?)).await.ok()?;
         tokio::spawn(async move {
             let _reported_to_the_request = connection.with_upgrades().await;

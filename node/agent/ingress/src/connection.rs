@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use crate::batch::Batch;
 use crate::counters::Reason;
 use crate::forward::Client;
 use crate::limits;
@@ -25,14 +26,16 @@ pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: 
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
         return serve_http1(client, stream).await;
     }
-    let own = Arc::clone(&client);
+    let (own, batch) = (Arc::clone(&client), Batch::new(stream));
     let service = service_fn(move |request| Box::pin(Arc::clone(&own).answer(request)));
     let connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(limits::INGRESS_STREAMS)
         .max_header_list_size(limits::INGRESS_HEADER_BYTES as u32)
         .max_send_buf_size(limits::INGRESS_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
-    supervise(&client, pin!(connection), |it, _| it.graceful_shutdown()).await;
+        .serve_connection(TokioIo::new(batch.clone()), service);
+    let connection = pin!(connection);
+    let supervised = supervise(&client, connection, |it, _| it.graceful_shutdown());
+    batch.drive(pin!(supervised)).await;
 }
 
 pub(crate) async fn serve_http1(

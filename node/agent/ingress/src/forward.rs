@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -86,6 +86,7 @@ impl Client {
 
     async fn route(self: &Arc<Self>, request: Request<Incoming>) -> Result<Reply, Refusal> {
         let (table, (mut head, body)) = (self.shared.table(), request.into_parts());
+        let body = Upload::new(body, table.max_body_bytes);
         let host = headers::rewrite(&mut head, &self.peer, table.trusts(self.peer.ip))?;
         if let Some(answer) = table.challenge(head.uri.path()) {
             return Ok(text(StatusCode::OK, answer.to_owned()));
@@ -94,10 +95,10 @@ impl Client {
             (self.shared.certificates.find(&host)).ok_or(Refusal::NoCertificate)?;
             return redirect(&host, table.https_port, &head.uri);
         }
-        let (body, limit) = (
-            Upload::new(body, table.max_body_bytes)?,
-            table.response_timeout,
-        );
+        if body.size_hint().lower() > table.max_body_bytes {
+            return Err(Refusal::LargeBody);
+        }
+        let limit = table.response_timeout;
         // A slow request must not keep the connections of removed instances open.
         drop(table);
         headers::set_framing(&mut head.headers, body.size_hint().exact());
@@ -146,7 +147,7 @@ impl Client {
             };
             if let Some(mut sender) = sender {
                 let spare = (replays > 0).then(|| copy(&request));
-                let response = sender.try_send_request(request);
+                let response = pin!(sender.try_send_request(request));
                 let mut error = match in_time(response, limit, progress.as_deref()).await? {
                     Ok(response) => return Ok((response, Lease::new(backend, sender))),
                     Err(error) => error,
@@ -201,11 +202,11 @@ impl Client {
 
 /// Waits for a response. The limit counts from the last progress of the upload.
 async fn in_time<T>(
-    response: impl Future<Output = T>,
+    mut response: Pin<&mut impl Future<Output = T>>,
     limit: Duration,
     upload: Option<&Progress>,
 ) -> Result<T, Refusal> {
-    let (mut response, mut left) = (pin!(response), limit);
+    let mut left = limit;
     while !left.is_zero() {
         if let Ok(response) = timeout(left, &mut response).await {
             return Ok(response);

@@ -65,8 +65,10 @@ pub(crate) fn rewrite(head: &mut Parts, peer: &Peer, is_trusted: bool) -> Result
     if upgrades {
         set_websocket(headers);
     }
-    // HTTP/2 splits this header (RFC 9113, section 8.2.3).
-    join(headers, &COOKIE, b"; ");
+    if head.version == Version::HTTP_2 {
+        // HTTP/2 splits this header (RFC 9113, section 8.2.3).
+        join(headers, &COOKIE, b"; ");
+    }
     if headers.append(&FORWARDED_FOR, peer.text.clone()) {
         join(headers, &FORWARDED_FOR, b", ");
     }

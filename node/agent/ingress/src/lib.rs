@@ -4,6 +4,7 @@
 //! connections to one instance. This crate knows nothing of the cluster: it serves a [`config::Config`].
 
 mod backend;
+mod batch;
 mod certificates;
 pub mod config;
 mod connection;

@@ -14,12 +14,16 @@ pub const INGRESS_STREAMS: u32 = 100;
 pub const INGRESS_HEADER_BYTES: usize = 32 * 1024;
 /// Bytes buffered in each direction of a request. Full: the sender waits.
 pub const INGRESS_BUFFER_BYTES: usize = 64 * 1024;
+/// Bytes of HTTP/2 frames that are collected for one write. Full: written at once.
+pub const INGRESS_BATCH_BYTES: usize = 32 * 1024;
 /// Bytes in a request body, by default. More: 413.
 pub const INGRESS_BODY_BYTES: u64 = 1024 * 1024 * 1024;
 /// The bytes per second that a request body must average.
 pub const INGRESS_BODY_RATE_BYTES: u32 = 1024;
 /// How far a request body may fall behind that rate. Further: 408.
 pub const INGRESS_BODY_LAG: Duration = Duration::from_secs(30);
+/// How long the rest of a refused request body is read and discarded. Longer: the client is reset.
+pub const INGRESS_LINGER: Duration = Duration::from_secs(5);
 /// How long a client may take for the TLS handshake, and then for its first request's headers. Longer: closed.
 pub const INGRESS_FIRST_REQUEST: Duration = Duration::from_secs(10);
 /// How long a client may take to send its next request's headers, or to read more of a response. Longer: closed.

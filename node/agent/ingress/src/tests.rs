@@ -248,6 +248,20 @@ async fn requests_that_cannot_be_served_get_their_status() {
 }
 
 #[tokio::test]
+async fn a_client_can_finish_sending_a_refused_body() {
+    let rig = Rig::new(|it| it.max_body_bytes = Some(1)).await;
+    let mut client = rig.ask(POST.trim_end_matches("hi")).await;
+    assert!(
+        client
+            .until("too large\n")
+            .await
+            .starts_with("HTTP/1.1 413")
+    );
+    client.send(&format!("hi{GET}")).await;
+    assert_lines(&rig.accept().await.1, &["GET / HTTP/1.1"]);
+}
+
+#[tokio::test]
 async fn bodies_stream_in_both_directions_and_truncation_shows() {
     let rig = Rig::new(|_| ()).await;
     let mut client = rig

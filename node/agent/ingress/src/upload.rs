@@ -6,8 +6,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::limits;
 use crate::refusal::Refusal;
@@ -42,11 +43,8 @@ struct Stream {
 }
 
 impl Upload {
-    pub fn new(body: Incoming, max_bytes: u64) -> Result<Upload, Refusal> {
-        if body.size_hint().lower() > max_bytes {
-            return Err(Refusal::LargeBody);
-        }
-        Ok(Upload((!body.is_end_stream()).then(|| {
+    pub fn new(body: Incoming, max_bytes: u64) -> Upload {
+        Upload((!body.is_end_stream()).then(|| {
             Box::new(Stream {
                 body,
                 bytes_left: max_bytes,
@@ -54,11 +52,23 @@ impl Upload {
                 pause: None,
                 progress: Arc::new(Progress(Mutex::new(Some(Instant::now())))),
             })
-        })))
+        }))
     }
 
     pub fn progress(&self) -> Option<Arc<Progress>> {
         self.0.as_ref().map(|stream| Arc::clone(&stream.progress))
+    }
+}
+
+impl Drop for Upload {
+    /// Discards the rest of the body. A client that is reset while it sends often loses the response.
+    fn drop(&mut self) {
+        if let Some(mut stream) = self.0.take().filter(|it| !it.body.is_end_stream()) {
+            tokio::spawn(async move {
+                let discard = async { while let Some(Ok(_)) = stream.body.frame().await {} };
+                timeout(limits::INGRESS_LINGER, discard).await
+            });
+        }
     }
 }
 
