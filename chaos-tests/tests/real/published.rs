@@ -25,12 +25,21 @@ fn a_rolling_update_drops_no_request() {
     }
     let cluster = Cluster::start(1, 2);
     let port = machine::free_api_port(3);
+    let [ingress, https] = [(); 2].map(|()| machine::free_api_port(3).to_string());
+    cluster.run(&[
+        "ingress",
+        "enable",
+        "--http-port",
+        &ingress,
+        "--https-port",
+        &https,
+    ]);
     let deploy = |version: &str| {
         let definition = format!(
             r#"[service.web]
             command = "printf {version} > index.html; exec python3 -m http.server $PORT_HTTP"
             instances = 2
-            ports.http = {{ publish = {port} }}
+            ports.http = {{ publish = {port}, hostnames = ["127.0.0.3"] }}
             health = {{ http = "/", interval = "1s", grace = "60s" }}
             update = {{ watch = "1s" }}"#
         );
@@ -40,10 +49,14 @@ fn a_rolling_update_drops_no_request() {
     };
     // The master's address, which the first agent also uses, and the second agent's.
     let addresses = [1, 3].map(|last| format!("127.0.0.{last}:{port}"));
+    let addresses = [&addresses[..], &[format!("127.0.0.3:{ingress}")]].concat();
     let get = |address: &String| http::get(address, "/", "*/*").map(|answer| answer.text());
     deploy("old");
     for address in &addresses {
-        until("the port is published", seconds(30), || get(address));
+        until("the port is published", seconds(30), || {
+            let body = get(address)?;
+            check(body == "old", || body.clone())
+        });
     }
     let (answers, is_done) = (Mutex::new(Vec::new()), AtomicBool::new(false));
     thread::scope(|scope| {
