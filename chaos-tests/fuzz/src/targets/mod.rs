@@ -1,6 +1,7 @@
 //! All targets, by what they read.
 
 mod calls;
+mod compose;
 mod dialects;
 mod files;
 mod http;
@@ -26,7 +27,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 46] = [
+pub const TARGETS: [Target; 47] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -38,6 +39,7 @@ pub const TARGETS: [Target; 46] = [
     tokens::AUTHORIZATION,
     dialects::APP,
     dialects::JOB,
+    compose::PROJECT,
     native::FILE,
     native::TEMPLATE,
     native::ROUTES,
