@@ -97,7 +97,14 @@ pub fn is_compose(text: &str) -> bool {
         let is_other = ["id", "service", "job", "lane", "variables"]
             .iter()
             .any(|key| it.has(key));
-        !is_other && (it.has("include") || it.entries("services").any(|(_, it)| is_service(it)))
+        let has_section = it.has("services")
+            && ["volumes", "networks", "x-shoal"]
+                .iter()
+                .any(|key| it.has(key));
+        !is_other
+            && (has_section
+                || it.has("include")
+                || it.entries("services").any(|(_, it)| is_service(it)))
     })
 }
 
@@ -256,7 +263,7 @@ impl Loader<'_> {
             return self.report.fail(
                 written.position,
                 "",
-                "the project needs a name of letters and digits; add one such as `name: shop`",
+                "the project needs a name of ASCII letters and digits; add one such as `name: shop`",
             );
         }
         if context.variables.contains_key("COMPOSE_FILE") && request.files.len() == 1 {
