@@ -58,6 +58,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("gossip-shell", "peer"),
     ("seccomp", ""),
     ("ingress", ""),
+    ("wireguard", ""),
     ("network", "host site wireguard"),
     ("chaos", "http network"),
     ("secrets", "client peer"),

@@ -5,14 +5,13 @@ use std::io::Read as _;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use shoal_wireguard::{
     Config, DEFAULT_PORT, Peer, Status, Subnet, WireGuard, generate_key, probe, public_key,
 };
 
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wait::{SOON, eventually};
 
 /// A process that is killed on drop.
 pub struct Process(pub Child);
@@ -62,7 +61,7 @@ impl Namespace {
 
     pub fn udp(&self, address: &str) -> UdpSocket {
         let socket = self.enter(|| UdpSocket::bind(address).unwrap());
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_read_timeout(Some(SOON)).unwrap();
         socket
     }
 }
@@ -147,7 +146,7 @@ impl Host {
     }
 
     pub fn wait_for_tunnel(&self) {
-        until(|| self.status().error.is_empty() && self.probe() == Some(self.status().mtu));
+        eventually(|| self.status().error.is_empty() && self.probe() == Some(self.status().mtu));
     }
 }
 
@@ -157,13 +156,4 @@ pub fn connect(a: &mut Host, b: &mut Host) {
     assert_eq!([a.status().error, b.status().error], ["", ""]);
     assert!(a.status().kernel || env::var_os("SHOAL_TEST_KERNEL_WIREGUARD").is_none());
     b.wait_for_tunnel();
-}
-
-#[track_caller]
-pub fn until(mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out");
-        thread::sleep(Duration::from_millis(30));
-    }
 }

@@ -1,6 +1,10 @@
 //! Tunnels between network namespaces. `.ci/long machine` repeats these tests on a kernel with WireGuard.
 
 mod host;
+// A dependency on `shoal-fixture` would add most of Shoal to the build of the example.
+#[expect(dead_code, reason = "these tests need only `eventually`")]
+#[path = "../../../../../chaos-tests/testkit/fixture/src/wait.rs"]
+mod wait;
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -11,12 +15,13 @@ use boringtun::noise::{Tunn, TunnResult};
 use shoal_testkit::require_tool;
 use shoal_wireguard::{Key, Subnet, WireGuard, generate_key, public_key};
 
-use self::host::{Host, Namespace, Process, TIMEOUT, connect, until};
+use self::host::{Host, Namespace, Process, connect};
+use self::wait::{SOON, eventually};
 
 fn tcp(a: &Namespace, b: &Namespace) -> [TcpStream; 2] {
     let listener = a.enter(|| TcpListener::bind("10.0.1.1:0").unwrap());
     let address = listener.local_addr().unwrap();
-    let client = b.enter(|| TcpStream::connect_timeout(&address, TIMEOUT).unwrap());
+    let client = b.enter(|| TcpStream::connect_timeout(&address, SOON).unwrap());
     [listener.accept().unwrap().0, client]
 }
 
@@ -25,8 +30,8 @@ fn exchange([a, b]: &[TcpStream; 2]) {
     let sent = (0..251).collect::<Vec<u8>>().repeat(2000);
     for (mut from, mut to) in [(a, b), (b, a)] {
         let mut received = vec![0; sent.len()];
-        from.set_write_timeout(Some(TIMEOUT)).unwrap();
-        to.set_read_timeout(Some(TIMEOUT)).unwrap();
+        from.set_write_timeout(Some(SOON)).unwrap();
+        to.set_read_timeout(Some(SOON)).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| from.write_all(&sent).unwrap());
             to.read_exact(&mut received).unwrap();
@@ -134,7 +139,7 @@ fn a_rebooted_peer_may_have_an_earlier_clock() {
     socket.set_nonblocking(true).unwrap();
     let answers_only_last = |initiations: &[&[u8]]| {
         let mut response = [0; 148];
-        until(|| {
+        eventually(|| {
             socket.recv(&mut response).ok() == Some(92) || {
                 initiations.iter().for_each(|it| drop(socket.send(it)));
                 false
@@ -147,7 +152,7 @@ fn a_rebooted_peer_may_have_an_earlier_clock() {
     a.config.peers[0].boot = "second".into();
     a.apply();
     // Repetitions of `latest` may still be queued, and an answer to one needs another boot.
-    until(|| {
+    eventually(|| {
         let mut response = [0; 148];
         while socket.recv(&mut response).is_ok() {
             if response[8..12] == early[4..8] {
@@ -190,7 +195,7 @@ fn a_probe_finds_a_path_that_loses_large_packets() {
     };
     connect(&mut a, &mut b);
     filter(&b, "filter hook input", "meta length > 1350 drop");
-    until(|| a.probe() == Some(1280));
+    eventually(|| a.probe() == Some(1280));
     assert_eq!(a.status().mtu, 1420);
     a.outer.sh("ip route add 192.0.2.2 dev eth0 mtu 1350");
     a.apply();
@@ -285,7 +290,7 @@ fn malformed_datagrams_are_counted_and_change_nothing() {
         datagram.resize(length, 0);
         socket.send_to(&datagram, "192.0.2.2:7948").unwrap();
     }
-    until(|| b.status().dropped_packets >= 6);
+    eventually(|| b.status().dropped_packets >= 6);
     assert_eq!(b.status().peers[0].endpoint, "192.0.2.1:7948");
     b.wait_for_tunnel();
 }
@@ -298,14 +303,14 @@ fn wireguard_go_is_a_compatible_initiator_and_responder() {
     a.config.peers[0].endpoint.clear();
     a.apply();
     let mut command = Command::new("unshare");
-    let script = "mount -t tmpfs run /run && exec wireguard-go --foreground go";
+    let script = "mount -t tmpfs run /run && cd /run && exec wireguard-go --foreground go";
     command
         .args(["--mount", "sh", "-c", script])
         .stderr(Stdio::null());
     let go = b.outer.enter(|| Process(command.spawn().unwrap()));
-    let path = format!("/proc/{}/root/run/wireguard/go.sock", go.0.id());
+    let path = format!("/proc/{}/cwd/wireguard/go.sock", go.0.id());
     let open = || std::os::unix::net::UnixStream::connect(&path);
-    until(|| open().is_ok());
+    eventually(|| open().is_ok());
     let [own, other] = [&b.config.private_key, &b.config.peers[0].public_key].map(|key| {
         key.iter()
             .map(|it| format!("{it:02x}"))
