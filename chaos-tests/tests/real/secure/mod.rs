@@ -1,6 +1,7 @@
 //! Tests of TLS clusters that are built with `shoal cluster init` and `shoal cluster join`.
 
 mod audit;
+mod certificates;
 mod clock;
 mod context;
 mod damage;

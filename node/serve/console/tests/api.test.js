@@ -208,6 +208,10 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   await cluster.post("secrets/api/set", { value: btoa("password") });
   await cluster.get("secrets/api");
   await cluster.post("teams/api/set", { roles: ["api"], kv_quota_bytes: 4096 });
+  const { ca } = await cluster.post("ingress/enable", { on: ["edge == nowhere"] });
+  assert.notEqual((await cluster.post("ingress/renew", { ca: true })).ca, ca);
+  await cluster.post("ingress/disable");
+  assert.equal((await cluster.get("ingress")).enabled, false);
   await cluster.post("cluster/enforce");
   assert.equal((await cluster.request("GET", "agents", { token: "wrong" })).status, 401);
   await getLists(cluster);

@@ -11,6 +11,7 @@ const SECTIONS = [
   { group: "Fleet", route: "agents", title: "Agents", needs: "GET agents" },
   { group: "Fleet", route: "sites", title: "Sites", needs: "GET sites", aliases: ["site-rollouts"] },
   { group: "Cluster", route: "masters", title: "Masters", needs: "GET quorum" },
+  { group: "Cluster", route: "ingress", title: "Ingress", needs: "GET ingress" },
   { group: "Cluster", route: "frameworks", title: "Frameworks", needs: "GET frameworks" },
   { group: "Cluster", route: "roles", title: "Roles and quotas", needs: "GET roles" },
   { group: "Cluster", route: "kv", title: "Key-value store", needs: "GET kv" },

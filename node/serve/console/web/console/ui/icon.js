@@ -13,6 +13,7 @@ const PATHS = {
   masters: "M10 3h4v4h-4zM3 17h4v4H3zM17 17h4v4h-4zM11 7L6 17M13 7l5 10M7 19h10",
   frameworks: "M9 3v5M15 3v5M6 8h12v4a6 6 0 0 1-12 0zM12 18v3",
   roles: `${CIRCLE}M12 3v9l7 5.5`,
+  ingress: "M14 4h6v16h-6M3 12h12M11 8l4 4-4 4",
   kv: "M4 4h6v4H4zM14 10h6v4h-6zM14 17h6v4h-6zM7 8v11h7M7 12h7",
   chaos: "M9 3h6M10 3v6L4.5 19a1.3 1.3 0 0 0 1.2 2h12.6a1.3 1.3 0 0 0 1.2-2L14 9V3M7 15h10",
   audit: "M6 3h9l4 4v14H6zM9 12h7M9 16h7M9 8h3",

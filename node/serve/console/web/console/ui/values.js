@@ -5,10 +5,10 @@ import { Store, useStore } from "../lib/store.js";
 
 /** @type {[Tone, string][]} */
 const STATES = [
-  ["good", "healthy,succeeded,finished,connected,alive,ready,leader,online,done,allowed,up"],
+  ["good", "healthy,succeeded,finished,connected,alive,ready,leader,online,done,allowed,valid,up"],
   ["busy", "running,deploying,starting,staging,serving,draining,migrating,stopping,killing,updating,copying,finishing"],
   ["warning", "degraded,pending,waiting,queued,retrying,paused,canary,rolling back,rolled back,suspect,dark"],
-  ["warning", "cordoned,drained,missed,moved,unknown,silent,disconnected"],
+  ["warning", "cordoned,drained,missed,moved,unknown,silent,expiring,disconnected"],
   ["bad", "down,failed,failing,unhealthy,unready,unreachable,lost,error,dropped,gone,denied"],
 ];
 
