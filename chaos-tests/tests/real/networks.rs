@@ -1,7 +1,8 @@
-//! An app in a network of its own, as clients of Marathon ask for it.
+//! Tasks in networks of their own: a Marathon app on a bridge, and private networks.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -75,4 +76,32 @@ fn spaces(cluster: &Cluster) -> Vec<PathBuf> {
         "{found:?}"
     );
     found
+}
+
+/// The quick steps of `.ci/long networks`.
+#[test]
+fn a_private_network_spans_hosts_and_excludes_other_networks() {
+    if !rustix::process::getuid().is_root() || !Path::new("/dev/net/tun").exists() {
+        return shoal_testkit::skip("the test of private networks needs root and /dev/net/tun");
+    }
+    if !["ip", "nft", "pgrep", "python3"]
+        .into_iter()
+        .all(shoal_testkit::require_tool)
+    {
+        return;
+    }
+    let _turn = crate::turn::Turn::take();
+    let steps = [
+        "names",
+        "large_packets",
+        "ports",
+        "other_networks",
+        "forged_source",
+    ];
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/networks/run"))
+        .arg(machine::shoal())
+        .args(steps.map(|step| format!("--only={step}")))
+        .output()
+        .expect("the script can be started");
+    assert!(output.status.success(), "{}", crate::process::said(&output));
 }
