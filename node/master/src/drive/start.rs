@@ -126,7 +126,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         board: Arc::clone(&parts.board),
     };
     let ended = machine::start(runtime, parts_of_machine).map_err(refused)?;
-    let serving = inbound::serve(
+    tokio::spawn(inbound::serve(
         parts.connections,
         mailbox.clone(),
         parts.tunnels,
@@ -134,8 +134,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         parts.security,
         parts.routes,
         parts.ingress,
-    );
-    tokio::spawn(serving);
+    ));
     tokio::spawn(inbound::links(events, mailbox.clone()));
     tokio::spawn(feed::run(parts.gossip, parts.changes, mailbox.clone()));
     Ok(Running { mailbox, ended })
