@@ -65,7 +65,9 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         failures.extend(run.report(form, change, position).err());
     }
     for (one, applied) in rollouts {
-        let wait = many_sites::wait(change);
+        // The rollout of a dependent service does not pass one that has paused.
+        let is_held = !failures.is_empty() && one.definition.contains_key("depends_on");
+        let wait = many_sites::wait(change).filter(|_| !is_held);
         failures.extend(site_rollouts::finish(client, form, one, &applied, wait).err());
     }
     failures.dedup();

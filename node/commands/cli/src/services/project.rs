@@ -166,9 +166,7 @@ pub(super) fn stop(
             &format!("job {job} is removed\n"),
         )?;
     }
-    for one in &group.rollouts {
-        site_rollouts::remove(client, form, &one.wanted, many_sites::wait(flags))?;
-    }
+    remove_rollouts(client, form, group, flags)?;
     if let Some(made) = removal {
         await_deployment(client, flags, &made, None)?;
         for id in services {
@@ -176,6 +174,10 @@ pub(super) fn stop(
             report(form, flags, &made, Lines { started, done })?;
         }
     }
+    report_volumes(client, path)
+}
+
+fn report_volumes(client: &Client, path: &str) -> Result<(), Failure> {
     for volume in named_volumes::list(client)?
         .iter()
         .map(|it| &it.name)
@@ -195,4 +197,31 @@ fn shares_deployment(client: &Client, path: &str) -> Result<bool, Failure> {
     Ok(all
         .iter()
         .any(|it| it.services.iter().any(is_inside) && !it.services.iter().all(is_inside)))
+}
+
+/// Removing a dependency would start the rollouts that wait for it, so dependents go first.
+fn remove_rollouts(
+    client: &Client,
+    form: OutputForm,
+    group: &Group,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    let mut rollouts = Vec::from_iter(&group.rollouts);
+    while !rollouts.is_empty() {
+        let lists = rollouts
+            .iter()
+            .filter_map(|it| it.wanted.definition.get("depends_on")?.as_array());
+        let needed = Vec::from_iter(
+            lists
+                .flatten()
+                .filter_map(|it| it.as_str())
+                .map(shoal_spec::apply::dependency_path),
+        );
+        let free = rollouts
+            .iter()
+            .position(|it| !needed.contains(&it.wanted.name));
+        let one = rollouts.remove(free.unwrap_or(0));
+        site_rollouts::remove(client, form, &one.wanted, many_sites::wait(flags))?;
+    }
+    Ok(())
 }
