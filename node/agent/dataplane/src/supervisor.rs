@@ -229,7 +229,8 @@ impl Control {
                 let _exited = pid.map(|pid| kill_process(pid, Signal::KILL));
             }
         } else if self.child.is_none() {
-            if self.serving.take().is_some() && is_needed {
+            // A process whose components are all off exits by itself.
+            if self.serving.take().is_some() && !self.reported.borrow().is_empty() {
                 self.fail("it has exited");
             }
             (self.held_until, self.timeouts) = (Instant::now(), 0);
