@@ -251,7 +251,7 @@ catalogue! {
     LEDGER_JOBS = Kind::Gauge, "shoal_ledger_jobs", ["state"],
         "Jobs in this master's ledger, by state: on (enabled) or off (disabled).";
     SERVICE_STATE = Kind::Scraped, "shoal_service_state", ["service", "state"],
-        "Always 1; the label gives the state that `shoal status` shows: healthy, deploying, degraded, down, suspended or dark.";
+        "Always 1; the label gives the state that `shoal status` shows: healthy, deploying, degraded, down, suspended, completed or dark.";
     SERVICE_DESIRED = Kind::Scraped, "shoal_service_desired_instances", ["service"],
         "Instances that a service should have.";
     SERVICE_RUNNING = Kind::Scraped, "shoal_service_running_instances", ["service"],

@@ -7,6 +7,7 @@ pub mod direct;
 pub mod doctor;
 pub mod examples;
 mod groups;
+mod hosting;
 mod name_completion;
 pub mod node;
 pub mod pages;
@@ -157,11 +158,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
         Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command),
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
-        Command::Image { command } => shoal_cli::images::run(&client()?, form, command),
-        Command::Networks { command } => {
-            shoal_cli::networks::run(&client()?, form, command.as_ref())
-        }
-        Command::Ingress { command } => shoal_cli::ingress::run(&client()?, form, command),
+        Command::Hosting(command) => command.run(&client()?, form),
         Command::Team { command } => shoal_cli::teams::run(&client()?, form, command),
         Command::Token { command } => shoal_cli::tokens::run(&client()?, form, command),
         Command::Completions(flags) => pages::completions(flags),

@@ -115,24 +115,9 @@ pub enum Command {
         #[command(subcommand)]
         command: shoal_cli::tokens::TokenCommand,
     },
-    /// Load container images into the cluster, without a registry.
-    Image {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::images::ImageCommand,
-    },
-    /// List private networks, or change their address range.
-    Networks {
-        /// What to do.
-        #[command(subcommand)]
-        command: Option<shoal_cli::networks::NetworksCommand>,
-    },
-    /// Route HTTP and HTTPS to services by host name.
-    Ingress {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::ingress::IngressCommand,
-    },
+    /// Images, private networks and the ingress.
+    #[command(flatten)]
+    Hosting(super::hosting::HostingCommand),
     /// Limit the roles, priorities and keys of a prefix.
     Team {
         /// What to do.

@@ -35,7 +35,7 @@ const PUBLIC: [&str; 8] = [
     "/version",
 ];
 /// The beginnings of the routes that a deployer may use, and a viewer may not.
-const WORKLOADS: &str = "/v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
+const WORKLOADS: &str = "images/ /v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
                          tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
                          site-rollouts/ named-volumes/ volumes/ services plan-toml kv/";
 /// `ops:hush`
