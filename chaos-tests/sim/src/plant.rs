@@ -64,6 +64,8 @@ pub enum Plant {
     KvSyncLocally,
     /// A write is answered before the server's copy of the store has it.
     KvAnswerBeforeChange,
+    /// Two agents get one subnet of the private networks.
+    SubnetGivenTwice,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -222,6 +224,11 @@ pub const PLANTED: &[Planted] = {
             &[ONE_CURRENT_COPY],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
+        planted(
+            World::Whole,
+            Plant::SubnetGivenTwice,
+            &[crate::invariants::ADDRESSES_ARE_UNIQUE],
+        ),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),

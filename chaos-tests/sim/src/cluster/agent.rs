@@ -609,6 +609,7 @@ impl Cluster {
                     self.fires(host, &assignment);
                     self.site_process_starts(host, &assignment);
                 }
+                self.attach(host, &assignment);
                 self.keeper_tells(host, &key);
             }
             Deed::Signal(task, signal) => {

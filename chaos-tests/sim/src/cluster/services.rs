@@ -112,7 +112,11 @@ impl Workload {
             combines || !(is_cache || spec.named_volumes().next().is_some())
         });
         if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
-            return Some(change(id, None, Wanted::Spec(Box::new(spec.clone()))));
+            let mut spec = spec.clone();
+            if combines && self.toggles_sidecars {
+                whole::join_network(id, &mut spec);
+            }
+            return Some(change(id, None, Wanted::Spec(Box::new(spec))));
         }
         if self.phase == Phase::Converging || self.services.is_empty() {
             return None;
@@ -132,6 +136,9 @@ impl Workload {
                 spec.config += 1;
             }
             8.. => spec.config += 1,
+        }
+        if combines && self.toggles_sidecars && spec.config != row.spec.config {
+            whole::join_network(id, &mut spec);
         }
         Some(change(id, Some(row), Wanted::Spec(Box::new(spec))))
     }

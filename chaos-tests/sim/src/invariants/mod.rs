@@ -2,6 +2,7 @@
 //! what it needs and says when it is broken.
 
 mod acknowledged_is_durable;
+mod addresses_are_unique;
 mod applied_once;
 mod convergence;
 mod dark_sites_are_spared;
@@ -58,6 +59,7 @@ mod volumes_keep_their_index;
 mod votes_are_kept;
 mod writes_are_linearizable;
 
+pub(crate) use addresses_are_unique::NAME as ADDRESSES_ARE_UNIQUE;
 use std::fmt;
 
 use shoal_api::call::ReconcileTask;
@@ -543,7 +545,8 @@ impl Watch {
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
         let mut watch = Watch::of_services();
-        let own: [Box<dyn Invariant>; 7] = [
+        let own: [Box<dyn Invariant>; 8] = [
+            Box::new(addresses_are_unique::AddressesAreUnique::default()),
             Box::new(snapshots_read_back::SnapshotsReadBack),
             Box::new(named_volumes_are_shared::NamedVolumesAreShared),
             Box::new(one_lock_holder::OneLockHolder),

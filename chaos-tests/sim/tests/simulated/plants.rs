@@ -102,7 +102,7 @@ fn bugs_in_the_coordination_store_are_found() {
 
 #[test]
 fn the_shared_section_of_release_0_2_is_found() {
-    find_all(World::Whole, &["ShareSection"]);
+    find_all(World::Whole, &["ShareSection", "SubnetGivenTwice"]);
 }
 
 #[test]

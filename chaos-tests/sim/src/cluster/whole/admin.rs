@@ -90,6 +90,7 @@ impl Cluster {
         requests.extend(self.operate_gates());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());
+        requests.extend(self.allocate_addresses());
         if self.newest.1.level() < FormatLevel::NEWEST {
             // The leader refuses this until all masters are upgraded.
             requests.push(Request::FinalizeUpgrade);

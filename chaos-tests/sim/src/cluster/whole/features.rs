@@ -26,7 +26,8 @@ pub(in crate::cluster) enum Feature {
     Upgrade,
     /// The clocks of masters, agents or both jump ahead and are corrected.
     WrongClock,
-    /// From level 3, updates change sidecars and volumes, a system service has volumes, and services share named ones.
+    /// From level 3, updates change sidecars and volumes, a system service has volumes, and services share named ones
+    /// and a private network.
     Combinations,
     /// Agents restart at other addresses, including those that other agents had.
     Moves,

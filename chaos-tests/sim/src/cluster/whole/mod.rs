@@ -10,6 +10,7 @@ mod files;
 mod gates;
 mod lanes;
 mod mesos;
+mod networks;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ pub(super) use features::{Feature, Features};
 pub(super) use files::is_torn;
 pub(super) use lanes::LaneClients;
 pub(super) use mesos::{any_host, reserve_and_unreserve};
+pub(super) use networks::join_network;
 pub(super) use volumes::{resize, with_named};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -66,6 +68,8 @@ pub(super) struct Whole {
     upgrades: Vec<(Instant, Host)>,
     jump: Option<clock::Jump>,
     fired: clock::Fired,
+    /// The subnet of private networks that each agent has stored.
+    subnets: std::collections::BTreeMap<shoal_api::NodeId, shoal_site::network::Subnet>,
     /// The numbers of the services that the ledger has known since the last restore.
     known: (Incarnation, BTreeSet<u64>),
 }
@@ -109,6 +113,7 @@ impl Whole {
             known: (Incarnation(1), BTreeSet::new()),
             jump: features.has(Feature::WrongClock).then_some(jump),
             fired: clock::Fired::new(),
+            subnets: Default::default(),
             features,
             coverage: Coverage::of_ledger(),
             snapshots: 0,
@@ -211,6 +216,7 @@ impl Cluster {
             .or_else(|| self.unconverged())
             .or_else(|| self.stopped_schedule())
             .or_else(|| self.stuck_lane())
+            .or_else(|| self.unconverged_networks())
             .or_else(|| self.unconverged_sites())
             .or_else(|| self.unsettled_runs())
             .or_else(|| self.has_frameworks().then(|| self.unsettled_frameworks())?)

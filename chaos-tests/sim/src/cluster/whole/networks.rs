@@ -1,0 +1,137 @@
+//! Private networks: the leader's allocator, changes of the range, and agents that use the subnet that they saw last.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use shoal_api::network::Joined;
+use shoal_api::private_network::{JOINED, Membership, PrivateNetworks};
+use shoal_api::task::{Assignment, Demand};
+use shoal_api::{AgentInfo, NodeId, ServiceId, ServiceSpec};
+use shoal_controllers::networks::{self, Agents, Range};
+use shoal_master::Request;
+use shoal_master::networks::{CLUSTER, Pool, address_of};
+use shoal_site::network::Tunnel;
+
+use super::Phase;
+use crate::cluster::builtin::any;
+use crate::cluster::{Cluster, MASTERS};
+use crate::network::Host;
+use crate::plant::Plant;
+
+/// Puts three of four versions of a service into a private network.
+pub(in crate::cluster) fn join_network(id: &ServiceId, spec: &mut ServiceSpec) {
+    let demand = Demand::PrivateNetworks(Arc::new(PrivateNetworks {
+        owner: id.as_str().into(),
+        networks: vec![Membership {
+            name: "/default".into(),
+            ..Membership::default()
+        }],
+        ports: Vec::new(),
+    }));
+    let containers = spec.pod.iter_mut().flat_map(|pod| &mut pod.containers);
+    for demands in containers
+        .map(|it| &mut it.demands)
+        .chain([&mut spec.demands])
+    {
+        demands.retain(|it| *it != demand);
+        demands.extend((spec.config % 4 != 3).then(|| demand.clone()));
+    }
+}
+
+/// No agent publishes a port, and each has a tunnel.
+struct Fleet;
+
+impl Agents for Fleet {
+    fn is_gateway(&self, _: &AgentInfo) -> bool {
+        false
+    }
+
+    fn is_evicted(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn tunnel(&self, _: NodeId) -> Option<Tunnel> {
+        Some(Tunnel::default())
+    }
+}
+
+impl Cluster {
+    /// Runs one round of the allocator, and delivers their subnets to the connected agents.
+    pub(super) fn allocate_addresses(&mut self) -> Vec<Request> {
+        let (leader, state) = (self.leader(), &self.newest.1);
+        let (Some(whole), Some(leader), true) =
+            (&mut self.whole, leader, networks::is_in_use(state))
+        else {
+            return Vec::new();
+        };
+        let mut pool: Pool = state.records.get(CLUSTER).unwrap_or_default();
+        for lease in &pool.leases {
+            let agent = state
+                .offers
+                .agent_of(lease.node.into())
+                .and_then(|it| state.offers.agent(it));
+            if agent.is_some_and(|it| it.is_connected()) {
+                whole.subnets.insert(lease.node.into(), lease.subnet);
+            }
+        }
+        let mut writes =
+            networks::allocate(state, &Fleet, self.hosts.calendar(leader, self.queue.now()));
+        if whole.phase == Phase::Operating && whole.dice.chance(20) {
+            // The ranges overlap, so an agent's old subnet can go to another agent.
+            let range = Range::parse(any(&mut whole.dice, ["10.1.0.0/19", "10.1.16.0/20"]));
+            writes.put(CLUSTER, &range.expect("it is valid"));
+        }
+        if let (Some(Plant::SubnetGivenTwice), [first, second, ..]) =
+            (self.plant, &mut pool.leases[..])
+        {
+            second.subnet = first.subnet;
+            writes.put(CLUSTER, &pool);
+        }
+        match writes.is_empty() {
+            true => networks::kill_misaddressed(state),
+            false => vec![Request::ChangeRecords(writes)],
+        }
+    }
+
+    /// Gives a starting task an address, if its agent knows a subnet.
+    pub(in crate::cluster) fn attach(&mut self, host: Host, task: &Assignment) {
+        let node = self.agents[host.0 - MASTERS].info.node;
+        let subnet = self.whole.as_ref().and_then(|it| it.subnets.get(&node));
+        let Some(subnet) = subnet.filter(|_| task.spec.private_networks().is_some()) else {
+            return;
+        };
+        let address = Ipv4Addr::from(subnet.address + 3 + (task.key.launch.0 % 250) as u32);
+        let networks = vec![Joined {
+            name: JOINED.into(),
+            addresses: vec![address.into()],
+            ports: Vec::new(),
+            is_local: true,
+        }];
+        self.step_agent(
+            host,
+            shoal_agent::Input::Joined {
+                task: task.key.clone(),
+                networks,
+            },
+        );
+    }
+
+    /// A workload without a virtual address, or a task that is not in its agent's subnet or is not admitted.
+    pub(super) fn unconverged_networks(&self) -> Option<String> {
+        let state = &self.newest.1;
+        let workloads = state.private_workloads().remove(CLUSTER)?;
+        let table = state.network_table(CLUSTER, workloads).unwrap_or_default();
+        state.offers.agents().find_map(|(agent, row)| {
+            let is_own = |address| {
+                table
+                    .peer(row.info.node)
+                    .is_some_and(|it| it.subnet.contains(address))
+            };
+            let mut tasks = state.private_tasks(agent);
+            let task = tasks.find(|it| {
+                !table.admits(row.info.node, it.key) || !address_of(it).is_none_or(is_own)
+            })?;
+            Some(format!("{} does not fit {table:?}", task.key))
+        })
+    }
+}
