@@ -81,7 +81,11 @@ fn connections_survive_a_crash_and_an_upgrade_of_the_agent() {
     if !shoal_testkit::require_tool("python3") {
         return;
     }
-    let mut nodes = Nodes::cluster(1, 1, &[]);
+    let mut nodes = Nodes::cluster(1, 0, &[]);
+    let port = machine::free_api_port(2);
+    let resources = format!("--resources=cpus:4;mem:4096;disk:8192;ports:[{port}-{port}]");
+    nodes.start("a1", &["--roles=agent", &resources]);
+    nodes.until_usable("m1", 1);
     assert!(!nodes.data("a1").join("agent/dataplane").exists());
     let address = SocketAddr::from((nodes.address("a1"), machine::free_api_port(2)));
     let [file, copy] = ["echo.toml", "shoal"].map(|name| nodes.path(name).display().to_string());
