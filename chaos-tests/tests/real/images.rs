@@ -146,3 +146,54 @@ fn a_loaded_image_reaches_every_agent_and_a_reloaded_tag_is_an_update() {
     assert_eq!(cluster.run(&["image", "remove", "app"]).lines().count(), 2);
     cluster.end();
 }
+
+/// Each run of `seed` appends to a file that exists in `./data` before the first apply.
+const COMPOSE: &str = r#"
+name: shop
+x-app: &app { image: app, network_mode: none, volumes: ["./data:/data"] }
+services:
+  seed:
+    <<: *app
+    command: /bin/sh -c "printf ,${WORD} >> /data/log"
+  web:
+    <<: *app
+    restart: always
+    depends_on: { seed: { condition: service_completed_successfully } }
+"#;
+
+#[test]
+fn a_compose_project_brings_its_data_and_runs_a_one_shot_service_once() {
+    if !rustix::process::getuid().is_root() {
+        return shoal_testkit::skip("images need root");
+    }
+    if !shoal_testkit::require_tool("ip") {
+        return;
+    }
+    let cluster = Cluster::start(1, 1);
+    let project = cluster.scratch("shop");
+    cluster.run(&["image", "load", &save(&project, "1")]);
+    fs::create_dir(project.join("data")).unwrap();
+    for (name, text) in [
+        ("compose.yaml", COMPOSE),
+        (".env", "WORD=seeded"),
+        ("data/log", "local"),
+    ] {
+        fs::write(project.join(name), text).unwrap();
+    }
+    let file = project.join("compose.yaml").display().to_string();
+    let apply = || {
+        cluster.run(&["apply", "--wait", &file]);
+        cluster.run(&[
+            "exec",
+            "shop/web",
+            "--",
+            "/bin/sh",
+            "-c",
+            "read line < /data/log; printf $line",
+        ])
+    };
+    assert_eq!([apply(), apply()], ["local,seeded"; 2]);
+    cluster.run(&["stop", "--wait", "shop"]);
+    assert_eq!(apply(), "local,seeded,seeded");
+    cluster.end();
+}

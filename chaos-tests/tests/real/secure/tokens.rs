@@ -58,7 +58,7 @@ fn a_token_stays_within_its_prefix_until_it_is_revoked() {
         let text = said(&refused);
         assert!(!refused.status.success() && text.contains(reason), "{text}");
     }
-    refuses_the_volume_of_another_prefix(&cluster);
+    refuses_the_volume_and_network_of_another_prefix(&cluster);
     for listing in ["services", "deployments --ended", "events"] {
         let arguments: Vec<&str> = listing.split(' ').chain(["-o", "json"]).collect();
         let text = said(&as_ci(&cluster, &arguments));
@@ -159,13 +159,20 @@ fn a_team_keeps_to_its_roles_its_priority_and_its_share_of_the_store() {
     expect(&large, "");
 }
 
-fn refuses_the_volume_of_another_prefix(cluster: &SecureCluster) {
+fn refuses_the_volume_and_network_of_another_prefix(cluster: &SecureCluster) {
     let file = cluster.path("volume.toml");
     let text =
         "job.shop_a = { command = 'true', volumes = [{ path = 'a', source = 'shopping/db' }] }";
     fs::write(&file, text).unwrap();
+    let network = cluster.path("network.toml");
+    fs::write(
+        &network,
+        "job.shop_a = { command = 'true', private_network = 'shopping/back' }",
+    )
+    .unwrap();
     for arguments in [
         &["apply", file.to_str().unwrap()][..],
+        &["apply", network.to_str().unwrap()],
         &["volumes", "remove", "shopping/db"],
     ] {
         let text = said(&as_ci(cluster, arguments));

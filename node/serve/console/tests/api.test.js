@@ -1,5 +1,8 @@
 // Calls the operations of the OpenAPI document. The harness checks each response against the document.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { test } from "node:test";
 
 import { plainCluster, secureCluster } from "./harness/cluster.js";
@@ -200,6 +203,19 @@ apiTest("the coordination store", plainCluster, async (cluster) => {
   assert.equal((await cluster.get(`kv?path=/api&depth=1&unchanged=${revision}`)).nodes.length, 1);
   await cluster.post("kv/import", { zxid: revision, nodes: [nodes[1]] });
   await cluster.post("kv/delete", { path: "/api", recursive: true });
+});
+
+apiTest("loaded images and the range of private networks", secureCluster, async (cluster) => {
+  const cwd = mkdtempSync(`${tmpdir()}/image-`);
+  writeFileSync(`${cwd}/manifest.json`, JSON.stringify([{ Config: "config", RepoTags: ["empty:1"], Layers: [] }]));
+  writeFileSync(`${cwd}/config`, JSON.stringify({ rootfs: { diff_ids: [] } }));
+  const body = execFileSync("tar", ["-c", "manifest.json", "config"], { cwd });
+  rmSync(cwd, { recursive: true });
+  await cluster.request("PUT", "images/load", { body });
+  assert.equal((await cluster.get("images")).images[0].name, "empty:1");
+  assert.equal((await cluster.post("images/remove?name=empty:1")).images.length, 1);
+  await cluster.post("networks/range", { range: "10.214.0.0/16" });
+  assert.equal((await cluster.get("networks")).range, "10.214.0.0/16");
 });
 
 apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {

@@ -60,6 +60,16 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   await cluster.until("services?q=edited", ({ total }) => total === 0);
 });
 
+browserTest("the editor plans a Compose file and shows its warnings", async ({ page, open, checkViews }) => {
+  await open("#/deploy");
+  const editor = page.getByRole("textbox", { name: "Definition in TOML" });
+  await editor.fill("name: pasted\nservices:\n  web:\n    image: web:1\n    scale: 2\n    pids_limit: 5\n");
+  await page.getByText("Starts 2 instances").waitFor();
+  await page.getByText(/pids_limit.*ignored/).first().waitFor();
+  await checkViews();
+  await editor.fill("");
+});
+
 browserTest("a volume gets a snapshot and moves", async ({ page, cluster, open, checkViews }) => {
   const db = { command: WORKING, cpus: 0.01, memory: "32MiB", volumes: [{ path: "data", size: "16MiB" }] };
   const { deployment } = await cluster.post("apply", { service: { moved: db } });

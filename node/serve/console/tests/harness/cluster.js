@@ -135,9 +135,10 @@ class Cluster {
   }
 
   async #send(method, url, { body, token = this.token, isEnough }) {
-    const headers = { ...(token && { authorization: `Bearer ${token}` }), ...(body && { "content-type": "application/json" }) };
+    const [type, bytes] = body instanceof Uint8Array ? ["application/x-tar", body] : ["application/json", JSON.stringify(body)];
+    const headers = { ...(token && { authorization: `Bearer ${token}` }), ...(body && { "content-type": type }) };
     const options = { method, headers, ca: this.#ca, agent: false, signal: AbortSignal.timeout(DEADLINE_MS) };
-    const request = (url.startsWith("https") ? https : http).request(url, options).end(JSON.stringify(body));
+    const request = (url.startsWith("https") ? https : http).request(url, options).end(bytes);
     const [response] = await once(request, "response");
     let text = "";
     for await (const piece of response.setEncoding("utf8")) {
