@@ -12,4 +12,3 @@ pub const SITE_DEFINITION_BYTES: usize = 256 * 1024;
 pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;
 /// Bytes of a definition with `sites` as JSON, added up over the sites that it names. A larger definition is refused.
 pub const SITE_SAMPLES_BYTES: usize = 16 * 1024 * 1024;
-
