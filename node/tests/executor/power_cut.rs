@@ -10,8 +10,8 @@ use shoal_api::{Image, ServiceId, Timestamp};
 use super::isolation::{isolated, launch, until};
 use super::*;
 
-/// An agent's home with a disk of its own.
-struct Machine(Home);
+/// An agent's home with a disk of its own, and the directory that its tasks fetch from.
+struct Machine(Home, tempfile::TempDir);
 
 impl Machine {
     fn new() -> Option<Machine> {
@@ -32,7 +32,8 @@ impl Machine {
 
     fn mount(mut home: Home, create_disk: &str) -> Machine {
         images::provide(&mut home);
-        let machine = Machine(home);
+        // The image's user reads fetched files, and may have no access to `TMPDIR`.
+        let machine = Machine(home, tempfile::tempdir_in("/tmp").unwrap());
         machine.script(create_disk);
         machine.script("mkdir agent; mount -o loop,commit=600,noinit_itable disk agent");
         machine
@@ -62,11 +63,11 @@ impl Machine {
     /// Launches a service that prints the file `0` of an archive of `files` files, and waits for `updates` updates.
     fn deploy(&self, files: usize, more: &[Demand], updates: usize) -> Life {
         self.script(&format!(
-            "mkdir d; for n in $(seq 0 {}); do echo whole > d/$n; done; tar cf d.tar d",
+            "cd {}; mkdir d; for n in $(seq 0 {}); do echo whole > d/$n; done; tar cf d.tar d; chmod a+rX . d.tar", self.1.path().display(),
             files - 1
         ));
         let uri = Uri {
-            value: Arc::from(self.0.dir.path().join("d.tar").to_str().unwrap()),
+            value: Arc::from(self.1.path().join("d.tar").to_str().unwrap()),
             file: Arc::from("d.tar"),
             executable: false,
             extract: true,
@@ -126,7 +127,7 @@ fn a_service_restarts_with_its_image_and_its_fetched_files() {
         return;
     };
     let life = machine.deploy(1, &[Demand::Image(Image::named("shop:1"))], 2);
-    machine.script("rm d.tar");
+    fs::remove_file(machine.1.path().join("d.tar")).unwrap();
     machine.cut(life).assert_restarts_whole();
 }
 
