@@ -77,7 +77,7 @@ impl Project {
     }
 }
 
-/// Whether a text is a Compose file, even one with errors.
+/// Whether a string is a Compose file, even one with errors.
 pub fn is_compose(text: &str) -> bool {
     let text = text.trim_start_matches('\u{feff}');
     if !text.contains("services") && !text.contains("include") {

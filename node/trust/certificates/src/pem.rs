@@ -29,7 +29,7 @@ impl Validity {
     }
 }
 
-/// The certificates in a text. Other sections are skipped.
+/// The certificates in a PEM string. Other sections are skipped.
 ///
 /// # Errors
 /// It has none, a malformed one, or too many bytes.
