@@ -16,6 +16,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from testbed import TIMEOUT_SECONDS, check, spawn, until
@@ -65,39 +66,59 @@ def child_of(process: subprocess.Popen[bytes]) -> int:
     return int(until("the process has forked", lambda: run("pgrep", "-P", str(process.pid)), 10))
 
 
-class Host:
-    """Host N is called `hostN` and has the address 192.0.2.(10 + N)."""
+@dataclass(frozen=True)
+class Lan:
+    """A bridge called `lan`. `enter` is the prefix of commands that run in its namespace."""
 
-    def __init__(self, binary: Path, directory: Path, number: int, environment: Mapping[str, str], mtu: int) -> None:
+    mtu: int = 1500
+    names: str = "host"
+    gateway: str = LAN_ADDRESS
+    enter: Sequence[str] = ()
+
+    def address(self, number: int) -> str:
+        return f"{self.gateway.rpartition('.')[0]}.{number}"
+
+    def ip(self, line: str) -> str:
+        return run(*self.enter, "ip", *line.split())
+
+    def create(self) -> None:
+        self.ip("link add lan up address 02:00:00:00:01:00 type bridge")
+        self.ip(f"address add {self.gateway}/24 dev lan")
+
+
+class Host:
+    """On the default LAN, host N is called `hostN` and has the address 192.0.2.(10 + N)."""
+
+    def __init__(self, binary: Path, directory: Path, number: int, environment: Mapping[str, str], lan: Lan) -> None:
         self.binary = binary
-        self.name = f"host{number}"
-        self.address = f"192.0.2.{10 + number}"
+        self.name = f"{lan.names}{number}"
+        self.address = lan.address(10 + number)
         self.directory = directory / self.name
         self.log = directory / f"{self.name}.log"
         self.log.touch()
         self.environment = dict(environment)
-        self._mtu = mtu
+        self.lan = lan
         self._hardware = f"02:00:00:00:00:{number:02x}"
         self.power_on()
 
     def power_on(self) -> None:
         """Boots the host, without starting its node."""
         unshare = ["unshare", "--net", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child"]
-        boot = ["bash", "-c", BOOT, "init", self.name, LAN_ADDRESS, str(uuid.uuid4())]
+        boot = ["bash", "-c", BOOT, "init", self.name, self.lan.gateway, str(uuid.uuid4())]
         self._machine = subprocess.Popen(unshare + boot, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         line = self._machine.stdout.readline() if self._machine.stdout else b""
         check(line == b"booted\n", f"{self.name} did not boot: {line!r}")
         self._init = child_of(self._machine)
-        peer = f"eth0 mtu {self._mtu} address {self._hardware} netns {self._init}"
-        run(*f"ip link add {self.name} up mtu {self._mtu} master lan type veth peer name {peer}".split())
+        peer = f"eth0 mtu {self.lan.mtu} address {self._hardware} netns {self._init}"
+        self.lan.ip(f"link add {self.name} up mtu {self.lan.mtu} master lan type veth peer name {peer}")
         self.run("ip", "address", "add", f"{self.address}/24", "dev", "eth0")
         self.run("ip", "link", "set", "eth0", "up")
-        self.run("ip", "route", "add", "default", "via", LAN_ADDRESS)
+        self.run("ip", "route", "add", "default", "via", self.lan.gateway)
 
     def power_off(self) -> None:
         """Cuts the power: no process gets to send another packet."""
         if self._machine.poll() is None:
-            run("ip", "link", "delete", self.name)
+            self.lan.ip(f"link delete {self.name}")
             os.kill(self._init, signal.SIGKILL)
             self._machine.wait()
             self._remove_cgroups()
@@ -119,6 +140,12 @@ class Host:
         arguments = arguments or ["node", "--config", self.directory / "shoal.toml"]
         self._node = spawn(self.command(self.binary, *arguments), self.log, self.environment)
 
+    def signal_node(self, how: signal.Signals) -> None:
+        os.kill(child_of(self._node), how)
+        # nsenter stops when its child does.
+        if how == signal.SIGCONT:
+            self._node.send_signal(how)
+
     def stop_node(self, how: signal.Signals = signal.SIGTERM) -> None:
         """Stops the node's process. Its tasks, keeper and data plane keep running."""
         os.kill(child_of(self._node), how)
@@ -128,8 +155,8 @@ class Host:
         self.stop_node(how)
         self.start_node()
 
-    def enrol(self, roles: str, *verb: str) -> None:
-        flags = ["--bind", self.address, "--name", self.name, "--roles", roles, "--foreground"]
+    def enrol(self, roles: str, *verb: str, bind: str = "") -> None:
+        flags = ["--bind", bind or self.address, "--name", self.name, "--roles", roles, "--foreground"]
         self.start_node(["cluster", *verb, *flags, "--dir", self.directory])
 
 
@@ -149,11 +176,11 @@ class Cluster:
         self.binary, self.directory = binary.resolve(), directory.resolve()
         self.directory.mkdir(parents=True, exist_ok=True)
         self.directory.chmod(0o755)
-        run("ip", "link", "add", "lan", "up", "address", "02:00:00:00:01:00", "type", "bridge")
-        run("ip", "address", "add", f"{LAN_ADDRESS}/24", "dev", "lan")
+        lan = Lan(mtu)
+        lan.create()
         common = os.environ | {"XDG_CONFIG_HOME": str(self.directory), "XDG_CACHE_HOME": str(self.directory)}
         of_nodes = common | {f"SHOAL_{key.upper()}": value for key, value in (settings or {}).items()}
-        self.hosts = [Host(self.binary, self.directory, n + 1, of_nodes, mtu) for n in range(masters + agents)]
+        self.hosts = [Host(self.binary, self.directory, n + 1, of_nodes, lan) for n in range(masters + agents)]
         self.masters = self.hosts[:masters]
         self.agents = self.hosts if "agent" in master_roles else self.hosts[masters:]
         first = self.hosts[0]
