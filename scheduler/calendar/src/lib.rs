@@ -6,3 +6,4 @@ pub mod cursor;
 pub mod interval;
 pub mod limits;
 mod start;
+pub mod window;
