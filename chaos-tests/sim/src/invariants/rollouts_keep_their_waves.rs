@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use shoal_api::Command;
 use shoal_controllers::rollouts::record::{Pause, Phase, Rollout, Site};
+use shoal_ledger::records::Records;
+use shoal_master::site_settings;
 
 use super::{Fact, Invariant};
 use crate::cluster::controllers::records::{ROLLOUTS, command, deployed};
@@ -43,7 +45,7 @@ impl Invariant for RolloutsKeepTheirWaves {
                 let released = self.released.entry((name, site.clone())).or_default();
                 released.extend(written.filter_map(command));
             }
-            check_wave(old, &new)
+            check_wave(old, &new, &state.records)
                 .map_err(|why| format!("{name} starts {why}: {old:?} became {new:?}"))?;
             *old = new;
         }
@@ -58,7 +60,7 @@ impl Invariant for RolloutsKeepTheirWaves {
     }
 }
 
-fn check_wave(old: &Rollout, new: &Rollout) -> Result<(), &'static str> {
+fn check_wave(old: &Rollout, new: &Rollout, records: &Records) -> Result<(), &'static str> {
     let is_busy = |site: &Site| site.attempt == new.target.number && site.is_busy();
     let busy = || {
         new.sites
@@ -72,7 +74,13 @@ fn check_wave(old: &Rollout, new: &Rollout) -> Result<(), &'static str> {
     }
     let policy = new.target.read().expect("it is a definition").sites();
     let is_guarded = !policy.canaries.is_empty() && !new.is_promoted && !new.is_complete;
-    if matches!(new.pause(), Pause::Operator | Pause::Failures) {
+    // The operator sets only windows that are closed.
+    let is_closed = |site: &&String| {
+        new.sites[*site].version > 0 && !site_settings::of(records, site).update_window.is_empty()
+    };
+    if new.target.restores.is_none() && started.iter().any(is_closed) {
+        Err("an update outside its window")
+    } else if matches!(new.pause(), Pause::Operator | Pause::Failures) {
         Err("a wave while it is paused")
     } else if is_guarded && started.iter().any(|site| !policy.canaries.contains(site)) {
         Err("a wave before its promotion")

@@ -379,6 +379,14 @@ pub(crate) fn status(form: OutputForm, rollout: &SiteRollout) -> Result<(), Fail
     text += &format!("rollout {state}: {rollout}\n\n");
     text += &table(&rollout.sites, &columns);
     text += &locks(rollout);
+    let closed = rollout.sites.iter().filter(|it| it.awaits_window);
+    let closed: Vec<&str> = closed.map(|it| it.site.as_str()).collect();
+    if !closed.is_empty() {
+        text += &format!(
+            "\nwaiting for the update window of {}\n",
+            printable(&closed.join(", "))
+        );
+    }
     let hint = next_step(rollout);
     if !hint.is_empty() {
         text += &format!("\n{hint}\n");
@@ -481,6 +489,7 @@ mod tests {
             state: SiteState::Waiting,
             error: None,
             locked_by: Some("7".to_owned()),
+            awaits_window: false,
         });
         assert!(locks(&rollout).starts_with("\nsite shop waits for deployment 7, "));
     }

@@ -81,7 +81,7 @@ impl<P: PortCheck> Controller for Rollouts<P> {
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
-        let mut steps = advance_all(&round.view, &self.outcomes);
+        let mut steps = advance_all(&round.view, round.calendar, &self.outcomes);
         let mut writes = Transaction::new(&round.view.state.records);
         for it in &mut steps {
             stage(&mut writes, &it.target.name, &it.before, &mut it.after);
@@ -219,7 +219,11 @@ fn stage(transaction: &mut Transaction, name: &str, before: &Rollout, after: &mu
     }
 }
 
-fn advance_all(view: &View, outcomes: &BTreeMap<Key, Option<Outcome>>) -> Vec<Step> {
+fn advance_all(
+    view: &View,
+    calendar: Timestamp,
+    outcomes: &BTreeMap<Key, Option<Outcome>>,
+) -> Vec<Step> {
     let darkness = observe::darkness(&view.state);
     let steps = view
         .state
@@ -231,6 +235,8 @@ fn advance_all(view: &View, outcomes: &BTreeMap<Key, Option<Outcome>>) -> Vec<St
             let policy = Some(target.sites()).filter(|it| !it.patterns.0.is_empty())?;
             let mut seen = observe::sites(view, &darkness, &before, &target);
             for (site, seen) in &mut seen {
+                seen.is_window_closed =
+                    !shoal_master::site_settings::may_update(&view.state.records, site, calendar);
                 let action = before.sites.get(site).and_then(decide::action);
                 let key = action.map(|action| (name.to_owned(), site.clone(), action));
                 seen.outcome = key.and_then(|key| outcomes.get(&key)?.clone());

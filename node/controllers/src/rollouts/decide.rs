@@ -17,6 +17,8 @@ pub(super) struct Observation {
     /// Whether the earlier version selects it.
     pub in_earlier: bool,
     pub is_dark: bool,
+    /// Whether it has an update window, and the present time is outside it.
+    pub is_window_closed: bool,
     /// See [`Site::agents`].
     pub agents: Vec<String>,
     /// The digest of what the target gives it.
@@ -87,6 +89,10 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         let mut site = rollout.sites.remove(name).unwrap_or_default();
         let is_lingering = seen.object == Object::Stopping && !seen.is_dark;
         claim(&mut site, seen);
+        // A first deployment disturbs nothing, and a rollback is urgent.
+        site.awaits_window = seen.is_window_closed
+            && (1..rollout.target.number).contains(&site.version)
+            && rollout.target.restores.is_none();
         // A site that the target drops keeps the earlier version until the target has passed all others.
         let is_kept = seen.in_earlier && !rollout.is_complete;
         if !rollout.is_removing && (seen.in_target || is_kept) {
@@ -148,7 +154,7 @@ fn follow(rollout: &Rollout, site: &mut Site, seen: &Observation) {
             Phase::Watching
         }
         (Phase::Pulling | Phase::Writing, _) if seen.is_dark || !is_wanted => Phase::Idle,
-        (Phase::Pulling, _) if is_paused => Phase::Idle,
+        (Phase::Pulling, _) if is_paused || site.awaits_window => Phase::Idle,
         (Phase::Pulling, Some(Ok(_))) if seen.object != Object::Stopping => {
             site.digest = None;
             Phase::Writing
@@ -208,9 +214,13 @@ fn start_wave(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<String, Obs
     let has_canaries = !policy.canaries.is_empty() && !rollout.is_promoted && !rollout.is_complete;
     let is_due =
         |site: &Site| site.is_selected && site.version != target && !site.has_failed(target);
+    let is_in_turn = |name: &String| !has_canaries || policy.canaries.contains(name);
+    let is_delayed = |name: &String, site: &Site| {
+        seen[name].object == Object::Stopping || site.awaits_window && is_in_turn(name)
+    };
     let due = rollout.sites.iter_mut().filter(|(name, site)| {
-        let is_ready = !site.is_dark && seen[*name].object != Object::Stopping;
-        is_due(site) && is_ready && (!has_canaries || policy.canaries.contains(name))
+        let is_ready = !site.is_dark && !is_delayed(name, site);
+        is_due(site) && is_ready && is_in_turn(name)
     });
     let size = if has_canaries {
         usize::MAX
@@ -218,10 +228,9 @@ fn start_wave(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<String, Obs
         policy.wave()
     };
     let started = due.take(size).map(|(_, site)| start(site, target)).count();
-    let is_stopping = |(name, site): (&String, &Site)| {
-        is_due(site) && seen[name].object == Object::Stopping && !site.is_dark
-    };
-    if started > 0 || rollout.is_complete || rollout.sites.iter().any(is_stopping) {
+    let is_awaited =
+        |(name, site): (&String, &Site)| is_due(site) && is_delayed(name, site) && !site.is_dark;
+    if started > 0 || rollout.is_complete || rollout.sites.iter().any(is_awaited) {
         return;
     }
     // The canary sites also guard the removal from sites that are no longer selected.
@@ -248,7 +257,7 @@ fn catch_up(rollout: &mut Rollout, seen: &BTreeMap<String, Observation>) {
     for (name, site) in &mut rollout.sites {
         let has_tried = site.phase() == Phase::Failed && site.attempt >= earlier;
         let is_behind = site.version < earlier && seen[name].in_earlier;
-        if is_behind && !has_tried && !site.is_busy() && !site.is_dark {
+        if is_behind && !has_tried && !site.is_busy() && !site.is_dark && !site.awaits_window {
             start(site, earlier);
         }
     }

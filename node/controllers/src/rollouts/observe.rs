@@ -69,7 +69,7 @@ pub(super) fn darkness(state: &State) -> BTreeMap<Arc<str>, bool> {
     sites.map(|(name, site)| (name, site.is_dark())).collect()
 }
 
-/// Observes the sites that a rollout has or selects. It leaves out the outcomes of actions.
+/// Observes the sites that a rollout has or selects. It leaves out update windows and the outcomes of actions.
 pub(super) fn sites(
     view: &View,
     darkness: &BTreeMap<Arc<str>, bool>,
@@ -114,6 +114,7 @@ pub(super) fn sites(
                     (Some(written), Kind::Service) => health(view, &member, written),
                 },
                 outcome: None,
+                is_window_closed: false,
             }
         });
     }
@@ -188,6 +189,9 @@ fn health(view: &View, member: &str, written: Timestamp) -> Health {
 /// The ledger judges an update by the service's `update` keys. Nothing judges a creation, so that is done here.
 fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
     let (services, goal) = (&view.state.services, &row.goal);
+    if let Some(local) = services.unsuperseded_override(row.number) {
+        return Health::Failed(format!("{} in the site by {}", local.state(), local.by));
+    }
     let deployment = locking(services, id).map(|(_, deployment)| deployment);
     if let Some(why) = deployment.and_then(|deployment| deployment.paused.as_ref()) {
         return Health::Failed(format!("its deployment is paused: {why}"));
@@ -204,12 +208,25 @@ fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
         STANDARD_WATCH
     };
     let uptime = services.uptime(row, view.time);
+    // Downloads do not count. An agent fails one that stalls.
+    let placed = services
+        .instances_of(row.number)
+        .filter_map(|(_, it)| it.placed());
+    let staging = placed.filter(|it| it.lost.is_none()).map(|it| {
+        it.started.map_or(std::time::Duration::MAX, |at| {
+            std::time::Duration::from_secs_f64((at.as_seconds() - it.staged.as_seconds()).max(0.0))
+        })
+    });
+    let waited = view
+        .time
+        .since(goal.since)
+        .saturating_sub(staging.max().unwrap_or_default());
     if deployment.is_none() && uptime >= watch {
         Health::Healthy
     } else if goal.failures >= CRASH_LOOP_FAILURES && uptime.is_zero() {
         let last = services.last_crash(id, row).unwrap_or("unknown reason");
         Health::Failed(format!("crash loop: {last}"))
-    } else if view.time.since(goal.since) > SITE_START && uptime.is_zero() {
+    } else if waited > SITE_START && uptime.is_zero() {
         let minutes = SITE_START.as_secs() / 60;
         Health::Failed(format!(
             "not healthy after {minutes} minutes; `shoal why {id}` shows the reason"

@@ -111,6 +111,9 @@ pub struct Site {
     /// The id of a deployment that locks its service, and that the rollout cannot supersede.
     #[prost(string, optional, tag = "12")]
     pub locked_by: Option<String>,
+    /// Whether its update must not start before its update window opens.
+    #[prost(bool, tag = "16")]
+    pub awaits_window: bool,
 }
 
 /// The progress of an attempt.
@@ -262,6 +265,7 @@ impl Rollout {
                 version: (site.version > 0).then_some(site.version),
                 state,
                 error: (state == SiteState::Failed).then(|| site.error.clone()),
+                awaits_window: site.awaits_window && state == SiteState::Waiting,
                 locked_by: (site.locked_by.clone())
                     .filter(|_| matches!(state, SiteState::Waiting | SiteState::Removing)),
             }

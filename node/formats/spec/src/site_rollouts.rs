@@ -129,6 +129,9 @@ pub struct SiteProgress {
     pub error: Option<String>,
     /// The id of a deployment that must end before its service can be changed.
     pub locked_by: Option<String>,
+    /// Whether it waits for its update window.
+    #[serde(default)]
+    pub awaits_window: bool,
 }
 
 /// The state of one site in a rollout.

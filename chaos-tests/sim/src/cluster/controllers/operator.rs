@@ -8,7 +8,7 @@ use shoal_builtin::services::Wanted;
 use shoal_controllers::restarts;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_ledger::records::Transaction;
-use shoal_master::{Request, State};
+use shoal_master::{Request, State, site_settings};
 use shoal_spec::read::Kind;
 
 use super::records::{self, Keys, ROLLOUTS, WEB};
@@ -44,6 +44,9 @@ impl Operator {
         if records::web(state).is_none() {
             return Some(self.deploy_web(state));
         }
+        if let Some(transaction) = self.toggle_window(state) {
+            return Some(Request::ChangeRecords(transaction));
+        }
         if let Some(services) = self.setting_secret.take() {
             let mut transaction = Keys::change(records, |keys| keys.secret += 1);
             let replaced = Some(u64::from(Keys::of(records).secret));
@@ -67,6 +70,23 @@ impl Operator {
                 (true, 6..) | (false, _) => self.steer(state)?,
             },
         ))
+    }
+
+    /// Sets or removes an update window that no run reaches. After the faults it stays removed.
+    fn toggle_window(&mut self, state: &State) -> Option<Transaction> {
+        let site = any(&mut self.dice, ["shop-1", "shop-2"]);
+        let mut settings = site_settings::of(&state.records, site);
+        settings.update_window = match (
+            self.phase == Phase::Operating,
+            settings.update_window.is_empty(),
+        ) {
+            (true, true) if self.dice.chance(20) => "03:33-03:34".to_owned(),
+            (is_operating, false) if !is_operating || self.dice.chance(60) => String::new(),
+            (_, _) => return None,
+        };
+        let mut transaction = Transaction::new(&state.records);
+        site_settings::set(&mut transaction, site, settings);
+        Some(transaction)
     }
 
     /// A script that runs for days, and differs from all earlier ones.

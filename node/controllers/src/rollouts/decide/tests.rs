@@ -230,3 +230,22 @@ fn a_new_site_that_fails_does_not_pause_a_complete_rollout() {
     world.add('d');
     world.expect("d1", Complete);
 }
+
+#[test]
+fn a_closed_window_delays_updates_but_no_creation_or_rollback() {
+    let mut world = World::new("abc");
+    world.policy.canaries = vec!["a".to_owned()];
+    world.site("a").is_window_closed = true;
+    world.site("b").is_window_closed = true;
+    world.define(2);
+    world.expect("", Running);
+    world.site("a").is_window_closed = false;
+    world.expect("a2", AwaitingPromotion);
+    world.rollout.resume().unwrap();
+    world.add('d');
+    world.site("d").is_window_closed = true;
+    world.expect("c2d2", Running);
+    world.rollout.roll_back().unwrap();
+    world.render();
+    world.expect("a3c3 d3", Complete);
+}

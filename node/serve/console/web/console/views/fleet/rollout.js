@@ -116,8 +116,9 @@ function Waves(rollout) {
 }
 
 /** @param {Api<"SiteProgress">} site */
-function detailOf({ state, error, locked_by: lock }) {
+function detailOf({ state, error, locked_by: lock, awaits_window: awaitsWindow }) {
   if (error) return html`<${Message} text=${sentence(error)} />`;
+  if (awaitsWindow) return "Waits for its update window";
   if (lock) return `Waits for deployment ${lock}, which locks its service`;
   return state === "pending" ? "The site is dark, and is updated when it reconnects" : html`<${None} />`;
 }
