@@ -37,6 +37,9 @@ pub fn adopt_site(config: &mut NodeConfig, trust: Option<&TrustStore>) -> Result
         return Err(Failure::new(Exit::Usage, error, hint));
     }
     config.site = config.site.take().or(certified);
+    if config.site.is_none() && config.uplink_proxy.is_some() {
+        return Err(shoal_config::proxy::needs_site());
+    }
     if config.site.is_none() && !config.masters.is_empty() {
         let error = "masters is set, but neither site nor the node's certificate names a site";
         let hint = "set site, or list the masters' gossip addresses in join";
@@ -47,7 +50,10 @@ pub fn adopt_site(config: &mut NodeConfig, trust: Option<&TrustStore>) -> Result
 
 /// The uplink of a node in a remote site. In a development cluster it obeys `dev_cut_file`.
 pub fn open(config: &NodeConfig, node: NodeId) -> Option<Uplink> {
-    let uplink = config.site.as_ref().map(|_| Uplink::default())?;
+    let uplink = config
+        .site
+        .as_ref()
+        .map(|_| Uplink::new(config.uplink_proxy.clone()))?;
     if let Some(file) = &config.dev_cut_file {
         apply_cut(&uplink, file, node);
         tokio::spawn(follow_cut(uplink.clone(), file.clone(), node));

@@ -19,11 +19,10 @@ pub fn look(config: &NodeConfig) -> Finding {
         let stored = state.bundle.masters.iter();
         masters.extend(stored.filter_map(|it| parse_host_port(it).ok()));
     }
-    let unreachable = masters.iter().filter(|master| {
-        let mut addresses = resolve(master).into_iter().flatten();
-        !addresses.any(|address| TcpStream::connect_timeout(&address, DOCTOR_ANSWER).is_ok())
-    });
-    let unreachable: Vec<String> = unreachable.map(HostPort::to_string).collect();
+    let unreachable: Vec<String> = masters
+        .iter()
+        .filter_map(|it| probe(config, it).err())
+        .collect();
     if unreachable.is_empty() {
         return ok("uplink", "every known master is reachable");
     }
@@ -32,4 +31,18 @@ pub fn look(config: &NodeConfig) -> Finding {
         format!("these masters are unreachable: {}", some(&unreachable)),
         "allow outbound TCP from the site to the peer port of every master",
     )
+}
+
+/// The error names the master.
+fn probe(config: &NodeConfig, master: &HostPort) -> Result<(), String> {
+    let Some(proxy) = &config.uplink_proxy else {
+        let mut addresses = resolve(master).into_iter().flatten();
+        let open = addresses.find_map(|it| TcpStream::connect_timeout(&it, DOCTOR_ANSWER).ok());
+        return open.map(drop).ok_or_else(|| master.to_string());
+    };
+    let runtime = shoal_host::io_runtime::runtime().map_err(|it| it.error)?;
+    let open = runtime
+        .block_on(async { tokio::time::timeout(DOCTOR_ANSWER, proxy.connect(master)).await? });
+    open.map(drop)
+        .map_err(|error| format!("{master} ({error})"))
 }

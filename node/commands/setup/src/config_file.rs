@@ -120,8 +120,11 @@ impl ConfigFile {
     /// # Errors
     /// The file cannot be written.
     pub fn save(&mut self) -> Result<(), Failure> {
+        let proxy = self.settings()?.uplink_proxy;
+        let has_password = proxy.is_some_and(|it| it.authorization.is_some());
         match &self.saved {
             Some(saved) if *saved == self.text => {}
+            Some(_) | None if has_password => files::write(&self.path, &self.text, files::PRIVATE)?,
             Some(_) => files::rewrite(&self.path, &self.text)?,
             None => files::write(&self.path, &self.text, files::PUBLIC)?,
         }

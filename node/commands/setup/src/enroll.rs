@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use shoal_api::{ClusterId, HostPort};
 use shoal_cli::output::say;
 use shoal_host::failure::{Exit, Failure};
-use shoal_peer::{DialError, HandshakeError};
+use shoal_peer::{DialError, HandshakeError, Proxy};
 use shoal_pki::{NodeKey, TrustStore};
 use shoal_security::enroll::message::{
     Application, Challenge, Grant, Hello, Outcome, Request, Response,
@@ -46,6 +46,7 @@ enum Miss {
 pub struct Enrollment<'a> {
     token: &'a JoinToken,
     key: NodeKey,
+    proxy: Option<Proxy>,
     /// The cluster that the node's data already belongs to.
     cluster: Option<ClusterId>,
     timeout: Duration,
@@ -57,6 +58,7 @@ impl<'a> Enrollment<'a> {
         Ok(Enrollment {
             token,
             key: TrustStore::node_key(&plan.node.data).map_err(pki_failure)?,
+            proxy: plan.node.uplink_proxy.clone(),
             cluster: plan.identity.and_then(|identity| identity.cluster),
             timeout,
             runtime: shoal_host::io_runtime::runtime()?,
@@ -139,7 +141,7 @@ impl<'a> Enrollment<'a> {
         master: &HostPort,
         application: &Application,
     ) -> Result<Option<Outcome>, Miss> {
-        let dialed = shoal_peer::dial_enroll(master, &self.token.ca_pin).await;
+        let dialed = shoal_peer::dial_enroll(master, &self.token.ca_pin, self.proxy.clone()).await;
         let mut connection = dialed.map_err(|error| match error {
             DialError::Handshake {
                 error: HandshakeError::OtherPin | HandshakeError::NoMaster(_),

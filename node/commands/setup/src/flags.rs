@@ -26,6 +26,9 @@ pub struct SetupFlags {
     /// The existing configuration file of this node, if it is not in the standard place [env: SHOAL_CONFIG]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// A minisign public key that may sign binaries for `shoal upgrade apply`; repeatable
+    #[arg(long, value_name = "KEY", value_parser = shoal_config::upgrade_keys::parse)]
+    pub upgrade_key: Vec<String>,
     /// Run the node in this terminal
     #[arg(long)]
     pub foreground: bool,
@@ -41,6 +44,9 @@ pub struct SetupFlags {
     /// The peer port of a master [default: 7947]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     pub peer_port: Option<u16>,
+    /// The flag of the same name, which only `join` has.
+    #[arg(skip)]
+    pub uplink_proxy: Option<String>,
 }
 
 impl SetupFlags {

@@ -37,6 +37,14 @@ pub struct JoinFlags {
     /// How long to retry while no master answers
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = shoal_cli::flags::ago)]
     timeout: Duration,
+    /// In a remote site, reach the masters through this HTTP proxy
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "SHOAL_UPLINK_PROXY",
+        hide_env_values = true
+    )]
+    uplink_proxy: Option<String>,
     #[command(flatten)]
     setup: SetupFlags,
 }
@@ -52,7 +60,11 @@ impl std::fmt::Debug for JoinFlags {
 /// # Errors
 /// The machine cannot join. Running the command again continues where it stopped.
 pub fn run(form: OutputForm, flags: &JoinFlags) -> Result<(), Failure> {
-    let (plan, trust) = provision(&flags.setup, &read_token(flags)?, flags.timeout)?;
+    let setup = SetupFlags {
+        uplink_proxy: flags.uplink_proxy.clone(),
+        ..flags.setup.clone()
+    };
+    let (plan, trust) = provision(&setup, &read_token(flags)?, flags.timeout)?;
     let launch = Launch::choose(&flags.setup, &plan, &trust);
     launch.start(&plan, &trust)?;
     Report::new(&plan, &trust, &plan.layout.node_context()).print(form, launch)?;
@@ -81,10 +93,17 @@ pub(crate) fn provision(
     token: &JoinToken,
     timeout: Duration,
 ) -> Result<(Plan, TrustStore), Failure> {
+    let proxy = flags
+        .uplink_proxy
+        .as_deref()
+        .map(shoal_config::proxy::parse)
+        .transpose();
+    let proxy =
+        proxy.map_err(|why| Failure::new(Exit::Usage, format!("--uplink-proxy: {why}"), ""))?;
+    let first_hops = proxy.map_or_else(|| token.masters.clone(), |it| vec![it.address]);
     let defaults = Defaults {
         roles: token.roles,
-        address: token
-            .masters
+        address: first_hops
             .iter()
             .flat_map(resolve)
             .flatten()
@@ -166,6 +185,8 @@ fn locate_masters(plan: &mut Plan, grant: &Grant) -> Result<(), Failure> {
     if let Some(site) = certificate.identity.site {
         let comment = "The remote site. The node gossips only within it, and learns the masters from its trust store.";
         plan.file.set("site", site, comment);
+    } else if plan.node.site.is_none() && plan.node.uplink_proxy.is_some() {
+        return Err(shoal_config::proxy::needs_site());
     } else if plan.node.site.is_none() {
         let mut seeds = grant.gossip.clone();
         let given = plan.original.join.iter().map(ToString::to_string);

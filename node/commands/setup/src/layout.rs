@@ -9,7 +9,7 @@ use shoal_host::failure::{Exit, Failure};
 use crate::flags::SetupFlags;
 
 /// The data directory of the standard layout.
-const DATA: &str = "/var/lib/shoal";
+const DATA: &str = shoal_host::control_socket::PACKAGED_DATA;
 
 /// The absolute paths of a node's files.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -93,6 +93,13 @@ impl Plan {
                 return Err(Failure::new(Exit::Usage, error, hint));
             }
         }
+        if let Some(url) = &flags.uplink_proxy {
+            file.set(
+                "uplink_proxy",
+                url.as_str(),
+                "The HTTP proxy between this site and the masters.",
+            );
+        }
         if !original.tls {
             let comment = "Use the node's certificate on every port, and require API tokens.";
             file.set("tls", true, comment);
@@ -245,6 +252,9 @@ fn complete(
         let name = flags.name.clone().map_or_else(host_name, Ok)?;
         file.add("name", name.as_str(), "");
     }
+    if !flags.upgrade_key.is_empty() {
+        file.add("upgrade_keys", flags.upgrade_key.clone(), "");
+    }
     let roles = match (file.has("roles"), flags.roles.is_empty()) {
         (true, _) => NodeRoles::of(&given.roles),
         (false, false) => NodeRoles::of(&flags.roles),
@@ -289,6 +299,13 @@ fn complete(
 /// Refuses a flag that differs from what the configuration file says.
 fn refuse_conflict(flags: &SetupFlags, node: &NodeConfig, config: &Path) -> Result<(), Failure> {
     let mut conflicts = Vec::new();
+    if flags
+        .upgrade_key
+        .iter()
+        .any(|it| !node.upgrade_keys.contains(it))
+    {
+        conflicts.push(("upgrade-key".to_owned(), format!("{:?}", node.upgrade_keys)));
+    }
     if flags.name.as_ref().is_some_and(|name| *name != node.name) {
         conflicts.push(("name".to_owned(), node.name.to_string()));
     }

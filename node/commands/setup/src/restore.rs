@@ -96,7 +96,7 @@ fn refuse_running_masters(state: &State, authority: &Authority) -> Result<(), Fa
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(|it| failed(&it))?;
     let answers =
-        |peer| runtime.block_on(async { shoal_peer::dial_enroll(peer, pin).await.is_ok() });
+        |peer| runtime.block_on(async { shoal_peer::dial_enroll(peer, pin, None).await.is_ok() });
     let Some(master) = state.charter.masters().find(|it| answers(&it.peer)) else {
         return Ok(());
     };

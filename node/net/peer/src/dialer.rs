@@ -19,7 +19,7 @@ use crate::identity::{self, HandshakeError, Identity};
 use crate::methods::{self, Proof};
 use crate::tls::{self, Anchor, ConnectError};
 use crate::transport::{Socket, Transport};
-use crate::{admission, limits};
+use crate::{Proxy, Uplink, admission, limits};
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +72,11 @@ pub async fn dial(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Conn
 ///
 /// # Errors
 /// [`DialError`] says why not; nothing is left open.
-pub async fn dial_enroll(to: &HostPort, ca_pin: &[u8]) -> Result<Connection, DialError> {
+pub async fn dial_enroll(
+    to: &HostPort,
+    ca_pin: &[u8],
+    proxy: Option<Proxy>,
+) -> Result<Connection, DialError> {
     let me = &Identity {
         node: NodeId(0),
         generation: Generation(1),
@@ -84,7 +88,7 @@ pub async fn dial_enroll(to: &HostPort, ca_pin: &[u8]) -> Result<Connection, Dia
         trust: None,
         dev_secrets_key: None,
         address: None,
-        uplink: None,
+        uplink: proxy.is_some().then(|| Uplink::new(proxy)),
     };
     let (purpose, anchor) = (Purpose::Enroll, Anchor::Pin(ca_pin.to_vec()));
     Dial { me, to, purpose }.run(Some(anchor)).await
@@ -160,9 +164,13 @@ impl Dial<'_> {
         if let Some(uplink) = &self.me.uplink {
             poll_fn(|context| uplink.poll_up(context)).await;
         }
-        let stream = match self.to.ip() {
-            Some(ip) => shoal_host::dial::connect(self.me.address, (ip, self.to.port).into()).await,
-            None => TcpStream::connect((&*self.to.host, self.to.port)).await,
+        let proxy = self.me.uplink.as_ref().and_then(|it| it.proxy.as_ref());
+        let stream = match (proxy, self.to.ip()) {
+            (Some(proxy), _) => proxy.connect(self.to).await,
+            (None, Some(ip)) => {
+                shoal_host::dial::connect(self.me.address, (ip, self.to.port).into()).await
+            }
+            (None, None) => TcpStream::connect((&*self.to.host, self.to.port)).await,
         };
         let stream = stream.and_then(|stream| prepare(&stream).map(|()| stream));
         stream.map_err(|error| self.unreachable(error))

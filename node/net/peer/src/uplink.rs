@@ -3,12 +3,17 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use crate::proxy::Proxy;
+
 /// The link over which an agent of a remote site dials masters. A clone shares the state.
 ///
 /// While it is cut, connections neither open, read, write nor fail, as if all packets were dropped. Connections that
 /// outlast the cut lose no data, as with TCP's retransmissions.
 #[derive(Clone, Debug, Default)]
-pub struct Uplink(Arc<Mutex<State>>);
+pub struct Uplink {
+    state: Arc<Mutex<State>>,
+    pub(crate) proxy: Option<Arc<Proxy>>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -18,6 +23,14 @@ struct State {
 }
 
 impl Uplink {
+    /// A link that leads through a proxy, or directly to the masters.
+    pub fn new(proxy: Option<Proxy>) -> Uplink {
+        Uplink {
+            state: Arc::default(),
+            proxy: proxy.map(Arc::new),
+        }
+    }
+
     /// Stops all traffic. Call it periodically during a cut, to release the wakers of finished tasks.
     pub fn cut(&self) {
         self.set(State {
@@ -37,7 +50,7 @@ impl Uplink {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ready unless the link is cut.

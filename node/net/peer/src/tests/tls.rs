@@ -284,7 +284,7 @@ async fn endorsements_bridge_many_rotations_in_both_directions() {
             .contains("not from a CA")
     );
     for pin in [first_pin, cluster.pin()] {
-        dial_enroll(&server.at, &pin).await.unwrap();
+        dial_enroll(&server.at, &pin, None).await.unwrap();
     }
 
     // While the first CA is trusted, a master that knows only that CA accepts a certificate of the newest.
@@ -412,10 +412,10 @@ async fn plain_peers_work_until_tls_is_enforced() {
 async fn enrolling_needs_the_pin_and_has_limits() {
     let cluster = Cluster::new();
     let mut server = server(cluster.node(1, MASTER)).await;
-    let wrong = dial_enroll(&server.at, &Cluster::new().pin()).await;
+    let wrong = dial_enroll(&server.at, &Cluster::new().pin(), None).await;
     assert!(wrong.unwrap_err().to_string().contains("join token pins"));
 
-    let mut here = dial_enroll(&server.at, &cluster.pin()).await.unwrap();
+    let mut here = dial_enroll(&server.at, &cluster.pin(), None).await.unwrap();
     let mut there = server.accepted.recv().await.unwrap();
     here.send(&vec![0; limits::PEER_UNVERIFIED_FRAME_BYTES])
         .await
@@ -425,7 +425,7 @@ async fn enrolling_needs_the_pin_and_has_limits() {
         Err(ReadError::Malformed)
     ));
 
-    let _idle = dial_enroll(&server.at, &cluster.pin()).await.unwrap();
+    let _idle = dial_enroll(&server.at, &cluster.pin(), None).await.unwrap();
     let mut there = server.accepted.recv().await.unwrap();
     tokio::time::pause();
     let why = there.reader.next().await.unwrap_err().to_string();
@@ -491,4 +491,32 @@ async fn only_a_node_of_the_same_site_dials_the_agent_of_a_site() {
         let (dialed, _accepted) = tokio::join!(connect_node(&trust, NodeId(1), stream), accepting);
         assert_eq!(dialed.is_ok(), is_accepted, "{site:?}");
     }
+}
+
+#[test]
+fn a_node_proof_outlives_its_certificate_but_is_bound_to_its_receiver_path_and_site() {
+    let (mut cluster, foreign) = (Cluster::new(), Cluster::new());
+    let (receiver, expired) = (
+        cluster.node(1, AGENT),
+        cluster.node_issued(2, AGENT, in_days(-400)),
+    );
+    let accepted = |sender: &Identity, to, path| {
+        let header = node_proof::sign(sender.trust.as_ref().unwrap(), NodeId(to), path).unwrap();
+        node_proof::verify(receiver.trust.as_ref().unwrap(), &header, "/a")
+    };
+    assert_eq!(accepted(&expired, 1, "/a"), Some(NodeId(2)));
+    assert_eq!(accepted(&expired, 1, "/b"), None);
+    assert_eq!(accepted(&expired, 3, "/a"), None);
+    assert_eq!(accepted(&foreign.node(2, AGENT), 1, "/a"), None);
+    let elsewhere = NodeIdentity {
+        site: Some("other".to_owned()),
+        ..cluster.named(4, AGENT)
+    };
+    assert_eq!(
+        accepted(&cluster.issue(&elsewhere, in_days(0)), 1, "/a"),
+        None
+    );
+    cluster.bundle.evicted.push(NodeId(2).to_string());
+    cluster.publish(&receiver);
+    assert_eq!(accepted(&expired, 1, "/a"), None);
 }
