@@ -17,6 +17,12 @@ pub const SERVICES: usize = 100_000;
 pub const SERVICE_INSTANCES: u64 = 1_000_000;
 /// Versions retained per service. Source: Marathon, `zk_max_versions`.
 pub const SERVICE_VERSIONS: usize = 50;
+/// Agents whose failures one service remembers. More: the agent with the oldest failure is forgotten. Ours.
+pub const FAILING_AGENTS: usize = 32;
+/// How long after the last failure on an agent a service forgets them. Ours.
+pub const FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
+/// The failure of an instance that ran for this long counts as the first on its agent. Ours.
+pub const FAILURE_STABLE: Duration = Duration::from_secs(600);
 /// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.
 pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
 /// Failures of a new version that make a crash loop.

@@ -144,6 +144,11 @@ impl<'a> Filter<'a> {
         self.affinities.get(&instance).copied()
     }
 
+    /// Whether an instance may run on one agent only.
+    pub(crate) fn is_assigned(&self, instance: InstanceId) -> bool {
+        matches!(self.affinity(instance), Some(Affinity::Only(_)))
+    }
+
     /// For each agent, the pending instance that may run only there.
     pub(crate) fn pinned(&self) -> BTreeMap<AgentId, InstanceId> {
         let all = self.affinities.iter();

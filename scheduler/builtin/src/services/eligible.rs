@@ -101,7 +101,7 @@ impl Services {
     }
 
     /// Whether pending instances still wait for a better offer than those at hand.
-    fn waits_for_balance(&self, row: &ServiceRow, now: Context<'_>) -> bool {
+    pub(super) fn waits_for_balance(&self, row: &ServiceRow, now: Context<'_>) -> bool {
         let all = self.instances_of(row.number);
         let since = all.filter_map(|(_, one)| one.waits_since()).min();
         !since.is_some_and(|it| crate::has_elapsed(it, BALANCE_WAIT, now.wall))

@@ -276,6 +276,9 @@ impl Services {
         // Who ended it wants another one at once; its health check is somebody, too.
         let was_ill = seen.findings.healthy == Some(false);
         if was_wanted && (seen.state != TaskState::Killed || was_ill) {
+            if seen.is_own_failure(now) {
+                self.record_agent_failure(id.service, row, now);
+            }
             self.failed(id, row, seen, now);
         }
     }

@@ -96,7 +96,7 @@ impl Goal {
     }
 
     /// The time of the instances that run just what `config` stands for, if there are to be some.
-    pub(super) fn time_of(&self, config: u64) -> Option<Timestamp> {
+    pub fn time_of(&self, config: u64) -> Option<Timestamp> {
         if self.spec.config == config {
             return Some(self.configured);
         }
