@@ -10,10 +10,12 @@ pub struct Placement {
     pub service: String,
     /// The wanted number of instances.
     pub wanted: u32,
-    /// The members of its instances and of its serving standbys.
+    /// The members of its instances and of its serving standbys, except those that keep failing.
     pub running: Vec<NodeId>,
     /// The members of its idle standbys.
     pub idle: Vec<NodeId>,
+    /// Whether it runs only with a majority of the members.
+    pub is_exclusive: bool,
 }
 
 /// A service that the loss of one member would leave uncovered.
@@ -51,7 +53,8 @@ pub fn coverage(members: usize, up: &[NodeId], services: &[Placement]) -> Vec<Ga
                     service: service.service.clone(),
                     wanted: service.wanted,
                     remaining,
-                    lacks_members: rest.len() < needs(members) && count(&service.idle, &rest) > 0,
+                    lacks_members: service.lacks_majority(members, &rest)
+                        || (rest.len() < needs(members) && count(&service.idle, &rest) > 0),
                 });
             }
         }
@@ -60,8 +63,15 @@ pub fn coverage(members: usize, up: &[NodeId], services: &[Placement]) -> Vec<Ga
 }
 
 impl Placement {
+    fn lacks_majority(&self, members: usize, up: &[NodeId]) -> bool {
+        self.is_exclusive && up.len() * 2 <= members
+    }
+
     /// How many of the wanted processes the members `up` can run.
     fn processes(&self, members: usize, up: &[NodeId]) -> u32 {
+        if self.lacks_majority(members, up) {
+            return 0;
+        }
         let standbys = match up.len() >= needs(members) {
             true => count(&self.idle, up),
             false => 0,
@@ -90,6 +100,7 @@ mod tests {
         let service = Placement {
             service: "/till".to_owned(),
             wanted: 2,
+            is_exclusive: false,
             running: nodes(running),
             idle: nodes(idle),
         };

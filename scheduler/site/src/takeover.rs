@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use shoal_api::{Instant, NodeId};
+use shoal_api::{Instant, NodeId, Plant, Plants};
 
 use crate::limits;
 use crate::note::{Process, State};
@@ -51,6 +51,50 @@ pub(crate) struct Takeover {
     waiting_since: Option<Instant>,
     /// Since when each of this member's serving standbys has been surplus, by task id.
     surplus_since: BTreeMap<String, Instant>,
+    flaps: Flaps,
+}
+
+/// Counts this member's takeovers for which no member was down. An instance that fails only after it has been healthy
+/// for a while would otherwise start and stop a standby without end.
+#[derive(Debug, Default)]
+struct Flaps {
+    configured: i64,
+    count: u32,
+    /// When the last of them began, or a standby of this member last served.
+    served: Instant,
+}
+
+impl Flaps {
+    fn observe(&mut self, now: Instant, census: &Census<'_>, takes_over: bool) {
+        if self.configured != census.configured
+            || self.served + limits::FLAP_HOLD < now
+            || census.wanted == 0
+        {
+            (self.configured, self.count) = (census.configured, 0);
+        }
+        let mut own = census
+            .entries
+            .iter()
+            .filter(|it| it.is_own && it.process.is_standby);
+        if takes_over || own.any(|it| it.process.state().is_active()) {
+            self.served = now;
+        }
+        let is_for_member = census
+            .entries
+            .iter()
+            .any(|it| it.member == MemberState::Down && it.counts());
+        self.count = self
+            .count
+            .saturating_add(u32::from(takes_over && !is_for_member));
+    }
+
+    /// How long a standby must be surplus before it stands down.
+    fn hold(&self, after: Duration) -> Duration {
+        match self.count >= limits::FLAP_TAKEOVERS {
+            true => after.max(limits::FLAP_HOLD),
+            false => after,
+        }
+    }
 }
 
 impl Entry<'_> {
@@ -58,14 +102,16 @@ impl Entry<'_> {
     /// the old instance first starts no standby.
     fn counts(&self) -> bool {
         match self.process.state() {
-            State::Starting | State::Unhealthy | State::Healthy => true,
+            State::Starting | State::Unhealthy | State::Healthy => !self.process.is_failing,
             State::Stopping => !self.process.is_standby,
             State::Preparing | State::Idle | State::Restarting => false,
         }
     }
 
     fn is_healthy(&self) -> bool {
-        self.member == MemberState::Up && self.process.state() == State::Healthy
+        self.member == MemberState::Up
+            && self.process.state() == State::Healthy
+            && !self.process.is_failing
     }
 }
 
@@ -118,8 +164,21 @@ impl Takeover {
 
     /// The task ids of this member's standbys that start now.
     pub fn choose_starts(&mut self, now: Instant, census: &Census<'_>) -> Vec<String> {
+        let starts = self.due_standbys(now, census);
+        self.flaps.observe(now, census, !starts.is_empty());
+        starts
+    }
+
+    fn due_standbys(&mut self, now: Instant, census: &Census<'_>) -> Vec<String> {
+        // A failing process that is healthy now may have recovered. Its vacancy stays due for its next failure.
+        let present = census.entries.iter().filter(|it| {
+            it.member != MemberState::Down && (it.counts() || it.process.state() == State::Healthy)
+        });
+        let missing = (census.wanted as usize).saturating_sub(present.count());
         let count_due = |times: &VecDeque<Instant>| times.iter().filter(|due| **due <= now).count();
-        let due = count_due(&self.shortfall).min(count_due(&self.unheard));
+        let due = count_due(&self.shortfall)
+            .min(count_due(&self.unheard))
+            .min(missing);
         let is_settled = (self.ready_since).is_some_and(|since| since + limits::SETTLE <= now);
         let mut ready = census.entries.clone();
         ready.retain(|entry| {
@@ -140,7 +199,12 @@ impl Takeover {
 
     /// The task ids of this member's standbys that return to idle now. A standby is surplus while the healthy
     /// instances and the healthy standbys ahead of it fill all wanted places.
-    pub fn choose_stops(&mut self, now: Instant, census: &Census<'_>) -> Vec<String> {
+    pub fn choose_stops(
+        &mut self,
+        now: Instant,
+        census: &Census<'_>,
+        plants: Plants,
+    ) -> Vec<String> {
         let entries = census.entries.iter().copied();
         let (mut serving, instances): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
             entries.partition(|entry| entry.process.is_standby);
@@ -150,12 +214,15 @@ impl Takeover {
         let mut healthy = instances.iter().filter(|entry| entry.is_healthy()).count();
         let (earlier, mut stopping) = (std::mem::take(&mut self.surplus_since), Vec::new());
         for entry in serving {
-            if entry.is_own && healthy >= census.wanted as usize {
+            let gives_up = entry.process.is_failing && plants.has(Plant::StopFailingStandbys);
+            if entry.is_own && (healthy >= census.wanted as usize || gives_up) {
                 let task = &entry.process.task;
                 let since = earlier.get(task).copied().unwrap_or(now);
                 self.surplus_since.insert(task.clone(), since);
                 // A process that is being started cannot be signalled yet.
-                if since + census.after <= now && entry.process.state() != State::Starting {
+                if since + self.flaps.hold(census.after) <= now
+                    && entry.process.state() != State::Starting
+                {
                     stopping.push(task.clone());
                 }
             }
@@ -164,11 +231,16 @@ impl Takeover {
         stopping
     }
 
-    /// Orders standbys: the current definition first, then newer before older, then along the ring, then by task id.
+    /// Orders standbys: members without a failing process first, then the current definition, then newer before older,
+    /// then along the ring, then by task id.
     fn sort(&self, census: &Census<'_>, standbys: &mut [Entry<'_>]) {
         standbys.sort_by_key(|entry| {
             let process = entry.process;
             (
+                census
+                    .entries
+                    .iter()
+                    .any(|it| it.node == entry.node && it.process.is_failing),
                 process.configured != census.configured,
                 Reverse(process.configured),
                 self.ring.iter().position(|node| *node == entry.node),

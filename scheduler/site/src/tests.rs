@@ -86,6 +86,7 @@ impl Net {
                 instances,
                 configured: CURRENT,
                 takeover_after_ms: AFTER * 1_000,
+                is_movable: true,
                 ..Service::default()
             }],
             jobs: vec![Job {
@@ -178,6 +179,16 @@ impl Net {
         self.expect(seconds - 3, &[]);
         self.expect(7, requests);
         self.expect(4 * AFTER, &[]);
+    }
+
+    /// A process exits `times` times, and is healthy for `seconds` after each restart. Returns the requests.
+    fn crash(&mut self, at: usize, task: &str, times: usize, seconds: u64) -> Vec<String> {
+        let mut requests = Vec::new();
+        for (state, seconds) in [(State::Restarting, 3), (State::Healthy, seconds)].repeat(times) {
+            self.set(at, process(task, state));
+            requests.extend(self.pass(seconds));
+        }
+        requests
     }
 
     fn isolate(&mut self, at: usize) {
@@ -458,4 +469,70 @@ fn every_member_routes_to_the_address_that_a_member_reports() {
             assert_eq!(view.plan.members[0].host, expected);
         }
     }
+}
+
+#[test]
+fn a_crash_loop_is_covered_from_another_member_until_the_instance_is_stable() {
+    let mut net = Net::new(&[&["standby-a", "one"], &["standby-b"], &[]]);
+    assert!(net.crash(0, "one", 2, 5).is_empty());
+    net.expect(4 * AFTER, &[]);
+    assert_eq!(net.crash(0, "one", 20, AFTER + 5), ["start standby-b"]);
+    net.expect_after(2 * AFTER - 4, &["stop standby-b"]);
+}
+
+#[test]
+fn failed_checks_start_each_standby_once_unless_the_service_has_local_data() {
+    let mut net = Net::new(&[&["standby-a"], &["standby-b"], &["one"]]);
+    let fail = |net: &mut Net, at: usize, task: &str| {
+        net.locals[at].failing_checks.push(task.to_owned());
+        net.set(at, process(task, State::Unhealthy));
+    };
+    let mut bound = Plan::clone(&net.plan(2, 1));
+    bound.services[0].is_movable = false;
+    net.step(2, Input::Plan(Arc::new(bound)));
+    fail(&mut net, 2, "one");
+    net.expect(4 * AFTER, &[]);
+    net.step(2, Input::Plan(net.plan(3, 1)));
+    net.expect_after(AFTER, &["start standby-a"]);
+    fail(&mut net, 0, "standby-a");
+    net.expect_after(AFTER, &["start standby-b"]);
+    fail(&mut net, 1, "standby-b");
+    net.expect(20 * AFTER, &[]);
+}
+
+#[test]
+fn a_standby_stays_after_its_third_takeover_for_an_instance_that_fails_slowly() {
+    let mut net = Net::new(&[&["standby"], &["one"]]);
+    let mut requests = Vec::new();
+    for state in [State::Restarting, State::Healthy].repeat(8) {
+        net.set(1, process("one", state));
+        requests.extend(net.pass(4 * AFTER));
+    }
+    assert_eq!(requests, ["start standby", "stop standby"].repeat(3)[..5]);
+    net.expect(limits::FLAP_HOLD.as_secs(), &["stop standby"]);
+}
+
+#[test]
+fn the_last_member_takes_over_once_masters_allow_it_and_again_after_a_reboot() {
+    let mut net = Net::new(&[&["standby"], &["one"], &[]]);
+    net.dead.extend([1, 2]);
+    net.expect(4 * AFTER, &[]);
+    let mut plan = Plan::clone(&net.plan(2, 1));
+    plan.services[0].minority_may_start = true;
+    net.step(0, Input::Plan(Arc::new(plan)));
+    net.expect(6, &["start standby"]);
+    net.locals[0].processes = vec![process("standby", State::Idle)];
+    net.reboot(0);
+    net.expect_after(AFTER, &["start standby"]);
+}
+
+#[test]
+fn the_successor_of_a_failed_instance_gets_no_new_grace_period_on_the_same_member() {
+    let mut net = Net::new(&[&["standby"], &["one"]]);
+    net.locals[1].failing_checks.push("one".to_owned());
+    net.set(1, process("one", State::Unhealthy));
+    net.set(1, process("one", State::Stopping));
+    net.locals[1].processes.clear();
+    net.set(1, process("two", State::Unhealthy));
+    net.expect_after(AFTER, &["start standby"]);
 }

@@ -13,7 +13,7 @@ use shoal_ledger::ModuleNumber;
 use shoal_offers::OffersCommand;
 
 use super::{Site, lanes, standbys};
-use crate::limits::{PIN_KILLS, PIN_RETRY_MAX, PIN_RETRY_MIN};
+use crate::limits::{PIN_KILLS, PIN_RETRY_MAX, PIN_RETRY_MIN, SITE_RESCUE_AFTER};
 use crate::master::Master;
 use crate::proposals::Decision;
 use crate::state::{Join, LedgerCommand, Outcome, State};
@@ -80,10 +80,18 @@ impl Missing {
                     service: *service,
                     number: 0,
                 };
-                let service = state.services.service_of(any);
-                let service = service.filter(|(_, row)| row.goal.spec.config == *config)?;
+                let service = state.services.service_of(any)?;
                 let (index, agent) = (*index, state.offers.agent(offer.agent)?);
+                let mut now =
+                    shoal_builtin::services::Moment::new(Instant::ZERO, Default::default());
+                now.level = state.level();
                 let standby = Standby {
+                    config: *config,
+                    delegation: state.services.delegation(
+                        service,
+                        service.1.goal.time_of(*config)?,
+                        now,
+                    ),
                     service,
                     index,
                     serial,
@@ -130,7 +138,15 @@ impl Master {
             return;
         }
         let mut changes = Changes::default();
-        for site in sites.values() {
+        let earlier = std::mem::take(&mut lead.edge.surviving);
+        for (name, site) in sites {
+            if site.is_dark() && site.connected() > 0 {
+                let since = earlier.get(name).copied().unwrap_or(self.now);
+                lead.edge.surviving.insert(Arc::clone(name), since);
+                if since + SITE_RESCUE_AFTER <= self.now {
+                    standbys::rescue(state, site, &mut changes);
+                }
+            }
             standbys::compare(state, site, self.wall, &mut changes);
         }
         lanes::compare(state, &mut changes);

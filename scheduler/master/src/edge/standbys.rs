@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{AgentId, Resources, ServiceId, TaskState, Timestamp};
+use shoal_api::{AgentId, Resources, ServiceId, ServiceSpec, TaskState, Timestamp};
 use shoal_builtin::Fleet;
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Search, Target};
-use shoal_builtin::services::{Fate, ServiceRow};
+use shoal_builtin::services::{AgentFailures, Fate, ServiceRow};
 use shoal_offers::TaskRef;
 
 use super::Site;
@@ -50,6 +50,56 @@ pub(super) fn compare(state: &State, site: &Site<'_>, wall: Timestamp, changes: 
     changes.kill.extend(left.map(|task| task.key.clone()));
 }
 
+/// Gives the connected members of a dark site a standby for each instance on the other members.
+///
+/// Masters cannot tell dead members from members without an uplink, but the takeover rule can. Once the site is not
+/// dark, these standbys are surplus. Each call adds one for each service, so that services share scarce room.
+pub(super) fn rescue(state: &State, site: &Site<'_>, changes: &mut Changes) {
+    let is_connected = |agent: AgentId| {
+        state
+            .offers
+            .agent(agent)
+            .is_some_and(|row| row.is_connected())
+    };
+    for (id, row) in &site.services {
+        let (goal, instances) = (&row.goal, || {
+            state.services.instances_of(row.number).map(|(_, one)| one)
+        });
+        // An update that waits for the site has not proved itself there.
+        let oldest = instances()
+            .filter(|one| one.placed().is_some())
+            .map(|one| one.configured)
+            .min();
+        let spec = goal.definition(oldest.unwrap_or(goal.configured));
+        let mut service = Service {
+            spec,
+            ..Service::new(state, site, id, row)
+        };
+        service.instances.retain(|agent| is_connected(*agent));
+        let held = Vec::from_iter(
+            service
+                .standbys
+                .iter()
+                .map(agent_of)
+                .filter(|agent| is_connected(*agent)),
+        );
+        let pending = instances().filter(|one| one.placed().is_none()).count();
+        if service.instances.len() + pending + held.len() < goal.instances as usize
+            && spec.site().is_some()
+            && spec.may_start_on_minority()
+            && goal.spec.may_start_on_minority()
+            && let Some(agent) = service.best_agent(&held)
+        {
+            let pin = Missing::Standby {
+                service: row.number,
+                config: spec.config,
+                index: goal.instances + site.standbys_of(id).count() as u32,
+            };
+            changes.launch.push((agent, spec.holding.role.clone(), pin));
+        }
+    }
+}
+
 fn agent_of(task: &TaskRef<'_>) -> AgentId {
     task.row.assignment.agent
 }
@@ -67,6 +117,9 @@ struct Service<'a> {
     instances: Vec<AgentId>,
     /// The standbys on reachable agents.
     standbys: Vec<TaskRef<'a>>,
+    /// The definition of new standbys.
+    spec: &'a ServiceSpec,
+    failures: AgentFailures,
 }
 
 impl<'a> Service<'a> {
@@ -82,6 +135,12 @@ impl<'a> Service<'a> {
             row,
             instances: placed.map(|one| one.agent).collect(),
             standbys: standbys.collect(),
+            spec: &row.goal.spec,
+            failures: state.services.agent_failures(
+                row.number,
+                row.goal.configured,
+                state.charter.time(),
+            ),
         }
     }
 
@@ -166,7 +225,8 @@ impl<'a> Service<'a> {
         let fleet = self.state.fleet();
         let members = self.site.members.iter().map(|(agent, _)| *agent);
         let members = members.filter(|agent| fleet.is_schedulable(*agent));
-        let all: Vec<_> = members.filter_map(|it| Target::of(&fleet, it)).collect();
+        let mut all: Vec<_> = members.filter_map(|it| Target::of(&fleet, it)).collect();
+        all.sort_by_key(|it| self.failures.on(it.agent));
         let found =
             Search::new(&all).find(&all, &mut self.filter(standbys), ANY_INSTANCE, |_, _| true);
         found.map(|(at, _)| all[at].agent)
@@ -175,11 +235,7 @@ impl<'a> Service<'a> {
     /// The service's filter. Its constraints count `standbys` too.
     fn filter(&self, standbys: &[AgentId]) -> Filter<'a> {
         let placed = self.instances.iter().chain(standbys).copied();
-        Filter::new(
-            Needs::service(&self.row.goal.spec),
-            &self.state.fleet(),
-            placed,
-        )
+        Filter::new(Needs::service(self.spec), &self.state.fleet(), placed)
     }
 
     /// Whether one more instance fits on an agent once `freed` is free.
@@ -191,12 +247,17 @@ impl<'a> Service<'a> {
         })
     }
 
-    /// An idle standby whose room a pending instance needs.
+    /// An idle standby whose room a pending instance needs, because it fits nowhere else or keeps failing there.
     fn in_the_way(&self) -> Option<&TaskRef<'a>> {
-        if self.best_agent(&[]).is_some() {
-            return None;
-        }
-        self.standbys.iter().find(|task| {
+        let members = self.site.members.iter().map(|(agent, _)| *agent);
+        let open = Vec::from_iter(members.filter(|agent| self.fits(*agent, &Resources::new())));
+        // A failing update must not displace the standbys of the last good version.
+        let is_better = |task: &&TaskRef<'a>| {
+            open.iter().all(|agent| {
+                self.row.goal.former.is_none() && self.failures.is_worse(*agent, agent_of(task))
+            })
+        };
+        self.standbys.iter().filter(is_better).find(|task| {
             let executor = task
                 .row
                 .assignment

@@ -21,6 +21,8 @@ struct Shop {
     cluster: Cluster,
     /// The connection of each agent that is not cut off.
     conns: [Option<Conn>; 3],
+    /// The agents on which instances fail to start.
+    sick: Vec<usize>,
 }
 
 fn till(config: u64) -> ServiceSpec {
@@ -55,7 +57,11 @@ impl Shop {
         let mut cluster = Cluster::new(1);
         cluster.run(Duration::from_secs(5));
         let conns = [None; 3];
-        let mut shop = Shop { cluster, conns };
+        let mut shop = Shop {
+            cluster,
+            conns,
+            sick: Vec::new(),
+        };
         (0..3).for_each(|at| shop.connect(at));
         shop
     }
@@ -146,6 +152,12 @@ impl Shop {
                         (None, TaskState::Staging) if task.row.assignment.spec.is_standby() => {
                             TaskState::Starting
                         }
+                        (None, _)
+                            if self.sick.contains(&at)
+                                && !task.row.assignment.spec.is_standby() =>
+                        {
+                            TaskState::Failed
+                        }
                         (None, TaskState::Staging) => TaskState::Running,
                         (None, _) => return None,
                     };
@@ -158,6 +170,16 @@ impl Shop {
             }
             self.state().check().unwrap();
         }
+    }
+
+    /// The agents with a running instance.
+    fn hosts(&self) -> Vec<usize> {
+        (0..3)
+            .filter(|at| {
+                self.tasks(*at)
+                    .any(|it| it.row.reported == TaskState::Running)
+            })
+            .collect()
     }
 
     /// What each agent holds, sorted: `I` for an instance, `S` for a standby and `L` for a lane's slots. A task that
@@ -262,4 +284,88 @@ fn a_lane_holds_its_slots_on_every_agent_until_it_is_removed() {
     shop.cluster.ask(MASTER, Request::ChangeRecords(writes));
     shop.run(5);
     assert_eq!(shop.picture(), ["", "", ""]);
+}
+
+fn with_host_volume(read_only: bool) -> ServiceSpec {
+    use shoal_api::isolation::{Mount, Mounted};
+    let (mut spec, at, what) = (till(1), Arc::from("data"), Mount::Host(Arc::from("/srv")));
+    spec.demands.push(Demand::Mounts(vec![Mounted {
+        at,
+        read_only,
+        what,
+    }]));
+    spec
+}
+
+#[test]
+fn the_last_agent_gets_a_temporary_standby_unless_a_duplicate_could_do_harm() {
+    let mut exclusive = till(1);
+    exclusive
+        .demands
+        .push(shoal_api::supervision::Rule::Exclusive.into());
+    for (spec, may_start) in [
+        (with_host_volume(true), true),
+        (with_host_volume(false), false),
+        (exclusive, false),
+    ] {
+        let mut shop = deployed(spec);
+        let hosts = shop.hosts();
+        hosts.iter().for_each(|at| shop.cut(*at));
+        shop.run(200);
+        let plan = shop
+            .state()
+            .site_plan("shop", &shop.state().sites()["shop"]);
+        assert_eq!(plan.services[0].minority_may_start, may_start);
+        assert_eq!(
+            shop.picture(),
+            ["I", "I", if may_start { "SS" } else { "S" }]
+        );
+        hosts.iter().for_each(|at| shop.connect(*at));
+        shop.run(10);
+        assert_eq!(shop.picture(), ["I", "I", "S"]);
+        assert_eq!(shop.hosts(), hosts);
+    }
+}
+
+#[test]
+fn a_failing_instance_moves_even_if_a_standby_holds_its_port() {
+    let mut spec = till(1);
+    spec.ports = vec![ServicePort {
+        port: 31_000,
+        name: None,
+        fixed: true,
+        mapping: None,
+    }];
+    let mut shop = deployed(spec);
+    let sick = shop.hosts()[0];
+    shop.sick.push(sick);
+    shop.run(30);
+    assert_eq!(
+        shop.hosts(),
+        Vec::from_iter((0..3).filter(|at| *at != sick))
+    );
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+}
+
+#[test]
+fn any_service_avoids_a_failing_agent_unless_it_has_data_there_or_no_other_agent() {
+    let mut unique = till(1);
+    unique.task.constraints.push(Constraint {
+        field: Field::Hostname,
+        rule: Rule::Unique,
+    });
+    for (mut spec, hosts) in [(till(1), 2), (with_host_volume(false), 3), (unique, 3)] {
+        spec.demands.remove(0);
+        spec.instances = 3;
+        let mut shop = Shop::new();
+        shop.deploy(Wanted::Spec(Box::new(spec)));
+        shop.sick.push(0);
+        shop.run(30);
+        shop.sick.clear();
+        shop.run(30);
+        assert_eq!(
+            (shop.hosts().len(), shop.picture().concat().len()),
+            (hosts, 3)
+        );
+    }
 }
