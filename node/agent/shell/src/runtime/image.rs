@@ -109,7 +109,25 @@ pub fn provide(
                 .to_owned(),
         );
     }
-    provide_files(around, spawn, wanted.clone(), means, cancel).map(Some)
+    let provide = |fresh| {
+        provide_files(
+            around,
+            spawn,
+            Image {
+                fresh,
+                ..wanted.clone()
+            },
+            means,
+            cancel,
+        )
+    };
+    match provide(wanted.fresh) {
+        // A run of a site job takes the image that was pulled in advance.
+        Err(_) if wanted.fresh && spec.site().and(spec.local_run()).is_some() => {
+            provide(false).map(Some)
+        }
+        root => root.map(Some),
+    }
 }
 
 fn provide_files(

@@ -14,11 +14,15 @@ use super::prepare::Workshop;
 use super::{durability, image, sandbox};
 
 impl Workshop {
-    /// Does for a standby everything that needs another machine. It blocks.
+    /// Does for a standby, or for the pin of a site job, everything that needs another machine. It blocks.
     ///
     /// # Errors
     /// Says why the standby could not start.
     pub(super) fn prepare_standby(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
+        if let Some(job) = spawn.assignment.spec.local_job() {
+            let warn = |error: &String| tracing::warn!(job = %job.name, error, "cannot prepare a site job");
+            return self.prepare_job(spawn, cancel).inspect_err(warn);
+        }
         let (task, around) = (&spawn.assignment, &self.around);
         let means = around.isolation.means(&task.spec)?;
         around.isolation.run_as.check(task)?;
