@@ -28,6 +28,7 @@ impl Component for Ports {
     fn status(&self) -> Status {
         Status {
             failures: self.0.failures().to_vec(),
+            unreachable: self.0.unreachable(),
         }
     }
 

@@ -7,14 +7,16 @@ use shoal_api::NodeId;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_proxy::protocol::Routes;
+use shoal_proxy::site::Link;
 use shoal_site::View;
+use shoal_site::fault::{Fault, Kind};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use crate::site::{metrics, routes};
 
-/// Connects an agent of a site until it stops. `routes` leads to its proxy.
-pub fn start(window: &Window, gossip: &Gossip, routes: watch::Sender<Routes>) {
+/// Connects an agent of a site until it stops.
+pub fn start(window: &Window, gossip: &Gossip, proxy: Link) {
     if window.info.site().is_none() {
         return;
     }
@@ -26,7 +28,8 @@ pub fn start(window: &Window, gossip: &Gossip, routes: watch::Sender<Routes>) {
             tokio::join!(
                 forward(incoming, |(from, bytes)| window.notes.deliver(from, bytes)),
                 report_alive(&window, gossip.watch_members()),
-                apply(window.site.clone(), routes),
+                apply(window.site.clone(), proxy.routes, proxy.reported),
+                report_ports(&window, proxy.found),
             );
             std::future::pending::<()>().await;
         };
@@ -74,12 +77,39 @@ async fn report_alive(window: &Window, mut members: watch::Receiver<Arc<[Member]
     }
 }
 
-/// Keeps the published ports and the metrics equal to the view.
-async fn apply(mut site: watch::Receiver<Option<Arc<View>>>, published: watch::Sender<Routes>) {
+async fn report_ports(window: &Window, mut found: watch::Receiver<Vec<Fault>>) {
+    while found.changed().await.is_ok() {
+        let faults = found.borrow_and_update().clone();
+        window.notes.set_port_faults(faults).await;
+    }
+}
+
+/// This member's faults, except the intended ones. A report keeps a connection to each master open.
+fn own_faults(view: &View) -> Vec<Fault> {
+    let own = view
+        .members
+        .iter()
+        .filter(|it| it.node == view.node)
+        .flat_map(|it| &it.faults);
+    let is_suspended = |id: &str| view.services.iter().any(|it| it.id == id && it.wanted == 0);
+    own.filter(|it| it.kind() != Kind::Unselected && !is_suspended(&it.subject))
+        .cloned()
+        .collect()
+}
+
+/// Keeps the published ports, the report to masters and the metrics equal to the view.
+async fn apply(
+    mut site: watch::Receiver<Option<Arc<View>>>,
+    published: watch::Sender<Routes>,
+    reported: watch::Sender<Vec<Fault>>,
+) {
     loop {
         let view = site.borrow_and_update().clone();
         if let Some(view) = view {
             metrics::export(&view);
+            let faults = own_faults(&view);
+            metrics::export_faults(&faults);
+            reported.send_if_modified(|old| std::mem::replace(old, faults) != *old);
             let new = routes::of(&view);
             published.send_if_modified(|old| std::mem::replace(old, new) != *old);
         }

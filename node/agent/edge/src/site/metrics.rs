@@ -1,6 +1,7 @@
 //! The metrics of an agent in a site.
 
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
+use shoal_site::fault::{Fault, Kind};
 use shoal_site::{MemberState, State, View};
 
 /// Sets them from its view.
@@ -25,4 +26,17 @@ pub(crate) fn export(view: &View) {
         gauge(&catalogue::SITE_STANDBYS, &[wanted]).set(standbys.count() as f64);
     }
     counter(&catalogue::SITE_TAKEOVERS, &[]).absolute(view.takeovers);
+}
+
+/// Sets the numbers of its own faults.
+pub(crate) fn export_faults(faults: &[Fault]) {
+    let label = |fault: &Fault| match fault.kind() {
+        Kind::Unbound | Kind::Unselected | Kind::NoInstance | Kind::Unreachable => "port",
+        Kind::JobPreparing | Kind::JobUnprepared => "job",
+        Kind::TaskFailing => "task",
+    };
+    for kind in ["port", "job", "task"] {
+        let count = faults.iter().filter(|it| label(it) == kind).count();
+        gauge(&catalogue::SITE_FAULTS, &[kind]).set(count as f64);
+    }
 }

@@ -3,6 +3,8 @@
 // `eprintln!` panics when standard error is closed.
 
 pub mod agent;
+pub mod lease;
 pub mod ledger;
 mod metrics;
+pub mod problems;
 mod routes;

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use shoal_api::ServiceId;
 use shoal_builtin::services::ServiceRow;
 use shoal_edge_shell::site::ledger::Standbys;
+use shoal_edge_shell::site::problems::Reports;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::Site;
+use shoal_proxy::hub::Hub;
 use shoal_serve_core::visibility::sees;
 use shoal_v1::status::{Problem, Severity};
 
@@ -34,6 +36,62 @@ impl<'a> Inspector<'a> {
                     || jobs.any(|(name, row)| sees(self.sight, name, row)))
         });
         dark.map(|(name, site)| dark_problem(name, site))
+    }
+
+    /// The problem of an exclusive service whose instance waits for the lease.
+    pub(super) fn lease_problem(&self, id: &ServiceId, row: &ServiceRow) -> Option<Problem> {
+        let wait = shoal_edge_shell::site::lease::of_service(&self.view.state, id, row)?;
+        let (name, _) = self.site_of(row).filter(|(_, site)| !site.is_dark())?;
+        let (message, next) = (
+            format!("service {id} is {wait}"),
+            format!("shoal site status {name}"),
+        );
+        Some(problem(Severity::Warning, conditions::LEASE_WAITING, message, next).about(id))
+    }
+
+    /// The problem of a service that its site has suspended or rolled back.
+    pub(super) fn local_override(&self, id: &ServiceId) -> Option<Problem> {
+        let known = self.view.state.services.override_of(id)?;
+        let (state, by) = (known.state(), &known.by);
+        let message = format!(
+            "service {id} is {state} in its site by {by}, until a new version is applied or the override is cleared"
+        );
+        let next = format!("shoal site clear {id}");
+        Some(problem(Severity::Warning, conditions::LOCAL_OVERRIDE, message, next).about(id))
+    }
+
+    /// The faults that agents of sites report, except those that another condition covers.
+    pub(super) fn site_faults(&self, hub: &Hub) -> Vec<Problem> {
+        let (state, mut problems) = (&self.view.state, Vec::new());
+        for (name, site) in self.sites() {
+            if site
+                .members
+                .iter()
+                .all(|(_, row)| hub.site_faults(row.info.node).is_empty())
+            {
+                continue;
+            }
+            let plan = state.site_plan(name, site);
+            for found in Reports::of_ledger(state, hub, site, &plan).problems(&plan) {
+                let is_seen = site
+                    .services
+                    .iter()
+                    .any(|(id, _)| id.as_str() == found.workload && self.seen.service(id))
+                    || site.jobs.iter().any(|(job, row)| {
+                        job.as_str() == found.workload && sees(self.sight, job, row)
+                    });
+                let condition = match found.cause {
+                    "instance_unreachable" if is_seen => conditions::SITE_INSTANCE_UNREACHABLE,
+                    "job_unprepared" if is_seen => conditions::SITE_JOB_UNPREPARED,
+                    _ => continue,
+                };
+                let next = format!("shoal site status {name}");
+                problems.push(
+                    problem(Severity::Warning, condition, found.message, next).about(&**name),
+                );
+            }
+        }
+        problems
     }
 
     /// The standbys of a service; none for a service without a site.

@@ -1,0 +1,155 @@
+"""A secure site behind NAT reports its true coverage, and heals around a failing box and two dead ones.
+
+Usage: heal.py SHOAL. Needs root and BusyBox.
+"""
+
+import json
+import re
+import shutil
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from hosts import LAN_ADDRESS, Cluster, Host, isolate
+from sites import Site
+from testbed import check, spawn, until
+
+SERVICE = """[service.till]
+command = '''broken={directory}/broken-$(hostname)
+[ -e $broken ] && sleep 1 && exit 1
+hostname >index.html; busybox httpd -f -p $PORT_HTTP &
+until [ -e $broken ]; do sleep 1; done; exit 1'''
+site = "shop-1"
+standby = {standby}
+takeover_after = "15s"
+ports.http = {{ publish = 8080, publish_on = [{publish_on}] }}
+update = {{ watch = "1s" }}
+"""
+
+JOB = """[job.close]
+command = "cat prices >>{directory}/runs"
+schedule = "R/2020-01-01T00:00:00Z/PT15S"
+site = "shop-1"
+fetch = ["http://{server}:8000/prices"]
+"""
+
+
+def timed(what: str, condition: Callable[[], object]) -> None:
+    began = time.monotonic()
+    until(what, condition, 180)
+    print(f"{time.monotonic() - began:5.1f} s: {what}")
+
+
+class Scenario:
+    def __init__(self, cluster: Cluster, site: Site) -> None:
+        self.cluster, self.site, self.directory = cluster, site, cluster.directory
+
+    def apply(self, template: str, standby: int = 2, publish_on: str = "") -> None:
+        file = self.directory / "shop.toml"
+        text = template.format(directory=self.directory, server=LAN_ADDRESS, standby=standby, publish_on=publish_on)
+        file.write_text(text)
+        self.cluster.shoal("apply", "--force", file)
+
+    def status(self, *flags: str) -> str:
+        return self.cluster.shoal("site", "status", self.site.name, *flags)
+
+    def expect(self, line: str) -> None:
+        """Waits until both a master and an agent print this."""
+        token = re.findall(r'shoal_api_[^"]+', Path(self.cluster.environment["SHOAL_CONTEXT"]).read_text())[0]
+        agent = ["env", f"SHOAL_TOKEN={token}", f"SHOAL_ADDR=https://{self.site.boxes[0].address}:5050"]
+        timed(line, lambda: line in self.status() and line in self.site.run(*agent, self.cluster.binary, "site", "status"))
+        check(json.loads(self.status("-o", "json"))["covered"] == line.startswith("Every"), self.status())
+
+    def get(self, box: Host) -> str:
+        """The name of the box that serves a request to this one."""
+        return self.site.run("curl", "-fsS", "-m", "3", f"http://{box.address}:8080/").strip()
+
+    def boxes(self) -> list[Host]:
+        """The box of the instance comes first."""
+        name = until("the till answers", lambda: self.get(self.site.boxes[0]))
+        return sorted(self.site.boxes, key=lambda box: box.name != name)
+
+    def coverage(self) -> None:
+        first, second, _ = self.site.boxes
+        (self.directory / "www").mkdir()
+        second.run("busybox", "httpd", "-p", "8080", "-h", self.directory / "www")
+        self.apply(SERVICE)
+        self.expect(f"port 8080 of /till is closed on {second.name}")
+        second.run("kill", re.findall(r"pid=(\d+)", second.run("ss", "-Hltnp", "sport = 8080"))[0])
+        self.expect("Every service is covered")
+        self.apply(SERVICE, publish_on=f'"hostname == {first.address}"')
+        self.expect(f"losing {first.name} would close port 8080")
+        self.apply(SERVICE, publish_on='"rack == none"')
+        self.expect("no running agent publishes port 8080")
+        self.apply(SERVICE)
+        self.expect("Every service is covered")
+        holder, other, _ = self.boxes()
+        holder.run("nft", "add table ip wall; add chain ip wall in { type filter hook input priority 0; }")
+        holder.run("nft", f"add rule ip wall in ip saddr {other.address} tcp dport 31000-32000 drop")
+        self.expect(f"fails on {other.name}: cannot connect to the instance")
+        holder.run("nft", "delete table ip wall")
+        self.expect("Every service is covered")
+
+    def cut(self) -> None:
+        """A job keeps its file during a cut, and a standby covers a crash loop."""
+        runs, prices = self.directory / "runs", self.directory / "www" / "prices"
+        runs.touch()
+        runs.chmod(0o666)
+        spawn(["busybox", "httpd", "-f", "-p", "8000", "-h", prices.parent], self.directory / "www.log", self.cluster.environment)
+        self.apply(JOB)
+        self.expect("failed to fetch")
+        prices.write_text("old\n")
+        self.expect("Every service is covered")
+        prices.write_text("newer\n")
+        timed("a run fetches the current file", lambda: "newer" in runs.read_text())
+        sick, other, _ = self.boxes()
+        self.site.cut()
+        (self.directory / f"broken-{sick.name}").touch()
+        timed("a standby covers the crash loop", lambda: self.get(other) != sick.name)
+        runs.write_text("")
+        timed("a run takes the last copy", lambda: "newer" in runs.read_text())
+        self.site.heal()
+        self.apply(SERVICE, standby=0)
+        self.settle("masters move the instance", other)
+        (self.directory / f"broken-{sick.name}").unlink()
+
+    def settle(self, what: str, box: Host) -> None:
+        """Waits until only a healthy instance is left. No request may fail meanwhile."""
+        began = time.monotonic()
+        while [it["state"] for it in json.loads(self.status("-o", "json"))["services"][0]["tasks"]] != ["healthy"]:
+            self.get(box)
+            check(time.monotonic() < began + 180, f"{what}: {self.status()}")
+            time.sleep(0.3)
+        print(f"{time.monotonic() - began:5.1f} s: {what}")
+
+    def last_box(self) -> None:
+        *dead, last = self.boxes()
+        for box in dead:
+            box.power_off()
+        timed("the last box serves, without a declared standby", lambda: self.get(last) == last.name)
+        for box in dead:
+            box.power_on()
+            box.start_node()
+        self.settle("the temporary standby is removed", last)
+
+
+def main() -> None:
+    isolate()
+    directory = Path(tempfile.mkdtemp(prefix="shoal-heal-"))
+    print(f"a failed run leaves its logs in {directory}")
+    with Cluster(Path(sys.argv[1]), directory, agents=0, master_roles="master") as cluster, Site(cluster, 1) as site:
+        site.join()
+        scenario = Scenario(cluster, site)
+        try:
+            scenario.coverage()
+            scenario.cut()
+            scenario.last_box()
+        finally:
+            print(scenario.status())
+    shutil.rmtree(directory)
+
+
+if __name__ == "__main__":
+    main()
