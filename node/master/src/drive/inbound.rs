@@ -28,14 +28,14 @@ pub async fn serve(
     masters: Handle,
     security: mpsc::Sender<Connection>,
     routes: mpsc::Sender<Connection>,
-    ingress: mpsc::Sender<Connection>,
+    [ingress, upgrades]: [mpsc::Sender<Connection>; 2],
 ) {
     let here = Handle::current();
     while let Some(connection) = accepted.recv().await {
         let (mailbox, tunnels) = (mailbox.clone(), tunnels.clone());
         let runtime = match connection.purpose {
             Purpose::Raft | Purpose::Forward => &masters,
-            Purpose::Session | Purpose::Tunnel | Purpose::Bootstrap => &here,
+            Purpose::Session | Purpose::Tunnel | Purpose::Audit | Purpose::Bootstrap => &here,
             Purpose::Routes => {
                 // The connection closes if the receiver is behind. The agent retries.
                 drop(routes.try_send(connection));
@@ -43,6 +43,10 @@ pub async fn serve(
             }
             Purpose::Ingress => {
                 drop(ingress.try_send(connection));
+                continue;
+            }
+            Purpose::Upgrade => {
+                drop(upgrades.try_send(connection));
                 continue;
             }
             Purpose::Enroll | Purpose::Trust | Purpose::Secrets => {
@@ -59,13 +63,15 @@ pub async fn serve(
                 Purpose::Forward => forward(connection, mailbox).await,
                 Purpose::Session => session(connection, mailbox).await,
                 Purpose::Tunnel => tunnels.arrived(connection).await,
+                Purpose::Audit => shoal_peer::audit::receive(connection).await,
                 // A founded quorum has no promises to make.
                 Purpose::Bootstrap => {}
                 Purpose::Enroll
                 | Purpose::Trust
                 | Purpose::Secrets
                 | Purpose::Routes
-                | Purpose::Ingress => {
+                | Purpose::Ingress
+                | Purpose::Upgrade => {
                     unreachable!("passed on above")
                 }
             }

@@ -34,7 +34,9 @@ impl SharedLevel {
             | Purpose::Trust
             | Purpose::Secrets
             | Purpose::Routes
-            | Purpose::Ingress => Protocol::FIRST,
+            | Purpose::Ingress
+            | Purpose::Upgrade
+            | Purpose::Audit => Protocol::FIRST,
         }
     }
 }

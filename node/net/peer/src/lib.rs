@@ -8,6 +8,7 @@
 #![warn(clippy::print_stderr)]
 
 mod admission;
+pub mod audit;
 mod chain;
 mod connection;
 mod dialer;
@@ -21,6 +22,8 @@ pub mod limits;
 mod link;
 mod listener;
 mod methods;
+pub mod node_proof;
+mod proxy;
 mod slots;
 mod tls;
 mod transport;
@@ -33,6 +36,7 @@ pub use identity::{HandshakeError, Identity, PeerIdentity};
 pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
+pub use proxy::Proxy;
 pub use tls::connect_node;
 pub use uplink::Uplink;
 

@@ -31,10 +31,13 @@ fn rule(purpose: Purpose) -> (Dialer, Proof) {
         Purpose::Raft | Purpose::Forward | Purpose::Bootstrap => {
             (Dialer::Master, Proof::Certificate)
         }
-        Purpose::Session | Purpose::Tunnel | Purpose::Routes | Purpose::Ingress => {
-            (Dialer::Agent, Proof::Certificate)
-        }
+        Purpose::Session
+        | Purpose::Tunnel
+        | Purpose::Routes
+        | Purpose::Ingress
+        | Purpose::Audit => (Dialer::Agent, Proof::Certificate),
         Purpose::Secrets => (Dialer::Agent, Proof::CertificateAlways),
+        Purpose::Upgrade => (Dialer::Any, Proof::Certificate),
         Purpose::Trust => (Dialer::Any, Proof::KnownKey),
         Purpose::Enroll => (Dialer::Any, Proof::JoinToken),
     }
@@ -68,11 +71,11 @@ mod tests {
             let allowed = all.filter(|it| allows(*it, NodeRoles::from_bits(bits), master));
             allowed.map(Purpose::label).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(open(0), "enroll trust");
-        assert_eq!(open(1), "raft forward bootstrap enroll trust");
+        assert_eq!(open(0), "enroll trust upgrade");
+        assert_eq!(open(1), "raft forward bootstrap enroll trust upgrade");
         assert_eq!(
             open(2),
-            "session tunnel enroll trust secrets routes ingress"
+            "session tunnel enroll trust secrets routes ingress audit upgrade"
         );
         for purpose in Purpose::ALL {
             let (both, agent) = (NodeRoles::from_bits(3), NodeRoles::from_bits(2));

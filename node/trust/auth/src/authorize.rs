@@ -100,9 +100,15 @@ impl Policy {
         match action {
             Action::Observe | Action::Read | Action::Call => Ok(()),
             Action::Connect(
-                Purpose::Session | Purpose::Tunnel | Purpose::Routes | Purpose::Ingress,
+                Purpose::Session
+                | Purpose::Tunnel
+                | Purpose::Routes
+                | Purpose::Ingress
+                | Purpose::Audit,
             ) => self.ask(List::RegisterAgents, None, Object::Everything),
-            Action::Connect(Purpose::Raft | Purpose::Forward | Purpose::Bootstrap) => Ok(()),
+            Action::Connect(
+                Purpose::Raft | Purpose::Forward | Purpose::Bootstrap | Purpose::Upgrade,
+            ) => Ok(()),
             // These are authenticated by a certificate or a join token.
             Action::Connect(Purpose::Enroll | Purpose::Trust | Purpose::Secrets) => Ok(()),
             Action::Ruled(list) => match &caller.grant {

@@ -25,11 +25,15 @@ pub enum Purpose {
     Routes,
     /// An agent follows the settings and certificates of the ingress.
     Ingress,
+    /// An agent of a site reports entries of its audit log.
+    Audit,
+    /// A node reports its binary, follows upgrade orders, or fetches a new binary.
+    Upgrade,
 }
 
 impl Purpose {
     /// All of them.
-    pub const ALL: [Purpose; 10] = [
+    pub const ALL: [Purpose; 12] = [
         Purpose::Raft,
         Purpose::Forward,
         Purpose::Session,
@@ -40,6 +44,8 @@ impl Purpose {
         Purpose::Secrets,
         Purpose::Routes,
         Purpose::Ingress,
+        Purpose::Audit,
+        Purpose::Upgrade,
     ];
 
     /// The number in a handshake.
@@ -55,6 +61,8 @@ impl Purpose {
             Purpose::Secrets => 8,
             Purpose::Routes => 9,
             Purpose::Ingress => 10,
+            Purpose::Audit => 11,
+            Purpose::Upgrade => 12,
         }
     }
 
@@ -71,6 +79,8 @@ impl Purpose {
             Purpose::Secrets => "secrets",
             Purpose::Routes => "routes",
             Purpose::Ingress => "ingress",
+            Purpose::Audit => "audit",
+            Purpose::Upgrade => "upgrade",
         }
     }
 

@@ -175,7 +175,7 @@ fn of_demand(demand: &Demand) -> Option<String> {
         | Demand::Role(_)
         | Demand::Constraints(_)
         | Demand::NamedVolumes(_)
-        | Demand::PrivateNetworks(_)
+        | Demand::PrivateNetworks(_) | Demand::Fallback(_)
         | Demand::Supervision(_)
         | Demand::CompletionTime(_)
         | Demand::Limits(_)

@@ -53,6 +53,8 @@ async fn answer(master: Master, feed: Feed, connection: Connection) {
         | Purpose::Bootstrap
         | Purpose::Routes
         | Purpose::Ingress
+        | Purpose::Upgrade
+        | Purpose::Audit
         | Purpose::Tunnel => {}
     }
 }

@@ -271,6 +271,34 @@ impl Snapshot {
         })
     }
 
+    /// Whether nothing was ever appended.
+    pub fn is_unused(&self) -> bool {
+        self.head.last == 0 && self.files.is_empty()
+    }
+
+    /// Visits the entries after `seq` while `visit` returns true. A `seq` beyond the end is that of a deleted log.
+    pub fn visit_after(&self, seq: u64, mut visit: impl FnMut(Entry) -> bool) -> io::Result<()> {
+        let seq = if seq > self.head.last { 0 } else { seq };
+        let first = |file| serde_json::from_slice::<Link>(&lines(file).ok()?.next()?.ok()?).ok();
+        let start = self
+            .files
+            .iter()
+            .rposition(|file| first(file).is_some_and(|it| it.seq <= seq));
+        for file in self.files[start.unwrap_or(0)..]
+            .iter()
+            .filter(|_| seq < self.head.last)
+        {
+            for line in lines(file)? {
+                if serde_json::from_slice::<Entry>(&line?)
+                    .is_ok_and(|it| it.seq > seq && !visit(it))
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Checks every line's hash, and that no line is missing.
     pub fn verify(&self, node: &str) -> io::Result<Verified> {
         let mut verified = Verified {

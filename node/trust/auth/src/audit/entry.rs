@@ -70,6 +70,18 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// An entry from another node, within this node's limits.
+    pub(crate) fn received_from(self, node: &str) -> Entry {
+        Entry {
+            node: node.to_owned(),
+            principal: self.principal.map(|it| clean(&it, limits::TEXT_BYTES)),
+            action: clean(&self.action, limits::TEXT_BYTES),
+            object: clean(&self.object, limits::OBJECT_BYTES),
+            detail: clean(&self.detail, limits::TEXT_BYTES),
+            ..self
+        }
+    }
+
     /// Whether it belongs in the log of changes. A caller without credentials can cause an unknown outcome by
     /// disconnecting, and must not be able to fill that log.
     pub(crate) fn is_change(&self) -> bool {

@@ -32,3 +32,8 @@ pub const ENTRIES_DEFAULT: usize = 100;
 pub const ENTRIES_MOST: usize = 10_000;
 /// How long a master waits for another node's entries. Longer: the node is reported as unreachable. Ours.
 pub const NODE_WAIT: Duration = Duration::from_secs(8);
+
+/// Changes, and refusals, in one report of an agent to a master. More: they follow in the next one. Ours.
+pub const REPORTED: usize = 128;
+/// How long such a report may take. Longer: it is repeated. Ours.
+pub const REPORT_TIME: Duration = Duration::from_secs(60);

@@ -1,6 +1,7 @@
-//! The audit log of this process: its queue, its two chains and the thread between them.
+//! The audit log of this process: its queue, its chains and the thread between them.
 //!
-//! Changes and refusals have separate chains, so no number of refusals shortens the history of changes.
+//! Changes and refusals have separate chains, so no number of refusals shortens the history of changes. A master has two more
+//! for the reports of sites, so no agent shortens its history either.
 
 use std::io;
 use std::path::Path;
@@ -8,17 +9,22 @@ use std::sync::{Condvar, Mutex, MutexGuard, Once, OnceLock, PoisonError};
 use std::time::Instant;
 
 use shoal_host::telemetry::metrics::{catalogue, counter};
+use tokio::sync::Notify;
 
+use crate::audit::backlog::{Backlog, Cursor};
 use crate::audit::chain::Chain;
-use crate::audit::entry::Event;
+use crate::audit::entry::{Entry, Event};
 use crate::audit::limits;
 use crate::audit::query::{Query, Report};
 use crate::audit::queue::Queue;
 
 /// The index of the changes in a batch and among the chains.
 const CHANGES: usize = 0;
+/// The index of the first chain of reported entries.
+const OF_SITES: usize = 2;
 
 static LOG: OnceLock<Log> = OnceLock::new();
+static GROWN: Notify = Notify::const_new();
 
 #[derive(Debug)]
 struct Log {
@@ -33,8 +39,8 @@ struct Log {
 
 #[derive(Debug)]
 struct Files {
-    /// Changes, then refusals.
-    chains: [Chain; 2],
+    /// Changes, then refusals: this node's, then those of sites.
+    chains: [Chain; 4],
     /// Whether the last write failed. Only the first failure is logged.
     is_failing: bool,
 }
@@ -48,7 +54,8 @@ pub fn start(directory: &Path, node: &str, bytes: u64) {
     LOG.get_or_init(|| Log {
         node: node.to_owned(),
         files: Mutex::new(Files {
-            chains: ["changes", "refusals"].map(|name| Chain::new(directory, name, bytes)),
+            chains: ["changes", "refusals", "site-changes", "site-refusals"]
+                .map(|name| Chain::new(directory, name, bytes)),
             is_failing: false,
         }),
         queue: Mutex::default(),
@@ -98,15 +105,16 @@ pub fn read(query: &Query) -> io::Result<Report> {
     let log = LOG.get().ok_or(io::ErrorKind::NotFound)?;
     let _turn = lock(&READER);
     lock(&log.queue).release_aggregates();
-    let [changes, refusals] = log.write().chains.each_mut().map(Chain::snapshot);
+    let snapshots = log.write().chains.each_mut().map(Chain::snapshot);
     log.wake.notify_one();
     let mut report = Report::default();
-    for (snapshot, may_match) in [(changes?, !query.refused), (refusals?, true)] {
+    for (number, snapshot) in snapshots.into_iter().enumerate() {
+        let (snapshot, may_match) = (snapshot?, !query.refused || number % OF_SITES != CHANGES);
         let mut part = Report::default();
         if may_match {
             part = snapshot.search(query)?;
         }
-        if query.verify {
+        if query.verify && (number < OF_SITES || !snapshot.is_unused()) {
             part.verified.push(snapshot.verify(&log.node)?);
         }
         report.merge(part, query.depth());
@@ -114,6 +122,37 @@ pub fn read(query: &Query) -> io::Result<Report> {
     report.skip(query.offset);
     report.nodes.push(log.node.clone());
     Ok(report)
+}
+
+/// The entries after a position that an agent reports. They are on disk, so a power cut cannot reuse their numbers. It blocks.
+///
+/// # Errors
+/// The files cannot be read.
+pub fn backlog(after: Cursor) -> io::Result<Backlog> {
+    let mut files = LOG.get().ok_or(io::ErrorKind::NotFound)?.write();
+    files.sync();
+    let [changes, refusals, ..] = &mut files.chains;
+    let logs = [changes.snapshot()?, refusals.snapshot()?];
+    drop(files);
+    Backlog::of(&logs, after)
+}
+
+/// Returns once [`backlog`] may have more entries than at the previous return.
+pub async fn backlog_grown() {
+    GROWN.notified().await;
+}
+
+/// Stores the entries that an agent has reported, durably. It blocks.
+///
+/// # Errors
+/// The disk's. Some entries may be stored.
+pub fn import(node: &str, entries: Vec<Entry>) -> io::Result<()> {
+    let mut files = lock(&LOG.get().ok_or(io::ErrorKind::NotFound)?.files);
+    let chains = &mut files.chains[OF_SITES..];
+    for entry in entries.into_iter().filter(Entry::is_reported) {
+        chains[usize::from(!entry.is_change())].append(&mut entry.received_from(node))?;
+    }
+    chains.iter_mut().try_for_each(Chain::sync)
 }
 
 impl Log {
@@ -163,6 +202,9 @@ impl Log {
                 entry.node.clone_from(&self.node);
                 let Err(error) = files.chains[number].append(&mut entry) else {
                     files.is_failing = false;
+                    if entry.is_reported() {
+                        GROWN.notify_one();
+                    }
                     continue;
                 };
                 files.report(&error);

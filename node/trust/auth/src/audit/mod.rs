@@ -3,6 +3,7 @@
 //! Code that serves an HTTP request describes it through [`request`], which records it once. Other code records an
 //! [`Event`]. Neither blocks: a thread of its own writes the files.
 
+mod backlog;
 mod chain;
 mod entry;
 pub mod limits;
@@ -11,5 +12,6 @@ pub mod query;
 mod queue;
 pub mod request;
 
+pub use backlog::{Backlog, Cursor, LOCAL_ACTION};
 pub use entry::{Entry, Event, Outcome};
-pub use log::{flush, read, start};
+pub use log::{backlog, backlog_grown, flush, import, read, start};

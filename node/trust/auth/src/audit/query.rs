@@ -165,9 +165,15 @@ impl Report {
         self.entries.extend(other.entries);
         self.entries
             .sort_by(|one, other| one.time.total_cmp(&other.time));
+        let with_repeats = self.entries.len();
+        self.entries
+            .dedup_by(|one, other| one.is_reported() && one.repeats(other));
+        let added = other
+            .total
+            .saturating_sub(with_repeats - self.entries.len());
         self.entries
             .drain(..self.entries.len().saturating_sub(limit));
-        self.total = (self.total.saturating_add(other.total)).min(limits::ENTRIES_MOST);
+        self.total = (self.total.saturating_add(added)).min(limits::ENTRIES_MOST);
         self.nodes.extend(other.nodes);
         self.unreachable.extend(other.unreachable);
         self.verified.extend(other.verified);
