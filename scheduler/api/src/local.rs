@@ -94,6 +94,17 @@ pub struct LocalRun {
     pub progress: Progress,
 }
 
+/// The due time of a run that an operator starts at an agent: one nanosecond after a whole millisecond. The stored
+/// types have no field for the cause, and retries keep this time.
+pub fn manual_due(now: Timestamp) -> Timestamp {
+    Timestamp::from_nanos(now.as_nanos() / 1_000_000 * 1_000_000 + 1)
+}
+
+/// Whether a time is a [`manual_due`].
+pub fn is_manual(due: Timestamp) -> bool {
+    due == manual_due(due)
+}
+
 /// What became of one attempt, or of times that share a fate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LocalReport {

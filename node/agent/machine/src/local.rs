@@ -43,11 +43,13 @@ const OWN_LAUNCH: u64 = 1 << 63;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pins {
     /// The run of each pin that has one.
-    runs: BTreeMap<TaskKey, TaskKey>,
+    pub runs: BTreeMap<TaskKey, TaskKey>,
     /// Those that were held for the clock, until the times of that while are taken.
     held: BTreeSet<TaskKey>,
     /// The pins of site jobs.
     pub holdings: BTreeMap<TaskKey, Holding>,
+    /// Those of them that lack their image or files.
+    pub downloads: BTreeMap<TaskKey, crate::job_downloads::Download>,
 }
 
 impl Pins {
@@ -153,6 +155,7 @@ impl Agent {
         if let Some(run) = self.pins.runs.get(pin).cloned() {
             self.settle_run(&run);
         }
+        self.download_for_job(pin);
         let is_given_up = self.book.tasks[pin].kill.is_some();
         match is_given_up {
             true => self.end_pin(pin),
@@ -167,6 +170,7 @@ impl Agent {
             return self.sync_lane_pin(pin);
         }
         self.save_mark(pin);
+        self.cancel_job_download(pin);
         self.pins.held.remove(pin);
         self.timers.stop(&Timer::Job(pin.clone()));
         let standing = &self.book.tasks[pin];
@@ -206,12 +210,13 @@ impl Agent {
     }
 
     /// Whether runs of a job may begin. Without room on the disk none could be written down.
-    fn may_begin(&self, pin: &TaskKey) -> bool {
+    pub(crate) fn may_begin(&self, pin: &TaskKey) -> bool {
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
         let standing = self.book.tasks.get(pin);
         let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
         self.admission() == Room::Free
             && !self.is_stopping()
+            && !self.paused.contains_key(pin)
             && self.runtime.get(pin).is_some_and(runs)
             && standing.is_some_and(is_wanted)
     }
@@ -378,7 +383,7 @@ impl Agent {
     }
 
     /// A run begins once this is on disk, as any task does.
-    fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
+    pub(crate) fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
         let assignment = self.assign_run(pin, which, progress);
         let key = assignment.key.clone();
         let container = assignment.container();
@@ -423,6 +428,7 @@ impl Agent {
         ]);
         spec.id = id.clone();
         spec.resources = Resources::new();
+        self.skip_pull_while_cut_off(&mut spec);
         spec.demands
             .retain(|demand| !matches!(demand, Demand::Pin(_)));
         spec.demands.push(Demand::Run(Arc::new(LocalRun {

@@ -36,6 +36,8 @@ pub struct AgentView {
     pub tasks: Vec<TaskView>,
     /// What it lends of what its tasks hold and do not use.
     pub lent: Resources,
+    /// The tasks that are paused and have no process.
+    pub at_rest: Vec<TaskKey>,
 }
 
 impl TaskView {
@@ -58,6 +60,7 @@ impl Agent {
         let held = held.map(|standing| TaskView::of(standing, false));
         AgentView {
             agent: self.id(),
+            at_rest: self.at_rest(),
             tasks: held.chain(self.forgotten.iter().cloned()).collect(),
             lent: self.lending.lent().clone(),
         }

@@ -12,3 +12,8 @@ pub(super) fn judges_reports_in_isolation(level: FormatLevel) -> bool {
 pub(super) fn repeats_unreported_runs(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether the history gives the schedule as the cause of a run that an operator started at an agent.
+pub(super) fn calls_all_local_runs_scheduled(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -573,7 +573,11 @@ impl Jobs {
         if report.run.is_none() && (last < written || is_ahead) {
             return;
         }
-        let row = ended(id, (agent, host), report, at);
+        let mut row = ended(id, (agent, host), report, at);
+        if shoal_api::local::is_manual(first) && !level2::calls_all_local_runs_scheduled(now.level)
+        {
+            row.cause = Cause::Hand;
+        }
         if report.run.is_none() && self.joins_last(id.job, &row) {
             return;
         }

@@ -630,3 +630,19 @@ fn a_job_that_is_given_up_lets_its_run_end() {
     assert_eq!(world.state(), TaskState::Killed);
     assert_eq!(world.hear(), [(10, LocalResult::Killed)]);
 }
+
+#[test]
+fn a_manual_run_neither_overlaps_nor_takes_a_scheduled_time() {
+    let mut world = World::with(job(0));
+    for _ in 0..2 {
+        world.pass(3);
+        world.step(Input::Manual(shoal_agent::Manual::RunJob(pin())));
+        world.settle();
+    }
+    world.crash();
+    world.end(DONE);
+    world.pass(5);
+    assert_eq!(world.begun, [(3, 0), (10, 0)]);
+    world.connect();
+    assert_eq!(world.hear(), [(3, LocalResult::Succeeded)]);
+}

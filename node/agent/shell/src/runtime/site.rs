@@ -17,7 +17,8 @@ use crate::limits;
 #[derive(Clone, Debug)]
 pub struct Notes {
     outgoing: broadcast::WeakSender<(NodeId, Bytes)>,
-    events: mpsc::Sender<Input>,
+    pub(super) events: mpsc::Sender<Input>,
+    pub(super) answers: super::overrides::Answers,
 }
 
 impl Notes {
@@ -33,6 +34,16 @@ impl Notes {
         drop(self.events.try_send(Input::Note { from, bytes }));
     }
 
+    /// Gives the agent an operator's request.
+    pub async fn request(&self, request: shoal_agent::Manual) {
+        let _stopped = self.events.send(Input::Manual(request)).await;
+    }
+
+    /// Gives the agent the faults of its published ports.
+    pub async fn set_port_faults(&self, faults: Vec<shoal_site::fault::Fault>) {
+        let _stopped = self.events.send(Input::PortFaults(faults)).await;
+    }
+
     /// Gives the agent the nodes that gossip calls alive or suspect.
     pub async fn set_alive(&self, nodes: Vec<NodeId>) {
         let _stopped = self.events.send(Input::Alive(nodes)).await;
@@ -44,6 +55,8 @@ impl Notes {
 pub struct SiteChannels {
     outgoing: broadcast::Sender<(NodeId, Bytes)>,
     view: watch::Sender<Option<Arc<View>>>,
+    pub(super) answers: super::overrides::Answers,
+    pub(super) prefetches: super::overrides::Prefetches,
 }
 
 impl SiteChannels {
@@ -51,13 +64,22 @@ impl SiteChannels {
         SiteChannels {
             outgoing: broadcast::Sender::new(limits::NOTES),
             view: watch::Sender::new(None),
+            answers: broadcast::Sender::new(shoal_agent::limits::OVERRIDE_COMMANDS),
+            prefetches: Default::default(),
         }
     }
 
     /// The other ends. `events` is the queue of the agent's inputs.
     pub fn ends(&self, events: mpsc::Sender<Input>) -> (watch::Receiver<Option<Arc<View>>>, Notes) {
         let outgoing = self.outgoing.downgrade();
-        (self.view.subscribe(), Notes { outgoing, events })
+        (
+            self.view.subscribe(),
+            Notes {
+                answers: self.answers.clone(),
+                outgoing,
+                events,
+            },
+        )
     }
 
     /// Sends a datagram. It is lost if no transport has subscribed.
@@ -86,7 +108,12 @@ pub fn kept_images<'a>(
     tasks: impl IntoIterator<Item = &'a Assignment>,
 ) -> BTreeSet<String> {
     let planned = view.into_iter().flat_map(|view| &view.plan.images);
-    let waiting = tasks.into_iter().filter_map(|task| task.spec.image());
+    let tasks = Vec::from_iter(tasks.into_iter().map(|task| &*task.spec));
+    let previous = Vec::from_iter(tasks.iter().filter_map(|task| task.rolled_back()));
+    let waiting = tasks
+        .into_iter()
+        .chain(&previous)
+        .filter_map(|task| task.image());
     let names = (planned.map(String::as_str)).chain(waiting.map(|image| &*image.name));
     let names = names.filter_map(|name| ImageName::parse(name).ok());
     names.map(|name| name.to_string()).collect()
@@ -105,6 +132,14 @@ fn log_changes(old: &View, new: &View) {
             tracing::warn!(site, member = name, "a member of the site is down");
         } else if member.state == MemberState::Up && is_down(old, member.node) {
             tracing::info!(site, member = name, "a member of the site is back");
+        }
+    }
+    for service in &new.services {
+        let before = old.services.iter().find(|it| it.id == service.id);
+        let state = |it: &shoal_site::ServiceView| it.overridden.as_ref().map(|it| it.state());
+        if before.and_then(state) != state(service) {
+            let (state, service) = (state(service).unwrap_or("none"), &service.id);
+            tracing::info!(site, service, state, "a local override has changed");
         }
     }
     let serving = |view: &View| -> BTreeSet<String> {

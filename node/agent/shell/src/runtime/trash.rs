@@ -1,5 +1,7 @@
 //! Joins the agent's volumes to its trash and its copies. `shoal_trash` has their data.
 
+mod switch;
+
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -16,6 +18,7 @@ use shoal_trash::archive::Privileges;
 use shoal_trash::copy::{Copies, Location, Origin};
 use shoal_trash::{Claim, Trash, TrashError, archive};
 
+pub use self::switch::is_at_rest;
 use super::sandbox::Sandboxes;
 
 /// The trash, relative to the agent's data directory or to the root of a disk.
@@ -51,6 +54,7 @@ impl VolumeTrash {
             copies: Copies::new(&sandboxes.root),
             sandboxes: sandboxes.clone(),
         }
+        .recovered()
     }
 
     /// Moves a destroyed volume to the trash. Repeating it changes nothing.
@@ -317,6 +321,7 @@ mod tests {
             forgotten: false,
         };
         Some(AgentView {
+            at_rest: Vec::new(),
             agent: None,
             tasks: vec![task],
             lent: Resources::new(),

@@ -1,5 +1,6 @@
 //! An instance of a site service with continuous readiness, an image's check or a supervised sidecar.
 
+use shoal_agent::Manual;
 use shoal_agent::image::HealthTiming;
 use shoal_api::check::Check;
 use shoal_api::supervision::{ContinuousReadiness, Rule};
@@ -118,4 +119,24 @@ fn a_shutdown_of_the_machine_stops_the_sidecar_last() {
     assert!(!world.agent.is_ready_for_power_off());
     world.exit_with(sidecar(), 0);
     assert!(world.agent.is_ready_for_power_off());
+}
+
+#[test]
+fn a_paused_pod_has_no_process_until_the_pause_or_the_agent_ends() {
+    for restarts in [false, true] {
+        let (mut world, tasks) = (running(&RESTART), vec![key(), sidecar()]);
+        world.step(Input::Manual(Manual::Pause(tasks.clone())));
+        world.expect(5, &["Term"; 2], TaskState::Running);
+        world.exit_with(key(), 0);
+        assert_eq!(world.agent.view().at_rest, [key()]);
+        world.exit_with(sidecar(), 0);
+        world.expect(120, &[], TaskState::Running);
+        assert_eq!(world.agent.view().at_rest.len(), 2);
+        match restarts {
+            true => world.restart(),
+            false => world.step(Input::Manual(Manual::Unpause(tasks))),
+        }
+        world.expect(20, &["spawn"; 2], TaskState::Running);
+        assert_eq!(world.announced(), State::Healthy);
+    }
 }

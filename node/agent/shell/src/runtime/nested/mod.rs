@@ -344,6 +344,7 @@ mod tests {
             forgotten: false,
         };
         let view = AgentView {
+            at_rest: Vec::new(),
             agent: None,
             tasks: vec![task],
             lent: Resources::new(),

@@ -1,0 +1,51 @@
+//! An operator starts runs of a site's job at its agents, between the scheduled times.
+
+use shoal_agent::{Input, Manual};
+use shoal_api::FormatLevel;
+
+use super::{FIRST, Phase};
+use crate::cluster::{Cluster, MASTERS};
+
+/// Seconds after a scheduled time. The first holder's run is over, and the second holder's turn has not come.
+const OFFSET: u64 = 5;
+
+impl Cluster {
+    /// Runs every second. In every third period, it sends a request twice to the next agent.
+    pub(super) fn run_job_manually(&mut self, number: usize) {
+        let Some(sites) = self
+            .sites
+            .as_ref()
+            .filter(|it| it.phase == Phase::Operating)
+        else {
+            return;
+        };
+        let (site, seconds) = (
+            &sites.all[number],
+            self.queue.now().max(FIRST).since(FIRST).as_secs(),
+        );
+        let round = 3 * site.period.as_secs();
+        if seconds % round != OFFSET
+            || site.picture.has_wrong_clocks
+            || self.newest.1.level() < FormatLevel(3)
+        {
+            return;
+        }
+        let host = site.hosts[(seconds / round) as usize % site.hosts.len()];
+        let mut tasks = self.agents[host.0 - MASTERS]
+            .machine
+            .iter()
+            .flat_map(|it| it.view().tasks);
+        let pin = tasks.find(|it| {
+            it.assignment
+                .spec
+                .local_job()
+                .is_some_and(|job| job.name == site.job())
+        });
+        for pin in pin.iter().chain(&pin) {
+            self.step_agent(
+                host,
+                Input::Manual(Manual::RunJob(pin.assignment.key.clone())),
+            );
+        }
+    }
+}
