@@ -57,3 +57,5 @@ pub const NAME_COMPLETION: Duration = Duration::from_secs(1);
 pub const SYSTEM_STATE: Duration = Duration::from_secs(30);
 /// How far a stopping node moves systemd's stop timeout at a time.
 pub const STOP_EXTENSION: Duration = Duration::from_secs(30);
+/// Ancestors of a client of the control socket that are examined. More: it is refused. Ours.
+pub const PEER_ANCESTORS: usize = 256;

@@ -38,7 +38,7 @@ use crate::dev::flags::DevFlags;
     arg_required_else_help = true
 )]
 pub struct Flags {
-    /// The API of a master: HOST:PORT, or https://HOST:PORT for TLS. Separate several with commas. Overrides the addresses of a context.
+    /// The API of a master: HOST:PORT, or https://HOST:PORT for TLS. Separate several with commas. Overrides the addresses of a context. unix:DIR selects the site agent with that data directory.
     #[arg(
         long,
         global = true,
@@ -281,7 +281,7 @@ pub enum Command {
     Restore(RestoreFlags),
     /// Give a stopped or cloned node a new identity; deletes nothing.
     Reset(shoal_cli::flags::DataFolder),
-    /// Check or finalize an upgrade of the cluster.
+    /// Apply, check or finalize an upgrade of the cluster.
     Upgrade {
         /// What to do.
         #[command(subcommand)]

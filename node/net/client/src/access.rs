@@ -93,6 +93,10 @@ impl Active {
         })
     }
 
+    pub fn has_token(&self) -> bool {
+        self.token.is_some()
+    }
+
     pub fn label(&self) -> &str {
         &self.located.label
     }

@@ -92,6 +92,13 @@ pub struct Client {
 
 /// Parses the text of `--addr`.
 pub(crate) fn endpoints(list: &str) -> Result<Vec<Endpoint>, Failure> {
+    // `unix:5050` is a host with a port.
+    if let Some(data) = list
+        .strip_prefix("unix:")
+        .filter(|it| !it.starts_with(|c: char| c.is_ascii_digit()))
+    {
+        return Ok(vec![Endpoint::socket(data)]);
+    }
     let mut addresses = Vec::new();
     for part in list.split(',').map(str::trim).filter(|p| !p.is_empty()) {
         let address = Endpoint::parse(part)
@@ -145,7 +152,14 @@ impl Client {
             true => Scheme::Https,
             false => Scheme::Implicit,
         };
-        self.only(Endpoint { address, scheme }, patience)
+        self.only(
+            Endpoint {
+                address,
+                scheme,
+                data: None,
+            },
+            patience,
+        )
     }
 
     /// A client that also tries these nodes of the same cluster, with this timeout.
@@ -203,6 +217,16 @@ impl Client {
     /// Its first address, as `--addr` takes it.
     pub fn first_address(&self) -> String {
         self.addresses[0].to_string()
+    }
+
+    /// Whether it talks to the control socket of an agent.
+    pub fn is_socket(&self) -> bool {
+        self.addresses[0].data.is_some()
+    }
+
+    /// Whether all its requests reach the same node.
+    pub fn has_one_address(&self) -> bool {
+        self.addresses.len() == 1
     }
 
     /// Whether one of its addresses is reached over TLS.
@@ -436,6 +460,15 @@ impl Client {
             .iter()
             .map(|(address, it)| format!("{address}: {}", it.why));
         let causes = causes.collect::<Vec<_>>().join("; ");
+        if self.is_socket() {
+            let hint =
+                "run the command as root, with the data directory of a running agent of a site";
+            return Failure::new(
+                Exit::NoMaster,
+                format!("the control socket cannot be reached ({causes})"),
+                hint,
+            );
+        }
         let known = silent.iter().find_map(|(_, failed)| failed.hint.clone());
         let context = self.access.context.as_ref();
         let hint = known.unwrap_or_else(|| match context.filter(|it| it.endpoints == self.addresses) {

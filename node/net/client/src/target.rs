@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use shoal_host::control_socket::{ControlSocket, PACKAGED_DATA};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
 use shoal_pki::certificate::pem;
@@ -12,7 +13,7 @@ use shoal_pki::certificate::pem;
 use crate::access::{Access, Active, Secret};
 use crate::client::{self, Client};
 use crate::context::parse_token;
-use crate::contexts::{Contexts, Located};
+use crate::contexts::{Contexts, Located, NODE_FILE};
 use crate::limits::CONTEXT_BYTES;
 use crate::transport::{Endpoint, Scheme};
 use crate::verifier::Anchors;
@@ -69,6 +70,15 @@ pub fn master_client(
     ))
 }
 
+/// The socket of a running agent that is not a master. A task keeps the other defaults, because the socket refuses it.
+fn packaged_socket() -> Option<Vec<Endpoint>> {
+    let socket = ControlSocket::open(Path::new(PACKAGED_DATA)).ok()?;
+    let is_default = !socket.master_marker().exists()
+        && std::env::var_os("MESOS_SANDBOX").is_none()
+        && std::os::unix::net::UnixStream::connect(socket.path()).is_ok();
+    is_default.then(|| vec![Endpoint::socket(PACKAGED_DATA)])
+}
+
 impl Target {
     /// Makes it the target of this process, unless there is one, and returns that target.
     pub fn install(self) -> &'static Target {
@@ -83,7 +93,8 @@ impl Target {
         }
     }
 
-    /// The client for `--addr`, or else for the context, or else for [`DEFAULT_ADDRESS`].
+    /// The client for `--addr`, or else for the context, or else for [`DEFAULT_ADDRESS`]. Root without a token
+    /// gets the control socket of a packaged agent in a site.
     ///
     /// # Errors
     /// [`Exit::Usage`]: an address, the context, the token or the CA file is invalid.
@@ -99,7 +110,14 @@ impl Target {
             true => None,
             false => self.located()?,
         };
+        let is_unchosen = self.context.is_none()
+            && located
+                .as_ref()
+                .is_none_or(|it| it.path.ends_with(NODE_FILE));
         let access = self.access(located)?;
+        let has_secret =
+            access.login.is_some() || access.context.as_ref().is_some_and(Active::has_token);
+        let given = given.or_else(|| (is_unchosen && !has_secret).then(packaged_socket)?);
         let endpoints = match (given, &access.context) {
             (Some(given), _) => given,
             (None, Some(context)) => context.endpoints.clone(),

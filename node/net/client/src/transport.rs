@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, Read};
 use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use rustls::ClientConfig;
 use shoal_api::agent::HostPort;
 use shoal_host::address::parse_host_port;
+use shoal_host::control_socket::ControlSocket;
 use shoal_http::client::{self, Client, Error, ErrorKind, Options, Proxies, Response, Upgraded};
 use tokio::runtime::{Builder, Runtime};
 
@@ -20,6 +22,8 @@ use crate::limits;
 pub struct Endpoint {
     pub address: HostPort,
     pub scheme: Scheme,
+    /// The data directory of a node on this machine. Requests go to its control socket, and `address` is only their `Host`.
+    pub data: Option<PathBuf>,
 }
 
 /// What an address starts with.
@@ -98,6 +102,15 @@ impl<'a> Request<'a> {
 }
 
 impl Endpoint {
+    /// The control socket in a data directory.
+    pub fn socket(data: &str) -> Endpoint {
+        Endpoint {
+            address: HostPort::new("127.0.0.1", 80),
+            scheme: Scheme::Http,
+            data: Some(data.into()),
+        }
+    }
+
     /// Parses `HOST:PORT`, `http://HOST:PORT` or `https://HOST[:PORT]`.
     pub fn parse(text: &str) -> Result<Endpoint, String> {
         let secure = text.strip_prefix("https://");
@@ -118,7 +131,11 @@ impl Endpoint {
             None if text.starts_with("http://") => Scheme::Http,
             None => Scheme::Implicit,
         };
-        Ok(Endpoint { address, scheme })
+        Ok(Endpoint {
+            address,
+            scheme,
+            data: None,
+        })
     }
 
     /// Resolves the host before a request, so that a slow name server does not use up the short timeouts.
@@ -156,9 +173,11 @@ impl Endpoint {
         let url = client::url(&format!("{scheme}://{authority}{}", request.path));
         let url = url.map_err(|error| unsent(&error))?;
         let name = url.host_str().unwrap_or_default();
-        let client = match tls {
-            Some(tls) => Client::resolving_with(options, tls, name, resolved),
-            None => Client::resolving(options, name, resolved),
+        let socket = self.data.as_deref().map(open_socket).transpose()?;
+        let client = match (&socket, tls) {
+            (Some(socket), _) => Client::of_socket(options, socket.path()),
+            (None, Some(tls)) => Client::resolving_with(options, tls, name, resolved),
+            (None, None) => Client::resolving(options, name, resolved),
         };
         let client = client.map_err(|error| unsent(&error))?;
         let method = request.method.parse().map_err(|error| unsent(&error))?;
@@ -200,6 +219,9 @@ impl Endpoint {
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(data) = &self.data {
+            return write!(formatter, "unix:{}", data.display());
+        }
         let scheme = if self.scheme == Scheme::Https {
             "https://"
         } else {
@@ -218,6 +240,10 @@ pub fn read(response: Response, patience: Duration) -> Result<Vec<u8>, Unanswere
 /// The connection of a 101 response. It can be used on any runtime.
 pub fn upgrade(response: Response) -> Result<Upgraded, Error> {
     Ok(wait(response.upgrade())?)
+}
+
+fn open_socket(data: &Path) -> Result<ControlSocket, Unanswered> {
+    ControlSocket::open(data).map_err(|error| unsent(&error))
 }
 
 fn unsent(why: &impl fmt::Display) -> Unanswered {

@@ -88,6 +88,14 @@ impl Client {
         Client::build_with(builder, options, tls)
     }
 
+    /// Like [`Client::new`], with every request sent to a Unix socket.
+    ///
+    /// # Errors
+    /// As [`Client::new`].
+    pub fn of_socket(options: Options, socket: std::path::PathBuf) -> Result<Client, Error> {
+        Client::build(reqwest::Client::builder().unix_socket(socket), options)
+    }
+
     fn build(builder: reqwest::ClientBuilder, mut options: Options) -> Result<Client, Error> {
         let tls = std::mem::take(&mut options.trust).config();
         Client::build_with(builder, options, tls.map_err(Error::invalid)?)

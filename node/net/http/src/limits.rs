@@ -75,3 +75,5 @@ const _: () = assert!(HTTP_BODY_BYTES < HTTP_BODIES_BYTES / 4);
 const _: () = assert!(HTTP_HEAD.as_secs() < HTTP_IDLE.as_secs());
 /// The size of each piece of a streamed request body. Ours.
 pub const UPLOAD_PIECE_BYTES: usize = 64 * 1024;
+/// Connections to a Unix socket. More: an idle one is closed, or else the new one. Ours.
+pub const UNIX_CONNECTIONS: usize = 64;

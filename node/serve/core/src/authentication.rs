@@ -53,6 +53,9 @@ pub async fn caller<Body: Sync>(
     from: SocketAddr,
     request: &Request<Body>,
 ) -> Result<Caller, Box<Reply>> {
+    if let Some(root) = crate::root::caller(api, door, routed, from, request) {
+        return Ok(root);
+    }
     let named = |principal, grant| Caller {
         principal,
         from,

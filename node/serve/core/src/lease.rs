@@ -24,11 +24,15 @@ enum Holder {
 }
 
 impl Lease {
-    /// The lease of a caller. Executors and principals of a credentials file have one that never lapses.
+    /// The lease of a caller. Root, executors and principals of a credentials file have one that never lapses.
     pub fn of(api: &Arc<Api>, door: Door, caller: &Caller) -> Lease {
         let is_anonymous =
             api.trust.get().is_some() && door == Door::Node && caller.principal.is_none();
-        let token = caller.grant.clone().map(Holder::Token);
+        let token = caller
+            .grant
+            .clone()
+            .filter(|_| !crate::root::is_root(caller))
+            .map(Holder::Token);
         let holder = token.or(is_anonymous.then_some(Holder::Anonymous));
         Lease(holder.map(|holder| (Arc::clone(api), holder)))
     }

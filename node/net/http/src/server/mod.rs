@@ -11,6 +11,7 @@ mod pace;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod unix;
 
 use std::convert::Infallible;
 use std::io;
@@ -44,6 +45,7 @@ pub use certificate::{CertificateCell, CustomCertificate};
 pub use held::{Held, local_address};
 pub use https::{Encrypted, Ends, Https};
 pub use pace::body;
+pub use unix::serve_unix;
 
 /// A bound socket and how it is served.
 #[derive(Debug)]
