@@ -144,6 +144,7 @@ async fn dispatch(
         Endpoint::Page(page) => serve_page(api, &page, request.uri().path()),
         Endpoint::Metrics => metrics(api, caller, request.headers()).await,
         Endpoint::Members(which) => members::answer(api, caller, which, request).await,
+        Endpoint::Local(route) => sites::control::answer(api, caller, route, request).await,
         Endpoint::Sites(route) => sites::status(api, caller, route, request).await,
         Endpoint::Scheduler
         | Endpoint::Operator
@@ -165,6 +166,7 @@ async fn dispatch(
             shoal_serve_edge::lanes::answer(api, caller, route, request).await
         }
         Endpoint::Own(own) => agent::answer(api, caller, own, request).await,
+        Endpoint::Sharing => sites::sharing::answer(api, request).await,
         Endpoint::Flags => v0::flags(api, request.uri().query()),
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
@@ -193,7 +195,14 @@ async fn dispatch(
 fn needs_method_check(endpoint: &Endpoint, master: Option<&Mailbox>) -> bool {
     use Endpoint as E;
     match endpoint {
-        E::Page(_) | E::Metrics | E::Leader | E::Members(_) | E::Sites(_) | E::Lanes(_) => true,
+        E::Page(_)
+        | E::Metrics
+        | E::Leader
+        | E::Members(_)
+        | E::Sites(_)
+        | E::Local(_)
+        | E::Lanes(_) => true,
+        E::Sharing => true,
         // A node without a master answers 503, or leaves the request to its site.
         E::Ours(_) | E::Rollouts(_) | E::Service(..) | E::Chaos(_) | E::Editor(_) | E::Apply => {
             master.is_some()
@@ -275,12 +284,14 @@ async fn of_master(
         | Endpoint::Metrics
         | Endpoint::Version
         | Endpoint::Driver(_)
+        | Endpoint::Sharing
         | Endpoint::Flags
         | Endpoint::System
         | Endpoint::Logging
         | Endpoint::Own(_)
         | Endpoint::Members(_)
         | Endpoint::Sites(_)
+        | Endpoint::Local(_)
         | Endpoint::Keyring(_)
         | Endpoint::Lanes(_)
         | Endpoint::Leader

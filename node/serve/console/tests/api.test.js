@@ -10,6 +10,7 @@ import { REPORT, workloads } from "./harness/workloads.js";
 
 /** The operations that this file does not call, by the reason. */
 const UNCALLED = {
+  "needs a signed binary; see chaos-tests/edge/upgrade.py": ["PUT upgrade/binary", "POST upgrade/apply", "POST upgrade/cancel"],
   "upgrades the connection to another protocol": [
     "GET tasks/{task}/terminal",
     "POST tasks/{task}/exec",
@@ -34,6 +35,11 @@ const UNCALLED = {
     "POST cluster/rotate-gossip-key",
   ],
   "needs a lost agent, or a move that lasts": ["POST volumes/restore", "POST volumes/cancel"],
+  "needs a site with jobs, snapshots and overrides, as in chaos-tests/edge/local.py": [
+    ...["restart", "rollback", "suspend", "resume", "clear"].map((verb) => `POST site/services/{service}/${verb}`),
+    ...["GET site/services/{service}", "DELETE site-overrides/{service}", "POST site/jobs/{job}/run", "GET site/runs/{task}"],
+    ...["POST site/volumes/restore", "GET site/snapshots/{snapshot}"],
+  ],
   "is sent only by nodes": ["POST chaos/node", "POST chaos/guard"],
   "needs a spare master or an external framework": ["POST quorum/promote", "POST frameworks/{framework}/teardown"],
 };
@@ -77,7 +83,7 @@ apiTest("the reads of healthy and failing workloads", plainCluster, async (clust
   for (const route of routes) await cluster.get(route);
   const { frameworks } = await cluster.get("frameworks");
   await cluster.get(`why/${frameworks[0].id}`);
-  await cluster.until("site", () => true, { base: cluster.nodes["site-1-a"] });
+  for (const route of ["site", "site/volumes", "site/audit"]) await cluster.until(route, () => true, { base: cluster.nodes["site-1-a"] });
   await cluster.until("members/rtt?to=agent1");
   for (const route of ["status/none", "tasks/none/logs", "resolve?name=sample", "tasks?limit=many"]) {
     assert((await cluster.request("GET", route)).status >= 400, route);
@@ -155,6 +161,7 @@ apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => 
 });
 
 apiTest("the changes of a rollout across sites", plainCluster, async (cluster) => {
+  await cluster.post("sites/site-1/set", { bandwidth_bytes_per_second: 1 << 30 });
   const definition = { ...SLEEPER, sites: { match: "site-*" } };
   const apply = (more) => cluster.post("apply-sites", { wanted: { kind: "service", name: "/api-edge", definition: { ...definition, ...more } } });
   await apply({});

@@ -51,3 +51,18 @@ pub const SCRAPE: Duration = Duration::from_secs(1);
 pub const LANES: usize = 256;
 /// The pause between two attempts of a master to add its guard to the lanes. Ours.
 pub const LANE_GUARD_RETRY: Duration = Duration::from_secs(1);
+
+/// Bytes of a blob that a master sends to an agent at a time.
+pub const BLOB_PIECE_BYTES: u64 = 2 * 1024 * 1024;
+/// How long an agent waits for such a piece, whose source may be behind a slow uplink. Longer: the delivery fails.
+pub const BLOB_PIECE_WAIT: Duration = Duration::from_secs(600);
+/// How often an agent sends a heartbeat during a delivery.
+pub const BLOB_HEARTBEAT: Duration = Duration::from_secs(5);
+/// How long it may be silent. Longer: the delivery fails, and the next one resumes.
+pub const BLOB_STALL: Duration = Duration::from_secs(60);
+/// Bytes in one line of its response. More: the delivery fails.
+pub const BLOB_LINE_BYTES: usize = 16 * 1024;
+/// How long the transfer of a trash entry may make no progress. Longer: it fails, and the entry stays.
+pub const TRASH_STALL: Duration = Duration::from_secs(120);
+/// How long a restore waits for the list of the agent's tasks. Longer: it is refused.
+pub const TRASH_VIEW: Duration = Duration::from_secs(5);

@@ -34,7 +34,7 @@ pub const SITE_EXEC_BYTES: usize = shoal_client::limits::EXEC_FRAME_BYTES;
 pub const SITE_ROLLOUTS: usize = 200;
 /// How often a change of a rollout is tried while other writers come first. Then it is refused. Ours.
 pub const ROLLOUT_COMMIT_ATTEMPTS: usize = 10;
-/// How long an agent may take to pull the image of a rollout. Then its site has failed. Ours.
+/// How long the leader waits for an agent's pull. Then it asks again; the agent fails a pull that stalls. Ours.
 pub const PULL_TIME: Duration = Duration::from_secs(3600);
 /// How often the leader tries to reach a connected agent for a pull. Then its site has failed. Ours.
 pub const PULL_ATTEMPTS: usize = 10;
@@ -44,3 +44,28 @@ pub const PULL_RETRY: Duration = Duration::from_secs(5);
 pub const EDITOR_MULTI_SITE: usize = 10;
 /// Agents that download for one service at a time. The others follow. Ours.
 pub const PREFETCHING_AGENTS: usize = 64;
+
+/// The lowest bandwidth limit of a site, in bytes per second. Less: refused. Ours: servers drop slower clients.
+pub const SITE_BANDWIDTH_MINIMUM: u64 = 8 << 10;
+
+/// How long an agent waits for a neighbour's report about a download. Longer: it decides without that neighbour.
+pub const SHARING_REPORT: Duration = Duration::from_secs(3);
+/// Bytes in a neighbour's query about a download. More: 403.
+pub const SHARING_QUERY_BYTES: usize = 1024;
+/// A request for a pull that breaks after this long resets [`PULL_ATTEMPTS`], because it had reached the agent.
+pub const PULL_REACHED: Duration = Duration::from_secs(30);
+
+/// How often a local action looks at its agent's tasks. Ours.
+pub const LOCAL_POLL: Duration = Duration::from_millis(100);
+/// How long an agent may take to accept a run of a job. Longer: 409. Ours.
+pub const LOCAL_RUN_START: Duration = Duration::from_secs(5);
+/// How long a local restore waits for tasks to stop. Longer: it fails, and they start again. Ours.
+pub const LOCAL_RESTORE_STOP: Duration = Duration::from_secs(600);
+/// How long an agent waits for a neighbour's restore. Longer: 502, and the restore continues. Ours.
+pub const LOCAL_RESTORE: Duration = Duration::from_secs(3600);
+/// Bytes of a snapshot that are sent at a time. Ours.
+pub const SNAPSHOT_PIECE_BYTES: usize = 64 * 1024;
+/// The pause between two audit reports of an agent. It doubles after a failure. Ours.
+pub const AUDIT_REPORT_PAUSE: Duration = Duration::from_secs(1);
+/// The longest such pause. Ours.
+pub const AUDIT_REPORT_PAUSE_MOST: Duration = Duration::from_secs(60);

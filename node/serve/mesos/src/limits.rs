@@ -32,7 +32,3 @@ pub const SNAPSHOT_FREEZE_MOST: Duration = Duration::from_secs(300);
 pub const EXPORT_START: Duration = Duration::from_secs(15);
 /// Bytes in one chunk of the archive of a trash entry.
 pub const TRASH_PIECE_BYTES: usize = 64 * 1024;
-/// How long the transfer of a trash entry may make no progress. Longer: it fails, and the entry stays.
-pub const TRASH_STALL: Duration = Duration::from_secs(120);
-/// How long a restore waits for the list of the agent's tasks. Longer: it is refused.
-pub const TRASH_VIEW: Duration = Duration::from_secs(5);

@@ -5,7 +5,9 @@ use shoal_spec::read::Kind;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites, SiteRollout, SiteRollouts};
 
 use super::Operation;
-use crate::sites::{SiteStatus, Sites};
+use crate::local::{LocalAction, LocalRestore, LocalRun, LocalVolumes, RestoreLocally};
+use crate::responses::SlowResult;
+use crate::sites::{SiteSettings, SiteStatus, Sites};
 
 pub(super) fn operations() -> Vec<Operation> {
     let mut operations = vec![
@@ -17,6 +19,9 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::get("sites/{site}", "Get a site")
             .stale()
             .returns::<SiteStatus>(),
+        Operation::post("sites/{site}/set", "Change the settings of a site")
+            .takes::<SiteSettings>()
+            .returns::<SiteSettings>(),
         Operation::get("site", "Get the site of this agent").returns::<SiteStatus>(),
         Operation::post("apply-sites", "Deploy a definition to many sites")
             .takes::<ApplySites>()
@@ -27,6 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
     ];
     operations.extend(of_one_rollout());
     operations.extend(of_lanes());
+    operations.extend(of_local_control());
     operations
 }
 
@@ -66,4 +72,58 @@ fn of_lanes() -> [Operation; 5] {
     ];
     let node = "The id of the intended node. Any other node answers 503.";
     operations.map(|it| it.query::<String>(NODE_PARAMETER, node))
+}
+
+fn of_local_control() -> impl Iterator<Item = Operation> {
+    let of_services = [
+        Operation::get(
+            "site/services/{service}",
+            "Get the progress of a local action",
+        ),
+        Operation::post(
+            "site/services/{service}/restart",
+            "Restart a service locally",
+        ),
+        Operation::post(
+            "site/services/{service}/rollback",
+            "Roll a service back locally",
+        ),
+        Operation::post(
+            "site/services/{service}/suspend",
+            "Suspend a service locally",
+        ),
+        Operation::post("site/services/{service}/resume", "End a local suspension"),
+        Operation::post(
+            "site/services/{service}/clear",
+            "Clear a local override at an agent",
+        ),
+        Operation::new(
+            "DELETE",
+            "site-overrides/{service}",
+            "Clear a local override at a master",
+        ),
+    ];
+    of_services
+        .into_iter()
+        .map(|it| it.returns::<LocalAction>())
+        .chain([
+            Operation::post("site/jobs/{job}/run", "Run a site job locally").returns::<LocalRun>(),
+            Operation::get("site/runs/{task}", "Get a local run")
+                .query::<String>("agent", "The name of the run's agent.")
+                .returns::<LocalRun>(),
+            Operation::get("site/volumes", "List a site's volumes and snapshots")
+                .query::<String>("name", "Only those of this service or named volume.")
+                .returns::<LocalVolumes>(),
+            Operation::post("site/volumes/restore", "Restore volumes in place")
+                .takes::<RestoreLocally>()
+                .returns::<SlowResult<LocalRestore>>(),
+            Operation::get(
+                "site/snapshots/{snapshot}",
+                "Stream a snapshot between agents",
+            )
+            .query::<String>("volumes", "Positions in the snapshot, such as `0,1`.")
+            .responds_raw(200, "application/octet-stream"),
+            Operation::get("site/audit", "Read the audit log of this agent")
+                .returns::<shoal_auth::audit::query::Report>(),
+        ])
 }

@@ -89,6 +89,10 @@ pub enum Endpoint {
     Members(Members),
     /// Ours: the status of sites.
     Sites(SiteRoute),
+    /// Local control at an agent of a site.
+    Local(super::sites::LocalRoute),
+    /// Downloads for the other agents of a site. The handler authenticates them.
+    Sharing,
     /// Ours: definitions for many sites, and their rollouts.
     Rollouts(RolloutRoute),
     /// Ours: the keys of the gossip.
@@ -312,6 +316,12 @@ pub enum Ours {
     Upgrade,
     /// Raise the format level.
     UpgradeFinalize,
+    /// Upload a binary.
+    UpgradeUpload,
+    /// Roll out uploaded binaries.
+    UpgradeApply,
+    /// Cancel that rollout.
+    UpgradeCancel,
     /// The whole ledger as a file.
     Backup,
 }

@@ -5,6 +5,7 @@
 
 use std::convert::identity;
 
+use shoal_api::overrides::Action;
 use shoal_auth::authorize::List::{
     AccessSandboxes, DeactivateAgents, DrainAgents, EnterTasks, MarkAgentsGone, ReactivateAgents,
     RunTasks, StartMaintenances, StopMaintenances, TeardownFrameworks, UpdateMaintenanceSchedules,
@@ -28,7 +29,7 @@ use super::security::{
     ClusterRoute, IngressRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TeamRoute, TokenRoute,
 };
 use super::services::{EditorRoute, ServiceVerb};
-use super::sites::SiteRoute;
+use super::sites::{LocalRoute, SiteRoute};
 use super::{Endpoint, KeyringRoute, LaneRoute, Ours, Page};
 
 /// The routes that match before all others, and only without additional slashes.
@@ -37,6 +38,7 @@ pub(super) const ROOT: &[Route] = routes! {
         GET "shoal/v1/members"                   VIEW_ALL OBSERVE                  Method Writes Agent All   "members" => Endpoint::Members(Members::List);
         GET ""|"page.js"|"page.css"|"console/**" PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    file => Endpoint::Page(Page::Console(file));
         GET "shoal/v1/openapi.json"              PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::OpenApi);
+        POST "shoal/downloads"                   PUBLIC   OBSERVE                  Open  Handler Agent Plain "sites"   => Endpoint::Sharing;
         GET "runbooks"                           PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::Runbooks);
         GET "metrics"                            METRICS  get("/metrics/snapshot") Method Writes Both  Plain "metrics" => Endpoint::Metrics;
     }
@@ -154,10 +156,26 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST   "lanes/{lane}/stream" DEPLOY some(RunTasks) Method Writes Both Cors "lanes" id => LaneRoute::Stream(id);
         GET    "lane-usage"          VIEW   READ           Method Writes Both Cors "lanes" => LaneRoute::Usage;
     }
+    Endpoint::Local => {
+        GET  "site/services/{service}"          VIEW   READ                  Method Writes  Both Plain "sites" id => LocalRoute::Progress(id);
+        POST "site/services/{service}/restart"  DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::Act(Action::Restart, id);
+        POST "site/services/{service}/rollback" DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::Act(Action::Rollback, id);
+        POST "site/services/{service}/suspend"  DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::Act(Action::Suspend, id);
+        POST "site/services/{service}/resume"   DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::Act(Action::Resume, id);
+        POST "site/services/{service}/clear"    DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::Act(Action::Clear, id);
+        POST "site/jobs/{job}/run"              DEPLOY some(RunTasks)        Method Handler Both Plain "sites" id => LocalRoute::RunJob(id);
+        GET  "site/runs/{task}"                 VIEW   READ                  Method Writes  Both Plain "sites" id => LocalRoute::Run(id);
+        GET  "site/volumes"                     VIEW   READ                  Method Writes  Both Plain "sites" => LocalRoute::Volumes;
+        POST "site/volumes/restore"             DEPLOY some(RunTasks)        Method Handler Both Plain "sites" => LocalRoute::Restore;
+        GET  "site/snapshots/{snapshot}"        DEPLOY some(AccessSandboxes) Write  Always  Both Plain "sites" id => LocalRoute::SnapshotData(id);
+        GET  "site/audit"                       ADMIN  admin("security")     Write  Writes  Both Plain "sites" => LocalRoute::Audit;
+    }
     Endpoint::Sites => {
+        DELETE "site-overrides/{service}" DEPLOY some(RunTasks) Method Writes Node Cors "sites" id => SiteRoute::Clear(id);
         GET "site"         VIEW READ Method Writes Both Cors "sites" => SiteRoute::Own;
         GET "sites"        VIEW READ Method Writes Node Cors "sites" => SiteRoute::List;
         GET "sites/{site}" VIEW READ Method Writes Node Cors "sites" id => SiteRoute::One(id);
+        POST "sites/{site}/set" ADMIN admin("security") Method Writes Node All "sites" id => SiteRoute::Set(id);
     }
     |it| Endpoint::Ours(Ours::Deployments(it)) => {
         GET  "deployments"                     VIEW   READ           Method Writes Node All "deployments" => Deployments::List;
@@ -223,6 +241,9 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "quorum/promote"   ADMIN    admin("quorum") Method Writes Node All "quorum"  => Ours::QuorumPromote;
         GET  "upgrade"          VIEW_ALL READ            Method Writes Node All "upgrade" => Ours::Upgrade;
         POST "upgrade/finalize" ADMIN    admin("quorum") Method Writes Node All "upgrade" => Ours::UpgradeFinalize;
+        PUT  "upgrade/binary"   ADMIN    admin("quorum") Method Writes Node All "upgrade" => Ours::UpgradeUpload;
+        POST "upgrade/apply"    ADMIN    admin("quorum") Method Writes Node All "upgrade" => Ours::UpgradeApply;
+        POST "upgrade/cancel"   ADMIN    admin("quorum") Method Writes Node All "upgrade" => Ours::UpgradeCancel;
     }
     Endpoint::Chaos => {
         GET            "chaos/faults"           VIEW_ALL/CHAOS READ Method Writes  Node Cors "chaos" => ChaosRoute::Faults;

@@ -38,7 +38,7 @@ use tokio::task::JoinSet;
 use super::{names, neighbours};
 use crate::limits;
 
-type Outcome<T = Reply> = Result<T, Box<Reply>>;
+pub(super) type Outcome<T = Reply> = Result<T, Box<Reply>>;
 
 /// Answers a request that is otherwise a master's. `None` if this node is in no site, or only masters can answer.
 pub async fn tasks(
@@ -110,11 +110,11 @@ impl Client {
     }
 }
 
-fn problem(status: StatusCode, error: impl Into<String>, hint: &str) -> Box<Reply> {
+pub(super) fn problem(status: StatusCode, error: impl Into<String>, hint: &str) -> Box<Reply> {
     Box::new(reply::problem(status, error, "", hint))
 }
 
-fn unreachable(member: &Member, error: impl std::fmt::Display) -> Box<Reply> {
+pub(super) fn unreachable(member: &Member, error: impl std::fmt::Display) -> Box<Reply> {
     let error = format!("agent {} cannot be reached: {error}", member.name);
     let hint = "`shoal site status` shows which agents are up";
     problem(StatusCode::BAD_GATEWAY, error, hint)
@@ -169,8 +169,11 @@ impl Call<'_> {
             timeout: limits::NEIGHBOUR_LOOKUP,
         };
         let lookups = self.neighbours().map(|member| {
-            let (api, member, mut request) =
-                (Arc::clone(self.api), member.clone(), request.clone());
+            let (api, member, mut request) = (
+                Arc::clone(self.api),
+                member.clone(),
+                request.clone().on_behalf(self.api, self.caller, member),
+            );
             request.headers.remove(UPGRADE);
             async move {
                 let (response, _) = neighbours::send(&api, &member, request).await.ok()?;
@@ -245,6 +248,7 @@ impl Call<'_> {
             body,
             timeout: limits::NEIGHBOUR_RESPONSE,
         };
+        let request = request.on_behalf(self.api, self.caller, member);
         let response = neighbours::send(self.api, member, request).await;
         response.map_err(|error| unreachable(member, error))
     }
@@ -297,7 +301,7 @@ impl Call<'_> {
 }
 
 /// A neighbour's response as this agent's.
-fn relay(response: Response<Bytes>) -> Reply {
+pub(super) fn relay(response: Response<Bytes>) -> Reply {
     let (parts, body) = response.into_parts();
     let mut reply = reply::whole(parts.status, "application/json", body);
     for (name, value) in &parts.headers {

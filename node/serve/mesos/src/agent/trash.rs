@@ -1,21 +1,19 @@
 //! Answers a master's requests about this agent's trash. The master has authorized the caller.
 
-use std::io::{self, BufWriter, Read, Write};
-use std::time::Duration;
+use std::io::{self, BufWriter};
 
-use bytes::{Buf as _, Bytes};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, StatusCode};
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde::Serialize;
-use shoal_agent::AgentView;
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::trash::Source;
 use shoal_api::trash::OwnedVolume;
 use shoal_client::trash::Installed;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_serve_core::blocking::{Outgoing, Received, view};
+use shoal_serve_core::limits::TRASH_STALL;
 use shoal_trash::{TrashError, archive};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -73,7 +71,7 @@ pub(super) async fn restore(window: &Window, request: Request<Incoming>) -> Repl
     let (window, runtime) = (window.clone(), Handle::current());
     let source = match query(asked, "entry") {
         Some(id) => Source::Entry(id),
-        None => Source::Archive(Received::new(request.into_body(), limits::TRASH_STALL)),
+        None => Source::Archive(Received::new(request.into_body(), TRASH_STALL)),
     };
     respond(move || {
         let view = || view(&runtime, window.clone());
@@ -81,13 +79,6 @@ pub(super) async fn restore(window: &Window, request: Request<Incoming>) -> Repl
         Ok(Installed { replaced })
     })
     .await
-}
-
-/// The agent's tasks. The caller holds a lock that can block the runtime, so the timeout must not need the runtime.
-pub(super) fn view(runtime: &Handle, window: Window) -> Option<AgentView> {
-    let (send, seen) = std::sync::mpsc::sync_channel(1);
-    runtime.spawn(async move { drop(send.send(window.view().await)) });
-    seen.recv_timeout(limits::TRASH_VIEW).ok()?
 }
 
 async fn blocking<T: Send + 'static>(
@@ -115,64 +106,4 @@ fn refusal(error: &TrashError) -> Reply {
         TrashError::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     reply::problem(status, error.to_string(), "", "")
-}
-
-/// Waits on a blocking thread for the other end of a stream.
-fn wait<T>(runtime: &Handle, stall: Duration, other_end: impl Future<Output = T>) -> io::Result<T> {
-    let waited = async { tokio::time::timeout(stall, other_end).await };
-    Ok(runtime.block_on(waited)?)
-}
-
-/// The body of a response, as a blocking writer.
-pub(super) struct Outgoing(pub mpsc::Sender<Bytes>, pub Handle);
-
-impl Write for Outgoing {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = wait(
-            &self.1,
-            limits::TRASH_STALL,
-            self.0.send(Bytes::copy_from_slice(bytes)),
-        )?;
-        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// The body of a request, as a blocking reader.
-pub(super) struct Received {
-    body: Incoming,
-    piece: Bytes,
-    runtime: Handle,
-    stall: Duration,
-}
-
-impl Received {
-    /// A read fails if nothing arrives for the time `stall`.
-    pub fn new(body: Incoming, stall: Duration) -> Received {
-        Received {
-            body,
-            piece: Bytes::new(),
-            runtime: Handle::current(),
-            stall,
-        }
-    }
-}
-
-impl Read for Received {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            let Some(frame) = wait(&self.runtime, self.stall, self.body.frame())? else {
-                return Ok(0);
-            };
-            let frame = frame.map_err(io::Error::other)?;
-            self.piece = frame.into_data().unwrap_or_default();
-        }
-        let length = buffer.len().min(self.piece.len());
-        self.piece.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
-    }
 }

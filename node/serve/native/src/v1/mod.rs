@@ -39,6 +39,7 @@ mod timeline;
 mod traefik;
 mod trash;
 mod upgrade;
+mod upgrade_rollout;
 mod usage;
 mod volume_data;
 mod volumes;
@@ -75,6 +76,7 @@ pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
 pub use status::{metrics, watch};
+pub use trash::patiently;
 pub use usage::used_on;
 pub use volume_data::leader::run as run_volume_copies;
 
@@ -102,6 +104,10 @@ pub async fn answer(
         return images::load(api, caller, master, request)
             .await
             .unwrap_or_else(|it| *it);
+    }
+    if let Ours::UpgradeUpload = &ours {
+        let stored = upgrade_rollout::upload(api, request.into_body());
+        return stored.await.unwrap_or_else(|it| *it);
     }
     if let Ours::Volumes(VolumeRoute::Import) = &ours {
         return volume_data::import(api, caller, master, request).await;
@@ -209,6 +215,9 @@ impl Call<'_> {
             Ours::QuorumPromote => self.quorum_promote().await,
             Ours::Upgrade => self.upgrade_status().await,
             Ours::UpgradeFinalize => self.finalize_upgrade().await,
+            Ours::UpgradeUpload => unreachable!("its body is streamed"),
+            Ours::UpgradeApply => self.apply_upgrade().await,
+            Ours::UpgradeCancel => self.cancel_upgrade().await,
         }
     }
 
@@ -371,6 +380,7 @@ pub fn refusal(refused: &Refused) -> Reply {
             | ServiceRefusal::Clash(_)
             | ServiceRefusal::OtherKind(_)
             | ServiceRefusal::Resident(_)
+            | ServiceRefusal::Exclusive(_)
             | ServiceRefusal::Volume(_),
         ) => StatusCode::UNPROCESSABLE_ENTITY,
         Refused::Service(ServiceRefusal::TooMany { .. }) => StatusCode::FORBIDDEN,

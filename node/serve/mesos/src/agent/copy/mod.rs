@@ -6,7 +6,7 @@
 mod users;
 
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Seek as _, Write};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -24,6 +24,7 @@ use shoal_client::limits::{COPY_HEARTBEAT, COPY_STALL};
 use shoal_client::trash::Installed;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_serve_core::blocking::{Outgoing, Received, view};
 use shoal_trash::archive;
 use shoal_trash::copy::{self, Quiesce};
 use tokio::runtime::Handle;
@@ -32,7 +33,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::users::Users;
-use super::trash::{Outgoing, Received, view};
 use crate::limits;
 
 /// The format of a response.
@@ -56,14 +56,13 @@ pub(super) async fn answer(
     };
     let format = match order {
         Order::Describe(_) | Order::Send { .. } => Format::Frames,
-        Order::Export(..) | Order::GetBlob(_) => Format::Tar,
+        Order::Export(..) | Order::GetBlob(..) => Format::Tar,
         Order::Receive(..)
         | Order::Install(..)
         | Order::List
         | Order::Delete(_)
         | Order::LoadImages
         | Order::MissingBlobs(_)
-        | Order::PutBlob(_)
         | Order::RetainImages
         | Order::Import(_) => Format::Reports,
     };
@@ -120,10 +119,11 @@ fn execute(
     match order {
         Order::LoadImages => done(out, images.load(body)?),
         Order::MissingBlobs(id) => done(out, images.missing_blobs(&digest(&id)?)),
-        Order::GetBlob(blob) => {
-            io::copy(&mut File::open(images.blob(&digest(&blob)?))?, out).map(drop)
+        Order::GetBlob(blob, range) => {
+            let mut file = File::open(images.blob(&digest(&blob)?))?;
+            file.seek(io::SeekFrom::Start(range.start))?;
+            io::copy(&mut file.take(range.end.saturating_sub(range.start)), out).map(drop)
         }
-        Order::PutBlob(blob) => done(out, images.put_blob(body, Some(&digest(&blob)?))?.1),
         Order::RetainImages => done(
             out,
             images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,

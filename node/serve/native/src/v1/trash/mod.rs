@@ -205,9 +205,7 @@ fn service_id(text: &str) -> Result<ServiceId, Box<Reply>> {
 
 /// Runs an operation to its end, even if the caller disconnects. A slow one answers 200 early, sends
 /// newlines to keep the connection alive, and ends with its result or its error.
-pub(super) async fn patiently(
-    operation: impl Future<Output = Outcome> + Send + 'static,
-) -> Outcome {
+pub async fn patiently(operation: impl Future<Output = Outcome> + Send + 'static) -> Outcome {
     let mut running = tokio::spawn(operation);
     let crashed = |_| Err(Box::new(super::unexpected()));
     if let Ok(ended) = timeout(limits::TRASH_KEEPALIVE, &mut running).await {

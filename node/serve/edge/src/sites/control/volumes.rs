@@ -1,0 +1,278 @@
+//! Lists the volumes and snapshots of a site, and sends a snapshot to the agent that restores it.
+
+use std::io::{BufWriter, Write as _};
+use std::sync::Arc;
+
+use http::StatusCode;
+use shoal_agent::AgentView;
+use shoal_api::task::Assignment;
+use shoal_api::trash::{OwnedVolume, VolumeOwner};
+use shoal_auth::authorize::{Action, List, Object, user_of};
+use shoal_auth::workload::Workload;
+use shoal_builtin::services::INDEX_VARIABLE;
+use shoal_client::copy::{CopyError, Snapshot};
+use shoal_client::resolve::Kind;
+use shoal_http::query::query;
+use shoal_http::reply::{self, ReplyBody};
+use shoal_serve_core::blocking::Outgoing;
+use shoal_v1::local::{LocalMount, LocalSnapshot, LocalVolumes};
+use shoal_v1::sites::OWN_PATH;
+use shoal_v1::volumes::{SnapshotVolume, VolumeSnapshot};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::{Control, Outcome, allowed, conflict, neighbours, problem};
+use crate::limits;
+
+/// Runs work that blocks on the disk.
+pub(super) async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Outcome<T> {
+    let done = spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| Err(error.into()));
+    done.map_err(|error| conflict(CopyError::from(error).message, "no volume was changed"))
+}
+
+/// The volumes of a site service's task. Masters label a volume `HOME:PATH`, and a named one `NAME:.`.
+fn mounts_of(task: &Assignment, agent: &str) -> Vec<(LocalMount, OwnedVolume)> {
+    let mounts = task.spec.volume_terms().filter_map(|terms| {
+        let (service, volume) = (task.spec.site_task()?.service.to_string(), terms.volume()?);
+        let (subject, name, index) = match task
+            .spec
+            .named_volumes()
+            .iter()
+            .find(|it| it.terms() == *terms)
+        {
+            Some(named) => (&*named.name, named.name.to_string(), None),
+            None => {
+                let index = task
+                    .spec
+                    .environment
+                    .first(INDEX_VARIABLE)
+                    .and_then(|it| it.parse().ok());
+                (volume.id.rsplit_once('-')?.0, service.clone(), index)
+            }
+        };
+        let path = volume.container_path.to_string();
+        let owner = VolumeOwner {
+            service: name.clone(),
+            index,
+            users: vec![user_of(task).to_owned()],
+        };
+        let mount = LocalMount {
+            label: format!("{subject}:{path}"),
+            volume: SnapshotVolume { name, index, path },
+            service,
+            agent: agent.to_owned(),
+        };
+        Some((mount, OwnedVolume { terms, owner }))
+    });
+    mounts.collect()
+}
+
+impl Control {
+    pub(super) fn own_mounts(&self, view: &AgentView) -> Vec<(LocalMount, OwnedVolume)> {
+        let live = view.tasks.iter().filter(|it| !it.state.is_terminal());
+        live.flat_map(|it| mounts_of(&it.assignment, &self.name()))
+            .collect()
+    }
+
+    /// The full name of a service, or else of a named volume.
+    pub(super) fn volume_name(&self, name: &str) -> String {
+        self.find(Kind::Service, name)
+            .unwrap_or_else(|_| format!("/{}", name.trim_matches('/')))
+    }
+
+    pub(super) async fn list_volumes(&self) -> Outcome {
+        let mut all = match self.is_direct() {
+            true => self.site_volumes().await?,
+            false => self.own_volumes().await?,
+        };
+        if let Some(name) = query(self.parts.uri.query(), "name").map(|it| self.volume_name(&it)) {
+            all.mounts
+                .retain(|it| it.service == name || it.volume.name == name);
+            all.snapshots.retain(|it| {
+                it.snapshot.volumes.iter().any(|own| own.name == name)
+                    || all.mounts.iter().any(|own| it.labels.contains(&own.label))
+            });
+        }
+        Ok(reply::json(StatusCode::OK, &all))
+    }
+
+    pub(super) async fn site_volumes(&self) -> Outcome<LocalVolumes> {
+        let (mut all, mut asked) = (self.own_volumes().await?, JoinSet::new());
+        for member in self
+            .site
+            .plan
+            .members
+            .iter()
+            .filter(|it| it.name != self.name())
+        {
+            let request = self.request(
+                member,
+                format!("{OWN_PATH}/volumes"),
+                limits::NEIGHBOUR_LOOKUP,
+            );
+            let (api, member) = (Arc::clone(&self.api), member.clone());
+            asked.spawn(async move {
+                let answer = neighbours::send(&api, &member, request).await.ok();
+                answer
+                    .and_then(|(it, _)| serde_json::from_slice::<LocalVolumes>(it.body()).ok())
+                    .ok_or(member.name)
+            });
+        }
+        for answer in asked.join_all().await {
+            match answer {
+                Ok(theirs) => {
+                    all.mounts.extend(theirs.mounts);
+                    all.snapshots.extend(theirs.snapshots);
+                }
+                Err(name) => all.unreachable.push(name),
+            }
+        }
+        all.snapshots.sort_by_key(|it| it.snapshot.taken);
+        all.unreachable.sort();
+        Ok(all)
+    }
+
+    async fn own_volumes(&self) -> Outcome<LocalVolumes> {
+        let sight = self.api.policy.sight(&self.caller);
+        let mut mounts = self.own_mounts(&self.view().await?);
+        mounts.retain(|(mount, it)| {
+            sight.covers(&mount.service)
+                && it.owner.users.iter().all(|user| sight.built_in(Some(user)))
+        });
+        Ok(LocalVolumes {
+            mounts: mounts.into_iter().map(|(mount, _)| mount).collect(),
+            snapshots: self
+                .own_snapshots()
+                .await?
+                .iter()
+                .map(|it| self.describe_snapshot(it))
+                .collect(),
+            unreachable: Vec::new(),
+        })
+    }
+
+    /// Those that the caller may see.
+    async fn own_snapshots(&self) -> Outcome<Vec<Snapshot>> {
+        let (store, sight) = (
+            self.window.trash.copies.snapshots.clone(),
+            self.api.policy.sight(&self.caller),
+        );
+        let mut all = on_disk(move || store.list()).await?;
+        all.retain(|it| {
+            it.owner.users.iter().all(|user| sight.built_in(Some(user)))
+                && self
+                    .describe_snapshot(it)
+                    .snapshot
+                    .volumes
+                    .iter()
+                    .all(|own| sight.covers(&own.name))
+        });
+        Ok(all)
+    }
+
+    fn describe_snapshot(&self, stored: &Snapshot) -> LocalSnapshot {
+        let volumes =
+            stored
+                .paths
+                .iter()
+                .filter_map(|it| it.split_once(':'))
+                .map(|(subject, path)| {
+                    let (name, index) = match subject.starts_with('/') {
+                        true => (subject.to_owned(), None),
+                        false => (stored.owner.service.clone(), stored.owner.index),
+                    };
+                    SnapshotVolume {
+                        name,
+                        index,
+                        path: path.to_owned(),
+                    }
+                });
+        let snapshot = VolumeSnapshot {
+            id: stored.id.clone(),
+            volumes: volumes.collect(),
+            agent: self.name(),
+            available: true,
+            taken: stored.taken,
+            age_seconds: (shoal_host::clock::calendar().as_seconds() as u64)
+                .saturating_sub(stored.taken),
+            size_bytes: stored.size_bytes,
+            frozen_ms: stored.frozen_ms,
+        };
+        LocalSnapshot {
+            labels: stored.paths.clone(),
+            snapshot,
+        }
+    }
+
+    /// Streams the volumes of a snapshot whose positions the parameter `volumes` lists.
+    pub(super) async fn send_snapshot(&self, id: String) -> Outcome {
+        let stored = self
+            .own_snapshots()
+            .await?
+            .into_iter()
+            .find(|it| it.id == id);
+        let stored = stored.ok_or_else(|| {
+            problem(
+                StatusCode::NOT_FOUND,
+                format!("snapshot {id:.200} does not exist"),
+                "",
+            )
+        })?;
+        // An agent knows the owner of the first volume only.
+        let is_own = |label: &String| label.starts_with('/') || label.starts_with(&stored.series);
+        if self.api.policy.restricts(&self.caller) && !stored.paths.iter().all(is_own) {
+            let error = format!("snapshot {id} holds the volumes of several instances");
+            return Err(problem(
+                StatusCode::FORBIDDEN,
+                error,
+                "restore it as root, or with an admin token",
+            ));
+        }
+        for user in &stored.owner.users {
+            allowed(self.caller.may_run(&Workload::of_user(user)))?;
+            allowed(self.api.policy.authorize(
+                &self.caller,
+                Action::Ruled(List::AccessSandboxes),
+                Object::Named(user),
+            ))?;
+        }
+        let positions = query(self.parts.uri.query(), "volumes").unwrap_or_default();
+        let labels = positions
+            .split(',')
+            .take(stored.paths.len())
+            .map(|it| stored.paths.get(it.parse::<usize>().ok()?).cloned());
+        let invalid = || {
+            problem(
+                StatusCode::BAD_REQUEST,
+                "`volumes` must list positions in the snapshot, such as 0,1",
+                "",
+            )
+        };
+        let labels = labels.collect::<Option<Vec<_>>>().ok_or_else(invalid)?;
+        let slot = Arc::clone(&self.api.downloads).try_acquire_owned();
+        let slot =
+            slot.map_err(|_| conflict("the agent is sending too many files", "try again"))?;
+        let (copies, (pieces, stream)) = (self.window.trash.copies.clone(), mpsc::channel(1));
+        spawn_blocking(move || {
+            let mut out = BufWriter::with_capacity(
+                limits::SNAPSHOT_PIECE_BYTES,
+                Outgoing(pieces, Handle::current()),
+            );
+            let sent = copies
+                .snapshots
+                .open(&id, &labels)
+                .and_then(|it| copies.send_whole(&it, &mut out));
+            let _disconnected = sent
+                .or_else(|error| shoal_trash::copy::fail(&mut out, &error.into()))
+                .and_then(|()| out.flush());
+            drop(slot);
+        });
+        Ok(reply::whole(StatusCode::OK, "application/octet-stream", "")
+            .map(|_| ReplyBody::Stream(stream)))
+    }
+}
