@@ -106,7 +106,12 @@ pub fn run(client: &Client, form: OutputForm, flags: &AuditFlags) -> Result<(), 
     let parameters: Vec<String> = parameters
         .map(|(name, value)| format!("{name}={}", encode(&value)))
         .collect();
-    let document = client.get(&format!("{PATH}?{}", parameters.join("&")))?;
+    let get = |path: &str| client.get(&format!("{path}?{}", parameters.join("&")));
+    let at_agent = || match flags.node {
+        Some(_) => Err(crate::local::needs_master("--node")),
+        None => get("/shoal/v1/site/audit"),
+    };
+    let document = crate::local::either(client, || get(PATH), at_agent)?;
     let report: Report = read(&document)?;
     match flags.verify {
         true => print_rows(form, &document, &report.verified, &CHAINS)?,

@@ -47,6 +47,14 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
 /// # Errors
 /// The master refuses or skips the run, or the run cannot be followed.
 pub fn run(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8, Failure> {
+    crate::local::either(
+        client,
+        || at_master(client, form, flags),
+        || crate::local::run_job(client, form, flags),
+    )
+}
+
+fn at_master(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8, Failure> {
     let (name, job) = (&flags.job, encode(&flags.job));
     let request = to_json(&request(flags)?);
     let runs = format!("/shoal/v1/jobs/{job}/runs?count=1");

@@ -68,3 +68,9 @@ pub const TRANSFER_POLL: Duration = Duration::from_millis(250);
 pub const TRANSFER_OUTAGE: Duration = Duration::from_secs(60);
 /// Services and jobs of a group whose logs one command follows. More are refused.
 pub const LOG_GROUP_MEMBERS: usize = 64;
+/// The interval between requests of `shoal upgrade wait`.
+pub const UPGRADE_POLL: Duration = Duration::from_secs(1);
+/// Bytes in a signature file. More: refused.
+pub const UPGRADE_SIGNATURE_BYTES: u64 = 4096;
+/// How often `--wait` asks an agent about a local action. The agent may first have to hear of it from a neighbour.
+pub const LOCAL_POLL: Duration = Duration::from_secs(1);

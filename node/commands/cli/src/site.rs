@@ -25,6 +25,13 @@ pub enum SiteCommand {
         /// The site [default: the site of the agent at --addr, or the only site].
         name: Option<String>,
     },
+    /// End the local rollback or suspension of a service, at a master or at an agent of its site.
+    Clear {
+        /// The service. At a master, one that runs in many sites is NAME/SITE.
+        service: String,
+    },
+    /// Change a site's floating address, bandwidth limit, update window or local access.
+    Set(crate::site_settings::SetFlags),
 }
 
 /// Runs a command.
@@ -33,9 +40,15 @@ pub enum SiteCommand {
 /// The site is unknown, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &SiteCommand) -> Result<(), Failure> {
     match command {
+        SiteCommand::Set(flags) => crate::site_settings::set(client, form, flags.clone()),
+        SiteCommand::Clear { service } => crate::local::clear(client, form, service),
         SiteCommand::List => print(form, &all(client)?, write_list),
         SiteCommand::Status { name } => print(form, &one(client, name.as_deref())?, write_status),
     }
+}
+
+pub(crate) fn print_status(form: OutputForm, site: &SiteStatus) -> Result<(), Failure> {
+    print(form, site, write_status)
 }
 
 fn print<T: Serialize>(
@@ -152,6 +165,13 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
         (None, _) => String::new(),
     };
     page.field("State", &format!("{}{note}", site.state));
+    if let Some(floating) = &site.floating {
+        page.field("Floating", &floating.to_string());
+        for problem in &floating.problems {
+            page.field("", &format!("cannot be held by {problem}"));
+        }
+    }
+    crate::site_settings::write(page, &site.settings);
     let members = site.members.iter().map(|member| {
         let silent = member.silent_seconds.map(span).unwrap_or_default();
         let (name, state) = (member.name.clone(), member.state.clone());
@@ -167,6 +187,19 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
         row
     });
     page.table(headings, services);
+    let overrides = Vec::from_iter(site.services.iter().filter_map(|service| {
+        let local = service.overridden.clone()?;
+        Some([
+            service.service.clone(),
+            local.state,
+            local.by,
+            page.relative(local.at),
+        ])
+    }));
+    page.table(
+        ["SERVICE", "LOCAL OVERRIDE", "BY", "WHEN"],
+        overrides.into_iter(),
+    );
     let tasks = site.services.iter().flat_map(|service| &service.tasks);
     let tasks = tasks.map(|task| {
         let (id, state, agent) = (task.id.clone(), task.state.clone(), task.agent.clone());
@@ -203,7 +236,7 @@ fn service_row(service: &SiteService) -> [String; 5] {
 }
 
 fn write_coverage(page: &mut Page, site: &SiteStatus) {
-    if site.services.is_empty() || site.state == "dark" {
+    if (site.services.is_empty() && site.problems.is_empty()) || site.state == "dark" {
         return;
     }
     let mut lines = String::new();
@@ -214,10 +247,17 @@ fn write_coverage(page: &mut Page, site: &SiteStatus) {
             lines += &format!("{id} lacks {missing} of {wanted} healthy instances now.\n");
         }
     }
+    for task in site.services.iter().flat_map(|service| &service.tasks) {
+        let wait = task.lease_wait.iter();
+        lines.extend(wait.map(|it| format!("{} is {}.\n", printable(&task.id), printable(it))));
+    }
+    for problem in &site.problems {
+        lines += &format!("Not covered: {}.\n", printable(&problem.message));
+    }
     for gap in &site.uncovered {
         let (agent, service) = (printable(&gap.agent), printable(&gap.service));
         let cause = match gap.lacks_agents {
-            true => "a takeover needs half of the agents",
+            true => "too few agents would remain",
             false => "too few idle standbys on other agents",
         };
         let missing = gap.missing;
@@ -256,6 +296,7 @@ mod tests {
                 standby: 1,
                 takeover_after_seconds: 30.0,
                 published: vec![8080],
+                overridden: None,
                 tasks: vec![task("old", "unreachable"), task("new", "serving")],
             }],
             uncovered: vec![Uncovered {

@@ -66,7 +66,7 @@ pub enum ServicesCommand {
     Deployments(DeploymentsFlags),
     /// Pause a deployment.
     Pause(SteerFlags),
-    /// Resume a paused deployment, or promote its canaries.
+    /// Resume a paused deployment, or promote its canaries. At an agent of a site, end a local suspension.
     #[command(visible_alias = "promote")]
     Resume(SteerFlags),
 }
@@ -76,12 +76,15 @@ pub enum ServicesCommand {
 /// # Errors
 /// A file is invalid, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Result<(), Failure> {
-    match run_ordinary(client, form, command) {
+    let at_master = || match run_ordinary(client, form, command) {
         Err(failure) if failure.exit == Exit::NotFound => {
             many_sites::retry(client, form, command, failure)
         }
         result => result,
-    }
+    };
+    crate::local::either(client, at_master, || {
+        crate::local::service(client, form, command)
+    })
 }
 
 fn run_ordinary(

@@ -46,6 +46,12 @@ struct Output<'a, T> {
 /// # Errors
 /// The name is unknown, the master is too old, or a request fails.
 pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(), Failure> {
+    let at_agent =
+        || crate::site::print_status(form, &crate::local::status(client, flags.name.as_deref())?);
+    crate::local::either(client, || at_master(client, form, flags), at_agent)
+}
+
+fn at_master(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(), Failure> {
     let mut page = Page::new(Style::stdout());
     let Some(name) = &flags.name else {
         let overview: Overview = parse(client.get(PATH).map_err(too_old)?)?;

@@ -26,7 +26,7 @@ pub enum DataCommand {
     Snapshots(NameFilter),
     /// Delete a snapshot permanently.
     DeleteSnapshot(snapshots::DeleteFlags),
-    /// Restore a service from a snapshot after its machine is lost.
+    /// Restore a service from a snapshot after its machine is lost, or in place at an agent of a site.
     Restore(transfers::RestoreFlags),
     /// Write a volume, or a snapshot of it, as a tar archive.
     Export(archives::ExportFlags),

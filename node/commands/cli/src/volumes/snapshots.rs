@@ -45,7 +45,11 @@ fn names(snapshot: &VolumeSnapshot) -> String {
 
 pub(super) fn list(client: &Client, form: OutputForm, filter: &NameFilter) -> Result<(), Failure> {
     let path = route("snapshots", &[("name", filter.name.as_deref())]);
-    let list: VolumeSnapshotList = parse(client.get(&path)?)?;
+    let list: VolumeSnapshotList = crate::local::either(
+        client,
+        || parse(client.get(&path)?),
+        || crate::local::snapshots(client, filter.name.as_deref()),
+    )?;
     print_rows(form, &to_json(&list), &list.snapshots, &COLUMNS)
 }
 

@@ -6,17 +6,18 @@ use std::time::Instant;
 use clap::Args;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::local::RestoreLocally;
 use shoal_v1::volumes::{
     MoveVolumes, RestoreVolumes, VolumeRestore, VolumeTransfer, VolumeTransferList,
 };
 
 use super::{NameFilter, Selection, bytes, route};
-use crate::ask;
 use crate::limits::{TRANSFER_OUTAGE, TRANSFER_POLL};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say};
 use crate::response::{parse, to_json};
 use crate::status::span;
+use crate::{ask, local};
 
 /// `shoal volumes move`.
 #[derive(Clone, Debug, Args)]
@@ -50,6 +51,9 @@ pub struct RestoreFlags {
     /// Accept that volumes which were added after the snapshot start empty.
     #[arg(long)]
     allow_empty: bool,
+    /// At an agent of a site, replace the current data without asking.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     options: TransferOptions,
 }
@@ -125,6 +129,32 @@ pub(super) fn start_move(
 }
 
 pub(super) fn restore(
+    client: &Client,
+    form: OutputForm,
+    flags: &RestoreFlags,
+) -> Result<(), Failure> {
+    let at_agent = || {
+        if flags.to.is_some() || flags.machine_is_off || flags.allow_empty || flags.options.detach {
+            return Err(local::needs_master(
+                "--to, --machine-is-off, --allow-empty or --detach",
+            ));
+        }
+        let Selection { name, index } = flags.selection.clone();
+        local::restore(
+            client,
+            form,
+            RestoreLocally {
+                name,
+                index,
+                snapshot: flags.snapshot.clone(),
+                dry_run: !flags.yes,
+            },
+        )
+    };
+    local::either(client, || restore_at_master(client, form, flags), at_agent)
+}
+
+fn restore_at_master(
     client: &Client,
     form: OutputForm,
     flags: &RestoreFlags,
