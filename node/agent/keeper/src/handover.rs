@@ -15,7 +15,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{
     MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, fcntl_get_seals, memfd_create,
@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::home::Home;
 use crate::journal::Record;
+use crate::lease::Inherited;
 use crate::relay::Sources;
 use crate::table::Table;
 use crate::termination::Termination;
@@ -34,6 +35,8 @@ use crate::{limits, open_files, spawn};
 const MAGIC: &[u8; 8] = b"shoalks1";
 /// The same for a state with relays. Release 0.1 must refuse it, because tasks would block on their output.
 const MAGIC_RELAYS: &[u8; 8] = b"shoalkr1";
+/// Precedes a state with leases, which a program that would not enforce them must refuse.
+const MAGIC_LEASES: &[u8; 8] = b"shoalkl1";
 
 /// The environment variable with the number of the descriptor of a state. It is no argument, as the keepers of a
 /// folder have the same ones: by these a later one knows a child that a dead one had just cloned.
@@ -60,6 +63,9 @@ pub(crate) struct State {
     /// The sources of output relays. If there are any, they precede the other fields.
     #[serde(skip)]
     pub relays: Sources,
+    /// The leases. If there are any, they precede everything else.
+    #[serde(skip)]
+    pub leases: Inherited,
 }
 
 /// How a process that is to be a keeper begins.
@@ -108,18 +114,26 @@ impl State {
         if !self.terminations.is_empty() {
             bytes = bytes.and_then(|bytes| postcard::to_extend(&self.terminations, bytes));
         }
+        if !self.leases.is_empty() {
+            let head = postcard::to_extend(&self.leases, MAGIC_LEASES.to_vec());
+            bytes = head.and_then(|head| Ok([head, bytes?].concat()));
+        }
         bytes.expect("a state is always encodable")
     }
 
     fn decode(bytes: &[u8]) -> io::Result<State> {
         let other = || io::Error::other("the state is from a different version");
         let damaged = |error| io::Error::other(format!("the state is damaged: {error}"));
+        let (leases, bytes) = match bytes.strip_prefix(MAGIC_LEASES) {
+            Some(rest) => postcard::take_from_bytes(rest).map_err(damaged)?,
+            None => (Inherited::new(), bytes),
+        };
         let (relays, body) = match bytes.strip_prefix(MAGIC_RELAYS) {
             Some(rest) => postcard::take_from_bytes(rest).map_err(damaged)?,
             None => (Sources::new(), bytes.strip_prefix(MAGIC).ok_or_else(other)?),
         };
         let (mut state, rest) = postcard::take_from_bytes::<State>(body).map_err(damaged)?;
-        state.relays = relays;
+        (state.relays, state.leases) = (relays, leases);
         if !rest.is_empty() {
             state.terminations = postcard::from_bytes(rest).map_err(damaged)?;
         }
@@ -155,6 +169,7 @@ pub(crate) fn go_on_as(
     // A copy is not marked to be closed, and goes with this function. The lock is held by any of them.
     let (lock, journal, listener) = (dup(home.lock())?, dup(table.journal())?, dup(listener)?);
     let (_sources, relays) = table.relays.duplicate()?;
+    let (_pipes, leases) = table.leases.duplicate()?;
     let state = State {
         pid: std::process::id(),
         lock: lock.as_raw_fd(),
@@ -164,10 +179,16 @@ pub(crate) fn go_on_as(
         records: table.records(),
         terminations: table.terminations().clone(),
         relays,
+        leases,
     };
     let memory = state.leave()?;
     let number = memory.as_raw_fd().to_string();
-    ask(&program, &number)?;
+    // No lease is enforced during the trial, nor while the program loads again.
+    let patience = table
+        .leases
+        .remaining()
+        .map_or(limits::TRIAL, |it| limits::TRIAL.min(it / 2));
+    ask(&program, &number, patience)?;
     if !fcntl_get_seals(&memory)?.contains(SIGN) {
         return Err(io::Error::other(
             "the program cannot resume from this keeper's state",
@@ -195,13 +216,13 @@ fn text(text: OsString) -> io::Result<CString> {
 }
 
 /// Runs a program as it would go on, except that the state is not its own; waits until it has ended.
-fn ask(program: &str, number: &str) -> io::Result<()> {
+fn ask(program: &str, number: &str, patience: Duration) -> io::Result<()> {
     let mut words = env::args_os();
     let mut command = Command::new(program);
     command.arg0(words.next().unwrap_or_default()).args(words);
     command.env(VARIABLE, number).stdin(Stdio::null());
     let mut asked = command.spawn()?;
-    let until = Instant::now() + limits::TRIAL;
+    let until = Instant::now() + patience;
     while matches!(asked.try_wait(), Ok(None)) && Instant::now() < until {
         std::thread::sleep(limits::TRIAL_PAUSE);
     }
@@ -240,6 +261,7 @@ mod tests {
             ],
             terminations: BTreeMap::new(),
             relays: Sources::new(),
+            leases: Inherited::new(),
         }
     }
 

@@ -13,6 +13,7 @@ mod around;
 mod blocking;
 mod census;
 mod client;
+mod failure;
 mod fixtures;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -20,6 +21,7 @@ mod groups;
 mod handover;
 mod home;
 mod journal;
+mod lease;
 mod leftovers;
 pub mod limits;
 mod log_file;

@@ -27,6 +27,8 @@ pub const SHUTDOWN_LAST: Duration = Duration::from_secs(5);
 /// How often a terminating task is checked for remaining processes once its first process has exited. Ours: only their
 /// parents are notified of their exit.
 pub const TERMINATION_POLL: Duration = Duration::from_millis(20);
+/// How often the leases of running tasks are checked. Ours: a timeout of `poll` does not count a suspension.
+pub const LEASE_CHECK: Duration = Duration::from_millis(100);
 /// How long a new binary may take to confirm that it can take over from the running keeper. The keeper is blocked
 /// meanwhile. Ours.
 pub const TRIAL: Duration = Duration::from_secs(10);

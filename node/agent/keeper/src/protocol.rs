@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::limits;
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 9;
+pub const VERSION: u32 = 10;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -34,6 +34,8 @@ pub const LAUNCHES: u32 = 8;
 pub const CGROUP_NAMESPACES: u32 = 9;
 /// Since this version there are devices, hostnames, read-only roots, sysctls and file modes.
 pub const CONTAINER_SETTINGS: u32 = 9;
+/// Since this version there is [`Request::Lease`].
+pub const LEASES: u32 = 10;
 /// Where cgroups are mounted, on the host and in a container.
 pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 /// The name of the socket in the keeper's folder.
@@ -135,6 +137,22 @@ pub enum Request {
         /// Its output, stop signal and IPC namespace.
         runtime: Runtime,
     },
+    /// Set or renew the lease of a task, which need not have started yet. The task then also dies with the keeper.
+    Lease {
+        /// The client's name for the task.
+        key: String,
+        /// When the lease ends.
+        deadlines: Deadlines,
+    },
+}
+
+/// The end of a lease, on `CLOCK_BOOTTIME`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deadlines {
+    /// From then on the task is terminated, and cannot start.
+    pub term_at: Duration,
+    /// When it is killed.
+    pub kill_at: Duration,
 }
 
 impl Request {
@@ -166,6 +184,7 @@ impl Request {
             Request::Stack { .. } => STACKS,
             Request::Terminate { .. } => TERMINATES,
             Request::Launch { .. } => LAUNCHES,
+            Request::Lease { .. } => LEASES,
         }
     }
 

@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::handover::{self, State};
 use crate::home::Home;
 use crate::journal::Journal;
+use crate::lease::{self, Leases};
 use crate::limits;
 use crate::process;
 use crate::protocol::{
@@ -94,7 +95,8 @@ impl Server {
         let relays = Relays::recover(&options.dir, &state.relays).map_err(failed)?;
         let (children, terminations) = (state.children, state.terminations);
         let table = Table::resume(journal, state.records, children, terminations, relays);
-        let table = table.map_err(failed)?;
+        let mut table = table.map_err(failed)?;
+        table.leases = Leases::resume(state.leases).map_err(failed)?;
         let listener = inherited(state.listener)?;
         Ok(Server::of(options, home, signals, table, listener))
     }
@@ -147,6 +149,7 @@ impl Server {
                     self.serve(at);
                 }
             }
+            lease::enforce(&mut self.table);
             for (task, account) in self.table.advance_terminations() {
                 self.tell(&task, account.as_ref());
             }
@@ -235,7 +238,8 @@ impl Server {
         let until = until.into_iter().chain(tidy.into_iter().flatten()).min();
         let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
         let terminations = table.terminations().values().map(Termination::wait);
-        Timespec::try_from(terminations.chain(wait).min()?).ok()
+        let leases = table.leases.remaining().map(|_| limits::LEASE_CHECK);
+        Timespec::try_from(terminations.chain(wait).chain(leases).min()?).ok()
     }
 
     fn take_signals(&mut self) {
@@ -343,6 +347,10 @@ impl Server {
             },
             Request::Shutdown { grace_ms } => {
                 self.end(Duration::from_millis(grace_ms));
+                Body::Done
+            }
+            Request::Lease { key, deadlines } => {
+                self.table.leases.set(key, deadlines);
                 Body::Done
             }
             Request::Upgrade { program } => self.upgrade(&program),

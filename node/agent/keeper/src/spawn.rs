@@ -657,6 +657,22 @@ pub(crate) fn inherited(number: c_int) -> io::Result<OwnedFd> {
     }
 }
 
+/// Makes the kernel send KILL to a process group when the other end of this pipe closes. Source: fcntl(2).
+pub(crate) fn kill_on_hangup(end: &OwnedFd, group: u32) -> io::Result<()> {
+    const F_SETSIG: c_int = 10;
+    for (command, value) in [
+        (libc::F_SETOWN, -group.cast_signed()),
+        (F_SETSIG, libc::SIGKILL),
+        (libc::F_SETFL, libc::O_ASYNC),
+    ] {
+        // SAFETY: each command takes an integer, and changes only the open file.
+        if unsafe { libc::fcntl(end.as_raw_fd(), command, value) } < 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
 /// The signals that the keeper takes as events: the end of a child, and the wish that it ends. Two
 /// more, a closed terminal and Ctrl-C, are taken too and mean nothing to it.
 const EVENTS: [c_int; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGHUP, libc::SIGINT];

@@ -18,8 +18,10 @@ use shoal_failpoint::{Point, pass};
 
 use crate::account::Accountant;
 use crate::census::{Census, Member};
+use crate::failure::describe;
 use crate::groups::{self, Groups};
 use crate::journal::{Journal, Record};
+use crate::lease::Leases;
 use crate::leftovers::Leftovers;
 use crate::log_file::open_output;
 use crate::network::Spare;
@@ -28,8 +30,7 @@ use crate::protocol::{
     Account, Confinement, End, Failure, Runtime, Seclusion, Spec, Spent, State, Task,
 };
 use crate::relay::Relays;
-use crate::rights::Step;
-use crate::spawn::{self, Prepared, SpawnError};
+use crate::spawn::{self, Prepared};
 use crate::stack::Ahead;
 use crate::termination::{Progress, Termination};
 use crate::{complain, limits};
@@ -72,6 +73,7 @@ pub(crate) struct Table {
     /// Running tasks that were asked to terminate.
     terminations: BTreeMap<String, Termination>,
     leftovers: Leftovers,
+    pub leases: Leases,
     /// Whether the keeper stops all tasks. Exit code 0 then does not mean that a task has completed.
     is_ending: bool,
     /// Control groups that may be there, also of tasks that are forgotten.
@@ -133,6 +135,7 @@ impl Table {
             children,
             terminations,
             leftovers: Leftovers::default(),
+            leases: Leases::default(),
             is_ending: false,
             groups: Groups::default(),
             relays,
@@ -300,6 +303,9 @@ impl Table {
                 "the keeper has reached its limit of {} tasks",
                 limits::TASKS
             ));
+        }
+        if self.leases.has_expired(key) {
+            return Err("the task's lease has expired".to_owned());
         }
         let journal = |error: io::Error| format!("cannot write the keeper's journal: {error}");
         let intended = Record::Intended { key: key.into() };
@@ -611,6 +617,8 @@ impl Table {
         let mut end = self.groups.end(key, end);
         if self.is_ending && end == End::Code(0) {
             end = End::Unknown;
+        } else if end == End::Code(0) && self.leases.has_expired(key) {
+            end = End::Signal(15);
         }
         self.relays.finish(key);
         let at = now();
@@ -644,10 +652,11 @@ impl Table {
     pub fn forget(&mut self, key: &str) -> bool {
         match self.entries.get(key) {
             Some(entry) if entry.process.is_some() => return false,
-            Some(_) => {}
-            None => return true,
+            Some(_) | None => self.leases.remove(key),
         }
-        self.entries.remove(key);
+        if self.entries.remove(key).is_none() {
+            return true;
+        }
         let record = Record::Forgotten { key: key.into() };
         let written = self.journal.append(&record);
         let shortened = written.and_then(|()| {
@@ -753,47 +762,6 @@ fn end_of(status: WaitStatus) -> End {
         (Some(code), _) => End::Code(byte(code)),
         (None, Some(signal)) => End::Signal(byte(signal)),
         (None, None) => End::Unknown,
-    }
-}
-
-/// What went wrong, for people; what a shell would say of it goes to the task's own errors too.
-fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
-    let cause = &error.error;
-    match error.step {
-        Step::Mount | Step::Fixture | Step::Root if cause.raw_os_error() == Some(libc::ENOSYS) => {
-            Failure::Setup(format!(
-                "{}: open_tree, move_mount or fsopen is not available; these system calls need Linux 5.2 and no \
-                 seccomp filter that blocks them",
-                error.step.what()
-            ))
-        }
-        Step::Exec => {
-            let text = format!("cannot execute '{}': {cause}", spec.program.escape_debug());
-            // The exit status says the same; this is for whoever reads the file.
-            let _ = rustix::io::write(errors, format!("{text}\n").as_bytes());
-            Failure::Exec(text)
-        }
-        Step::Directory => Failure::Setup(format!(
-            "cannot enter directory {}: {cause}",
-            spec.directory.escape_debug()
-        )),
-        Step::User => Failure::Setup(format!(
-            "cannot switch to user {}: {cause}",
-            spec.identity.as_ref().map_or(0, |i| i.uid)
-        )),
-        Step::Clone
-        | Step::Group
-        | Step::Mount
-        | Step::Fixture
-        | Step::Network
-        | Step::Root
-        | Step::Output
-        | Step::Limit
-        | Step::Sysctl
-        | Step::Capabilities
-        | Step::Privileges
-        | Step::Places
-        | Step::Filter => Failure::Setup(format!("{}: {cause}", error.step.what())),
     }
 }
 

@@ -49,6 +49,8 @@ const OLD: &str = "this agent's keeper is an older version that does not support
     isolation: wait until its tasks end and it is replaced, or disable isolation (isolation = \
     \"posix\")";
 
+const NO_LEASES: &str = "this agent's keeper is an older version that cannot enforce `exclusive`: restart the agent to upgrade it";
+
 /// What is heard of the end of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ends {
@@ -251,7 +253,7 @@ impl Starter {
         }
     }
 
-    /// Whether a keeper runs another file than the one that this agent would start.
+    /// Whether a keeper runs another file than the one that this agent would start. A trial leaves any keeper in place.
     fn is_of_another_build(&self, keeper: u32) -> bool {
         let file = |path: &Path| {
             let file = fs::metadata(path).ok()?;
@@ -259,7 +261,7 @@ impl Starter {
         };
         let runs = file(Path::new(&format!("/proc/{keeper}/exe")));
         let own = file(&self.program.program);
-        runs.is_some() && own.is_some() && runs != own
+        runs.is_some() && own.is_some() && runs != own && !shoal_host::trial::is_active()
     }
 
     /// Starts a keeper unless the one that this agent started still runs, or is still starting. One
@@ -275,7 +277,7 @@ impl Starter {
             .create(true)
             .append(true)
             .open(self.dir.join("keeper.log"))?;
-        let mut command = Command::new(&self.program.program);
+        let mut command = Command::new(program::previous().unwrap_or(self.program.program.clone()));
         command
             .arg0(program::NAME)
             .args(&self.program.arguments)
@@ -370,6 +372,8 @@ struct Link<'a> {
     waiting: VecDeque<Option<TaskKey>>,
     /// Tasks that run, by their keys, if the keeper is to end once there are none.
     last: Option<BTreeSet<String>>,
+    /// Tasks that must not start, because this keeper is too old for their lease.
+    unleased: BTreeSet<TaskKey>,
 }
 
 impl<'a> Link<'a> {
@@ -389,6 +393,7 @@ impl<'a> Link<'a> {
             asked: 1,
             waiting: VecDeque::new(),
             last: is_outdated.then(BTreeSet::new),
+            unleased: BTreeSet::new(),
         }
     }
 
@@ -447,9 +452,18 @@ impl<'a> Link<'a> {
         if self.is_too_old_for(&order) {
             order.request = order.request.downgraded();
         }
+        if matches!(order.request, Request::Lease { .. }) && self.is_too_old_for(&order) {
+            self.unleased.insert(order.task);
+            return Ok(());
+        }
+        let is_stop = matches!(
+            order.request,
+            Request::Signal { .. } | Request::Terminate { .. } | Request::Forget { .. }
+        );
         let is_hint = matches!(order.request, Request::Stack { .. });
         let why = match frame(&order.request) {
             _ if self.is_too_old_for(&order) && is_hint => return Ok(()),
+            _ if !is_hint && self.unleased.remove(&order.task) && !is_stop => NO_LEASES.to_owned(),
             _ if self.is_too_old_for(&order) => OLD.to_owned(),
             Ok(bytes) => {
                 out.extend(bytes);
