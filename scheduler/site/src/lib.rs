@@ -5,12 +5,18 @@
 //! instance, and it allocates nothing. `docs/internals/sites.md` gives the reasons.
 
 pub mod coverage;
+mod failures;
+pub mod fault;
+pub mod floating;
+pub mod lease;
 pub mod limits;
 mod machine;
 mod neighbour;
 pub mod network;
 pub mod note;
+pub mod overrides;
 pub mod plan;
+mod settings;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -20,4 +26,5 @@ pub use coverage::{Gap, Placement, coverage, needs};
 pub use machine::{Config, Input, Local, Output, Site};
 pub use note::State;
 pub use plan::Plan;
+pub use settings::Settings;
 pub use view::{JobView, MemberState, MemberView, ProcessView, ServiceView, View};

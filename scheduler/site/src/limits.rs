@@ -27,10 +27,65 @@ pub const ALIVE_FACTOR: u32 = 3;
 pub const RESTART_MAX: Duration = Duration::from_secs(60);
 /// Missing processes of one service that a member tracks; further ones start no standby until these are replaced. Ours.
 pub const SHORTFALL: usize = 1_024;
+/// How long a local restart or rollback waits for each process to be healthy again, before it stops the next. Ours.
+pub const TURN: Duration = Duration::from_secs(20);
+/// A process keeps failing after this many exits without a stable period between them. Ours.
+pub const FAILING_EXITS: u32 = 2;
+/// A process is stable once it has been healthy for this many times `takeover_after`. Ours.
+pub const STABLE_FACTOR: u32 = 2;
+/// A process that takes longer to start, downloads included, counts as failing. Ours.
+pub const START_WITHIN: Duration = Duration::from_secs(300);
+/// After this many takeovers of one definition while no member was down, a standby waits [`FLAP_HOLD`] before it stands
+/// down. Ours.
+pub const FLAP_TAKEOVERS: u32 = 3;
+/// How long such a standby must be surplus, and how long a member without a serving standby remembers the count. Ours.
+pub const FLAP_HOLD: Duration = Duration::from_secs(3_600);
+/// Faults that a member reports; further ones are left out. Ours.
+pub const FAULTS: usize = 128;
+/// Characters in the subject and in the error of a fault; the rest is cut. Ours.
+pub const FAULT_CHARS: usize = 300;
 /// How much later each further holder of a site job takes a scheduled time. Ours.
 pub const JOB_STAGGER: Duration = Duration::from_secs(10);
 /// A job time that another member took is ignored if it is further ahead of this member's clock. Ours.
 pub const MARK_AHEAD: Duration = Duration::from_secs(30);
+/// Interval at which the holder of a floating address renews it and sends a heartbeat. Ours.
+pub const FLOATING_HEARTBEAT: Duration = Duration::from_millis(500);
+/// An agent that has had no heartbeat for this long probes for the address. RFC 5798: three intervals.
+pub const FLOATING_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Unanswered ARP probes before an agent takes the address. RFC 5227.
+pub const FLOATING_PROBES: u32 = 3;
+/// How long it waits for the answer to each. Ours.
+pub const FLOATING_PROBE_GAP: Duration = Duration::from_millis(100);
+/// The kernel removes an address that was not renewed for this long. Ours.
+pub const FLOATING_LIFETIME: Duration = Duration::from_secs(3);
+/// The lifetime of the address while its agent restarts. Ours.
+pub const FLOATING_RESTART: Duration = Duration::from_secs(30);
+/// How long another agent must have been healthier before a running holder hands the address over. Ours.
+pub const FLOATING_PATIENCE: Duration = Duration::from_secs(2);
+/// Interval of gratuitous ARP, for clients that missed a move. Ours.
+pub const FLOATING_REANNOUNCE: Duration = Duration::from_secs(4);
+/// The fewest members of a site that grant a lease. Ours: a majority of two tolerates no failure.
+pub const LEASE_MEMBERS: usize = 3;
+/// Interval at which a task asks for its lease, or renews it. Ours.
+pub const LEASE_RENEWAL: Duration = Duration::from_secs(1);
+/// How long an answer counts, and how long a claim without a majority keeps its promises. Ours: one lost round.
+pub const LEASE_ANSWER: Duration = Duration::from_millis(2_500);
+/// How much later each further member claims again after a split vote. Ours.
+pub const LEASE_STAGGER: Duration = Duration::from_millis(400);
+/// A holder gives up this fraction of a promise's duration. Ours: it covers two clocks whose rates are each 2% off.
+pub const LEASE_DRIFT_DIVISOR: u32 = 20;
+/// It also gives up this long, for SIGKILL to take effect. Ours.
+pub const LEASE_MARGIN: Duration = Duration::from_secs(1);
+/// The time between SIGTERM and SIGKILL at the end of a lease. Ours.
+pub const LEASE_GRACE: Duration = Duration::from_secs(2);
+/// The longest promise; a request for a longer one is ignored. Ours: the longest `takeover_after`.
+pub const LEASE_MAX: Duration = Duration::from_secs(86_400);
+/// Bytes of the service and the task in a lease message; a longer one is ignored. Ours: its answer fits a datagram.
+pub const LEASE_NAME_BYTES: usize = 900;
+/// Memberships whose majorities a lease needs at once. More: it needs every member of the newest one. Ours.
+pub const LEASE_MEMBERSHIPS: usize = 32;
+/// Services on whose lease a member votes. More: claims for services outside its plan are ignored. Ours.
+pub const LEASES: usize = 256;
 
 const _: () = assert!(NOTE_INTERVAL.as_millis() < SETTLE.as_millis());
 // An isolated member must find all its neighbours silent before it finds the first one down.

@@ -4,6 +4,8 @@ mod calls;
 mod compose;
 mod dialects;
 mod files;
+mod floating;
+mod forwarding;
 mod http;
 mod joins;
 mod lanes;
@@ -16,6 +18,7 @@ mod samples;
 mod sites;
 mod texts;
 mod tokens;
+mod upgrade;
 mod zookeeper;
 
 use crate::target::{Memory, Target};
@@ -27,7 +30,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 47] = [
+pub const TARGETS: [Target; 52] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -40,6 +43,7 @@ pub const TARGETS: [Target; 47] = [
     dialects::APP,
     dialects::JOB,
     compose::PROJECT,
+    forwarding::OUTPUT,
     native::FILE,
     native::TEMPLATE,
     native::ROUTES,
@@ -66,6 +70,10 @@ pub const TARGETS: [Target; 47] = [
     libprocess::MESSAGE,
     sites::NOTE,
     sites::PLAN,
+    sites::LEASE,
+    sites::DOWNLOAD,
+    floating::MESSAGE,
+    upgrade::SIGNATURE,
     joins::JOIN_TOKEN,
     joins::ENROLL_REQUEST,
     ledger::ENTRY,

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use shoal_api::{Generation, Instant, NodeId, Plants, Timestamp};
+use shoal_images::downloads::Answer;
+use shoal_site::lease::{self, Leases, Want, message};
 use shoal_site::note::{Datagram, Mark, Note, Port, Process, Wanted};
 use shoal_site::plan::{Job, Member, Service};
 use shoal_site::{Config, Input, Local, Output, Plan, Site, State, limits};
@@ -33,6 +35,30 @@ pub const NOTE: Target = Target {
     memory: MEMORY,
 };
 
+pub const LEASE: Target = Target {
+    name: "site-lease",
+    covers: "a request for the lease of an exclusive service, or a vote on it",
+    run: lease,
+    seeds: || {
+        let request = message::Request {
+            service: "/till".to_owned(),
+            task: STANDBY.to_owned(),
+            generation: 1,
+            number: 1,
+            sent: 0,
+            duration_ms: 15_000,
+            kind: message::Kind::Claim.into(),
+        };
+        let seeds = [None, Some(message::Vote::default())].map(|vote| message::Message {
+            request: Some(request.clone()),
+            vote,
+            ..Default::default()
+        });
+        seeds.iter().map(Message::encode_to_vec).collect()
+    },
+    memory: MEMORY,
+};
+
 pub const PLAN: Target = Target {
     name: "site-plan",
     covers: "the plan of a site, from a master or from the agent's checkpoint",
@@ -40,6 +66,25 @@ pub const PLAN: Target = Target {
     seeds: || vec![sample_plan().encode_to_vec()],
     memory: MEMORY,
 };
+
+pub const DOWNLOAD: Target = Target {
+    name: "site-download",
+    covers: "a neighbour's answer about a download",
+    run: download,
+    seeds: || {
+        let head = r#"{"holding":{"phase":"Complete","length":2},"uses_uplink":false}"#;
+        vec![format!("{head}\nab").into()]
+    },
+    memory: MEMORY,
+};
+
+fn download(bytes: &[u8]) -> Verdict {
+    let Some(answer) = Answer::decode(bytes) else {
+        return Verdict::Refused;
+    };
+    assert_eq!(Answer::decode(&answer.encode()), Some(answer));
+    Verdict::Accepted
+}
 
 fn note(bytes: &[u8]) -> Verdict {
     let mut datagrams = vec![Bytes::copy_from_slice(bytes)];
@@ -94,6 +139,47 @@ fn exercise(plan: Plan, datagrams: Vec<Bytes>) {
     }
 }
 
+/// One neighbour of four cannot grant a lease, whatever it sends.
+fn lease(bytes: &[u8]) -> Verdict {
+    let Some(message) = message::Message::parse(Bytes::copy_from_slice(bytes)) else {
+        return Verdict::Refused;
+    };
+    let config = Config {
+        node: OWN,
+        generation: Generation(1),
+        plants: Plants::NONE,
+    };
+    let members = (1..=5).map(|id| Member {
+        node: NodeId(id).into(),
+        ..Member::default()
+    });
+    let plan = Arc::new(Plan {
+        members: members.collect(),
+        ..sample_plan()
+    });
+    let want = Want {
+        service: "/till".to_owned(),
+        task: STANDBY.to_owned(),
+        duration: limits::TAKEOVER_MIN,
+        has_process: true,
+        asks_hand_back: false,
+    };
+    let mut leases = Leases::new(Instant::ZERO, config, None);
+    leases.step(Instant::ZERO, lease::Input::Local(plan, vec![want.clone()]));
+    leases.step(Instant::ZERO, lease::Input::Message(NEIGHBOUR, message));
+    while let Some(output) = leases.poll_output() {
+        match output {
+            lease::Output::Send(_, bytes) => assert!(bytes.len() <= limits::DATAGRAM_BYTES),
+            lease::Output::Store(service, _) => {
+                leases.step(Instant::ZERO, lease::Input::Stored(service))
+            }
+            lease::Output::Contended { task, .. } => assert_eq!(task, STANDBY),
+        }
+    }
+    assert_eq!(leases.deadline(&want), Instant::ZERO);
+    Verdict::Accepted
+}
+
 fn header() -> Datagram {
     Datagram {
         generation: 1,
@@ -111,6 +197,9 @@ fn process(task: &str, state: State) -> Process {
         is_standby: task == STANDBY,
         state: state.into(),
         is_ready: false,
+        is_failing: false,
+        followed: Some(Default::default()),
+        lease_wait: String::new(),
         ports: vec![Port {
             name: "http".to_owned(),
             number: 31_000,
@@ -121,8 +210,14 @@ fn process(task: &str, state: State) -> Process {
 
 fn sample_note() -> Note {
     Note {
+        faults: vec![Default::default()],
         incarnation: 1,
         index: 8,
+        overrides: vec![shoal_api::overrides::Override {
+            service: "/till".to_owned(),
+            restart: 1,
+            ..Default::default()
+        }],
         host: "10.0.0.9".to_owned(),
         services: vec![Wanted {
             id: "/till".to_owned(),
