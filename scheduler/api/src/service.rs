@@ -673,6 +673,9 @@ pub enum ServiceRefusal {
     /// A change of volumes does not fit, or would lose data.
     #[error("{0}")]
     Volume(Arc<str>),
+    /// An exclusive service would have more than one instance.
+    #[error("service '{0}' is exclusive, so it cannot have more than one instance")]
+    Exclusive(ServiceId),
 }
 
 /// The text to display for [`ServiceRefusal::NotSo`]. The stored text is part of the ledger's hash, so it is fixed.

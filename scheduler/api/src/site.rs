@@ -25,6 +25,9 @@ pub const REMOTE_SILENCE: Duration = Duration::from_secs(30);
 /// How long such an agent waits for a connection to a master, which takes four round trips.
 pub const REMOTE_DIAL: Duration = Duration::from_secs(15);
 
+/// Begins the status message of a task that waits for the lease of its exclusive service.
+pub const LEASE_WAIT: &str = "waiting for the exclusive lease";
+
 /// The built-in framework whose tasks are standbys and the pins of lanes.
 pub const PINS_FRAMEWORK: &str = "shoal-pins";
 

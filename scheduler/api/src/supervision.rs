@@ -24,6 +24,8 @@ pub enum Rule {
     Oneshot,
     /// Applying the same definition again does not replace the instances that have exited with 0.
     StaysFinished,
+    /// Its processes run only under the lease of its site. Every container of the pod has this rule.
+    Exclusive,
 }
 
 /// When a ready instance becomes unready.
@@ -63,6 +65,8 @@ pub struct Supervision<'a> {
     pub is_oneshot: bool,
     /// See [`Rule::StaysFinished`].
     pub stays_finished: bool,
+    /// See [`Rule::Exclusive`].
+    pub is_exclusive: bool,
 }
 
 impl Supervision<'_> {
@@ -79,6 +83,7 @@ impl Supervision<'_> {
                 Rule::StopSidecarsLast => all.stop_sidecars_last = true,
                 Rule::Oneshot => all.is_oneshot = true,
                 Rule::StaysFinished => all.stays_finished = true,
+                Rule::Exclusive => all.is_exclusive = true,
             }
         }
         all
@@ -124,6 +129,11 @@ impl TaskSpec {
 }
 
 impl ServiceSpec {
+    /// Whether it has [`Rule::Exclusive`].
+    pub fn is_exclusive(&self) -> bool {
+        self.supervision().is_exclusive
+    }
+
     /// The rules of its main container.
     pub fn supervision(&self) -> Supervision<'_> {
         let main = self.containers().first();

@@ -66,6 +66,9 @@ pub struct ServiceDiagnosis {
     pub agents: Option<AgentObstacles>,
     /// If an instance is waiting, all obstacles with their figures.
     pub placement: Option<Placement>,
+    /// Why an instance waits for the lease of an exclusive service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_wait: Option<String>,
 }
 
 /// The instances that the scheduler maintains for a service.

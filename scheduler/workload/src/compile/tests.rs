@@ -134,6 +134,19 @@ fn an_error_about_a_site_names_its_key() {
     let first = |errors: Vec<KeyError>| errors[0].to_string();
     for (text, expected) in [
         ("standby = 1", "`standby`: needs `site`"),
+        ("exclusive = true", "`exclusive`: needs `site`"),
+        (
+            "site = 'a'\nexclusive = true\ninstances = 2",
+            "`instances`: must be 0 or 1",
+        ),
+        (
+            "site = 'a'\nexclusive = true\nupdate.surge = '100%'",
+            "`update.surge`: must be 0%",
+        ),
+        (
+            "site = 'a'\nexclusive = true\nimage = { name = 'a', runtime = 'docker' }",
+            "`exclusive`: cannot be enforced",
+        ),
         ("site = 'a b'", "`site`: invalid site name"),
         (
             "site = 'a'\ntakeover_after = '14s'",

@@ -78,7 +78,7 @@ impl Service {
 
     /// The defaults of `update.min_healthy` and `update.surge`.
     pub fn default_capacities(&self) -> (Percent, Percent) {
-        if self.is_single() {
+        if self.is_single() || self.exclusive {
             (Percent(0.0), Percent(0.0))
         } else if self.is_persistent() {
             (Percent(50.0), Percent(0.0))

@@ -164,6 +164,9 @@ container! {
         /// How long an agent of the `site` must be silent before standbys replace its instances. At least `"15s"`.
         /// Default: `"30s"`.
         pub takeover_after: Option<Duration>,
+        /// Whether the `site` prefers an outage to a second process. The service then runs only under a lease from a
+        /// majority of at least three agents. Default: false.
+        pub exclusive: bool,
         /// The readiness check. An update waits until each new instance passes it.
         pub ready: Option<Ready>,
         /// The time between leaving the routes and `pre_stop` or SIGTERM. Default: `"2s"` with a published port or a

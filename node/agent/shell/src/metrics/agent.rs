@@ -21,6 +21,7 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
     let dials = counter(&catalogue::AGENT_DIALS, &[]);
     let strays = counter(&catalogue::AGENT_STRAYS, &[]);
     let restarted = counter(&catalogue::AGENT_RESTARTED, &[]);
+    let expired = counter(&catalogue::SITE_LEASES_EXPIRED, &[]);
     let untrusted = gauge(&catalogue::AGENT_CLOCK_UNTRUSTED, &[]);
     for result in ["ok", "failed", "timeout"] {
         counter(&catalogue::TASK_HOOKS, &[result]).increment(0);
@@ -40,6 +41,7 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
         dials.absolute(now.counters.dials);
         strays.absolute(now.counters.strays);
         restarted.absolute(now.counters.restarted);
+        expired.absolute(now.counters.leases_expired);
         untrusted.set(f64::from(u8::from(now.doubts_clock)));
         tokio::time::sleep(crate::limits::SHOW_PAUSE).await;
         if status.changed().await.is_err() {

@@ -46,6 +46,12 @@ pub(super) fn describe(service: &ServiceDiagnosis) -> String {
         let progress = printable(&how_far(deployment));
         text += &format!("deployment, step {step} of {steps}: {progress}\n");
     }
+    text.extend(
+        service
+            .lease_wait
+            .iter()
+            .map(|it| format!("an instance is {}\n", printable(it))),
+    );
     text += &priority(service);
     text.extend(service.scaling.as_ref().map(scaling::describe));
     if let Some(failure) = &service.last_failure {

@@ -52,6 +52,7 @@ pub(super) fn diagnose(
             host: failure.host.to_string(),
             time: failure.at.as_seconds(),
         }),
+        lease_wait: shoal_edge_shell::site::lease::of_service(state, &id, row),
         scaling: scaling::describe(view, &id, row),
         agents: (counts.waiting > 0).then(|| agents(state, &id)),
         placement: inspector.placement_of_service(name),

@@ -73,6 +73,8 @@ pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Doc
     let image = task.spec.image()?;
     let is_alone = task.spec.host().is_none() && !task.key.task.is_executor();
     let docker = around.docker.as_ref();
+    // The keeper could not stop a container of the daemon at the end of a lease.
+    let docker = docker.filter(|_| !task.spec.supervision().is_exclusive);
     docker.filter(|_| is_alone && image.rules == Rules::Docker)
 }
 
