@@ -6,6 +6,8 @@
 pub use shoal_api::Plant as Defect;
 use shoal_api::Plants;
 
+use crate::floating::ONE_ADDRESS_HOLDER;
+use crate::invariants::EXCLUSIVE_RUNS_ONCE;
 use crate::invariants::{
     ACKNOWLEDGED_IS_DURABLE, APPLIED_ONCE, CONVERGENCE, DELIVERY_IS_KEPT, DRAINS_KEEP_MINIMUM,
     EQUAL_HASHES, LOSSES_ARE_NOTICED, NO_FAILED_ASSERTION, NO_OVERCOMMIT, NO_STALE_COMMAND,
@@ -15,9 +17,13 @@ use crate::invariants::{
     THE_LIVING_ARE_NOT_FAILED, TIMES_ARE_TOLD, TIMES_RUN_ONCE, UPDATES_ARE_KEPT,
     VOLUMES_KEEP_THEIR_INDEX, VOTES_ARE_KEPT,
 };
-use crate::invariants::{DARK_SITES_ARE_SPARED, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED};
-use crate::invariants::{KEYS_OVERLAP, ROLLOUTS_KEEP_THEIR_WAVES, SECRETS_REACH_INSTANCES};
-use crate::invariants::{ONE_CURRENT_COPY, SNAPSHOTS_READ_BACK};
+use crate::invariants::{
+    DARK_SITES_ARE_SPARED, SITE_JOBS_KEEP_FIRING, SITE_TIMES_RUN_ONCE, STANDBYS_START_WHEN_NEEDED,
+};
+use crate::invariants::{
+    KEYS_OVERLAP, ROLLOUTS_KEEP_THEIR_WAVES, SECRETS_REACH_INSTANCES, UPGRADES_KEEP_THEIR_ORDER,
+};
+use crate::invariants::{ONE_CURRENT_COPY, SITES_HEAL, SNAPSHOTS_READ_BACK};
 use crate::invariants::{ONE_LOCK_HOLDER, SESSIONS_KEEP_ORDER, WRITES_ARE_LINEARIZABLE};
 use crate::lanes::checks::{ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE, SLOTS_ARE_RESERVED};
 use crate::worlds::World;
@@ -54,6 +60,8 @@ pub enum Plant {
     FailuresUnheard,
     /// The keeper's journal is lost when its agent restarts.
     KeeperForgets,
+    /// The keeper does not stop a task whose lease has expired.
+    KeeperIgnoresLeases,
     /// Agents' disks say "durable" before they are: launches and updates can be lost.
     ForgetCheckpoints,
     /// Agents are told that an update is durable as soon as a master hears it.
@@ -72,10 +80,16 @@ pub enum Plant {
     ControllersMissFailover,
     /// The controllers' timers follow the calendar, which can jump.
     ControllersUseCalendar,
+    /// An upgrade treats each box of a site as a site.
+    UpgradeIgnoresSites,
+    /// An upgrade treats masters as agents.
+    UpgradeIgnoresMasters,
     /// The record of a restart is deleted although the master refused the restart.
     RefusedRestartCountsAsDone,
     /// The final pass of a move installs what was copied while the service ran.
     FinalPassCopiesNothing,
+    /// Agents miss the answers to their ARP probes.
+    ProbesUnanswered,
 }
 
 /// A bug in a world, and the promises that it breaks: it must be found as what it is.
@@ -134,6 +148,12 @@ pub const PLANTED: &[Planted] = {
         planted(L, Machine(TicketOutlivesStream), STARTED_TWICE),
         planted(L, Machine(LaneSpawnBeforeSync), STARTED_TWICE),
         planted(L, Machine(PinFreedBeforeTasks), &[SLOTS_ARE_RESERVED]),
+        planted(
+            World::Floating,
+            Machine(RenewExpiredAddress),
+            &[ONE_ADDRESS_HOLDER],
+        ),
+        planted(World::Floating, ProbesUnanswered, &[ONE_ADDRESS_HOLDER]),
         planted(C, ForgetSync, LOST),
         planted(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),
         planted(C, Machine(ApplyRetries), &[APPLIED_ONCE, RESCINDS_ARE_TOLD]),
@@ -203,6 +223,35 @@ pub const PLANTED: &[Planted] = {
             Machine(ForgetJobMarks),
             &[SITE_TIMES_RUN_ONCE],
         ),
+        planted(
+            World::Sites,
+            Machine(ManualRunTakesTime),
+            &[SITE_JOBS_KEEP_FIRING],
+        ),
+        planted(
+            World::Exclusive,
+            KeeperIgnoresLeases,
+            &[EXCLUSIVE_RUNS_ONCE],
+        ),
+        planted(
+            World::Exclusive,
+            Machine(ForgetPromises),
+            &[EXCLUSIVE_RUNS_ONCE],
+        ),
+        planted(
+            World::Exclusive,
+            Machine(IgnoreClockDrift),
+            &[EXCLUSIVE_RUNS_ONCE],
+        ),
+        planted(
+            World::Sites,
+            Machine(shoal_api::Plant::ForgetOverrides),
+            &[crate::invariants::OVERRIDES_HOLD],
+        ),
+        planted(World::Sites, Machine(CountFailingProcesses), &[SITES_HEAL]),
+        planted(World::Sites, Machine(StopFailingStandbys), &[SITES_HEAL]),
+        planted(World::Sites, Machine(ForgetFailingAgents), &[SITES_HEAL]),
+        planted(World::Sites, Machine(LastBoxStaysIdle), &[SITES_HEAL]),
         planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
         planted(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
         planted(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
@@ -213,6 +262,16 @@ pub const PLANTED: &[Planted] = {
         ),
         planted(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),
         planted(World::Controllers, ControllersUseCalendar, &[KEYS_OVERLAP]),
+        planted(
+            World::Controllers,
+            UpgradeIgnoresSites,
+            &[UPGRADES_KEEP_THEIR_ORDER],
+        ),
+        planted(
+            World::Controllers,
+            UpgradeIgnoresMasters,
+            &[UPGRADES_KEEP_THEIR_ORDER],
+        ),
         planted(
             World::Controllers,
             RefusedRestartCountsAsDone,

@@ -12,5 +12,6 @@ pub mod networks;
 pub mod restarts;
 pub mod rollouts;
 pub mod transfers;
+pub mod upgrades;
 
 pub use machine::{Controller, Input, Machine, Output, Round};

@@ -42,3 +42,12 @@ pub const NETWORK_LINGER: Duration = Duration::from_secs(600);
 pub const SUBNET_REUSE: Duration = Duration::from_secs(3_600);
 /// Services and jobs with private networks in one scope. Later ones get no address, and `shoal status` reports that.
 pub const VIRTUAL_ADDRESSES: u32 = 4_096;
+
+/// The interval between rounds of an upgrade while no node reports. Ours.
+pub const UPGRADE_TICK: Duration = Duration::from_secs(2);
+/// Interrupted trials of one binary on one node. At this number, the upgrade halts. Ours.
+pub const UPGRADE_ATTEMPTS: u32 = 3;
+/// How long after the timeout of its trial a node may stay silent. Longer: its wave no longer waits for it. Ours.
+pub const UPGRADE_ANSWER: Duration = Duration::from_secs(120);
+/// Entries by which a voter may lag. More: no other master is upgraded. Ours.
+pub const UPGRADE_MASTER_LAG: u64 = 256;

@@ -9,12 +9,14 @@ mod dark_sites_are_spared;
 mod delivery_is_kept;
 mod drains_keep_minimum;
 mod equal_hashes;
+mod exclusive_runs_once;
 mod given_up_jobs_rest;
 mod heals_cause_no_outage;
 mod histories_merge;
 mod instances_stay;
 mod keys_overlap;
 mod losses_are_noticed;
+mod majorities_run_exclusive;
 mod named_volumes_are_shared;
 mod no_failed_assertion;
 mod no_overcommit;
@@ -29,6 +31,7 @@ mod one_end;
 mod one_leader;
 mod one_lock_holder;
 mod one_system_instance;
+mod overrides_hold;
 mod past_times_stay_past;
 mod picture;
 mod processes_are_delegated;
@@ -43,6 +46,7 @@ mod secrets_reach_instances;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
+mod sites_heal;
 mod snapshots_read_back;
 mod standbys_start_when_needed;
 mod standbys_stay_while_needed;
@@ -54,6 +58,7 @@ mod times_are_told;
 mod times_run_once;
 mod updates_are_kept;
 mod updates_are_orderly;
+mod upgrades_keep_their_order;
 mod volumes_have_one_user;
 mod volumes_keep_their_index;
 mod votes_are_kept;
@@ -84,12 +89,14 @@ pub use dark_sites_are_spared::NAME as DARK_SITES_ARE_SPARED;
 pub use delivery_is_kept::NAME as DELIVERY_IS_KEPT;
 pub use drains_keep_minimum::NAME as DRAINS_KEEP_MINIMUM;
 pub use equal_hashes::NAME as EQUAL_HASHES;
+pub use exclusive_runs_once::NAME as EXCLUSIVE_RUNS_ONCE;
 pub use given_up_jobs_rest::NAME as GIVEN_UP_JOBS_REST;
 pub use heals_cause_no_outage::NAME as HEALS_CAUSE_NO_OUTAGE;
 pub use histories_merge::NAME as HISTORIES_MERGE;
 pub use instances_stay::NAME as INSTANCES_STAY;
 pub use keys_overlap::NAME as KEYS_OVERLAP;
 pub use losses_are_noticed::NAME as LOSSES_ARE_NOTICED;
+pub use majorities_run_exclusive::NAME as MAJORITIES_RUN_EXCLUSIVE;
 pub use no_failed_assertion::NAME as NO_FAILED_ASSERTION;
 pub use no_overcommit::NAME as NO_OVERCOMMIT;
 pub use no_stale_command::NAME as NO_STALE_COMMAND;
@@ -103,6 +110,7 @@ pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
 pub use one_lock_holder::NAME as ONE_LOCK_HOLDER;
 pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
+pub use overrides_hold::{NAME as OVERRIDES_HOLD, OverriddenProcess};
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
 pub use processes_are_delegated::NAME as PROCESSES_ARE_DELEGATED;
@@ -117,6 +125,7 @@ pub use secrets_reach_instances::NAME as SECRETS_REACH_INSTANCES;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
+pub use sites_heal::NAME as SITES_HEAL;
 pub use snapshots_read_back::NAME as SNAPSHOTS_READ_BACK;
 pub use standbys_start_when_needed::NAME as STANDBYS_START_WHEN_NEEDED;
 pub use standbys_stay_while_needed::NAME as STANDBYS_STAY_WHILE_NEEDED;
@@ -128,6 +137,7 @@ pub use times_are_told::NAME as TIMES_ARE_TOLD;
 pub use times_run_once::NAME as TIMES_RUN_ONCE;
 pub use updates_are_kept::NAME as UPDATES_ARE_KEPT;
 pub use updates_are_orderly::NAME as UPDATES_ARE_ORDERLY;
+pub use upgrades_keep_their_order::NAME as UPGRADES_KEEP_THEIR_ORDER;
 pub use volumes_have_one_user::NAME as VOLUMES_HAVE_ONE_USER;
 pub use volumes_keep_their_index::NAME as VOLUMES_KEEP_THEIR_INDEX;
 pub use votes_are_kept::NAME as VOTES_ARE_KEPT;
@@ -413,6 +423,10 @@ pub enum Fact<'a> {
     },
     /// The true state of a site, and what has just happened in it.
     Site(&'a SitePicture, SiteEvent<'a>),
+    /// A process runs on a member that has heard of a local command.
+    Overridden(OverriddenProcess<'a>),
+    /// A process of an exclusive service has started, and these tasks of the service have one.
+    Exclusive(&'a [&'a shoal_api::task::Assignment]),
     /// A framework is told a task's state.
     Told {
         /// Which framework.
@@ -477,7 +491,8 @@ impl Watch {
     /// The invariants of the leader's controllers, and those of the quorum.
     pub fn of_controllers() -> Watch {
         let mut watch = Watch::of_replicas();
-        let own: [Box<dyn Invariant>; 5] = [
+        let own: [Box<dyn Invariant>; 6] = [
+            Box::new(upgrades_keep_their_order::UpgradesKeepTheirOrder::default()),
             Box::new(one_current_copy::OneCurrentCopy::default()),
             Box::new(volumes_keep_their_index::VolumesKeepTheirIndex::default()),
             Box::new(keys_overlap::KeysOverlap::default()),
@@ -562,7 +577,8 @@ impl Watch {
     /// The invariants of sites, and those of a cluster that concern their tasks.
     pub fn of_sites() -> Watch {
         let mut watch = Watch::of_replicas();
-        let own: [Box<dyn Invariant>; 16] = [
+        let own: [Box<dyn Invariant>; 18] = [
+            Box::new(overrides_hold::OverridesHold),
             Box::new(offers_conserve::OffersConserve),
             Box::new(tasks_have_owners::TasksHaveOwners),
             Box::new(no_task_twice::NoTaskTwice::default()),
@@ -579,6 +595,23 @@ impl Watch {
             Box::new(standbys_start_when_needed::StandbysStartWhenNeeded::default()),
             Box::new(standbys_stay_while_needed::StandbysStayWhileNeeded::default()),
             Box::new(takeovers_are_prompt::TakeoversArePrompt::default()),
+            Box::new(sites_heal::SitesHeal::default()),
+        ];
+        watch.invariants.extend(own);
+        watch
+    }
+
+    /// The invariants of sites with exclusive services.
+    pub fn of_exclusive() -> Watch {
+        let mut watch = Watch::of_replicas();
+        let own: [Box<dyn Invariant>; 7] = [
+            Box::new(offers_conserve::OffersConserve),
+            Box::new(tasks_have_owners::TasksHaveOwners),
+            Box::new(no_task_twice::NoTaskTwice::default()),
+            Box::new(no_overcommit::NoOvercommit),
+            Box::new(reports_are_durable::ReportsAreDurable),
+            Box::new(exclusive_runs_once::ExclusiveRunsOnce),
+            Box::new(majorities_run_exclusive::MajoritiesRunExclusive::default()),
         ];
         watch.invariants.extend(own);
         watch

@@ -40,6 +40,14 @@ fn bugs_in_the_replicas_are_found() {
 }
 
 #[test]
+fn bugs_of_the_floating_address_are_found() {
+    find_all(
+        World::Floating,
+        &["ProbesUnanswered", "RenewExpiredAddress"],
+    );
+}
+
+#[test]
 fn bugs_in_lanes_are_found() {
     let names = [
         "LaneSpawnBeforeSync",
@@ -113,6 +121,12 @@ fn bugs_in_the_controllers_are_found() {
         "ControllersUseCalendar",
         "FinalPassCopiesNothing",
         "RefusedRestartCountsAsDone",
+        "UpgradeIgnoresMasters",
     ];
     find_all(World::Controllers, &names);
+}
+
+#[test]
+fn bugs_in_leases_are_found() {
+    find_all(World::Exclusive, &["KeeperIgnoresLeases"]);
 }

@@ -7,6 +7,7 @@ mod operator;
 mod passes;
 pub(crate) mod records;
 mod shell;
+pub(crate) mod upgrades;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +45,7 @@ pub(super) struct Controllers {
     dice: Dice,
     operator: Operator,
     passes: passes::Passes,
+    upgrades: upgrades::Models,
     /// By master. Absent while it is being stepped.
     shells: [Option<Shell>; MASTERS],
     /// The outstanding requests of controllers.
@@ -112,6 +114,7 @@ impl Cluster {
             dice,
             shells: Default::default(),
             passes: passes::Passes::default(),
+            upgrades: BTreeMap::new(),
             answers: BTreeMap::new(),
             counts: BTreeMap::new(),
         });
@@ -133,6 +136,7 @@ impl Cluster {
             world
                 .unfinished_transfer()
                 .or_else(|| world.unfinished_work())
+                .or_else(|| world.unfinished_upgrade())
         });
         self.converged();
         self.controllers().operator.phase = Phase::Removing;
@@ -155,6 +159,7 @@ impl Cluster {
             .push(now + TICK, Event::Operate(Driver::Controllers));
         self.tell(&Fact::Time(now));
         self.write_volumes();
+        self.run_upgrades();
         if let Some(own) = &mut self.controllers
             && own.dice.chance(50)
             && self.newest.1.level() == shoal_api::FormatLevel::NEWEST

@@ -9,6 +9,7 @@ use shoal_controllers::keys::{KeyRotation, Step};
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::{Effect, Key, PortCheck, Rollouts};
 use shoal_controllers::transfers::{self, Transfers};
+use shoal_controllers::upgrades::{self, Upgrades};
 use shoal_controllers::{Controller, Input, Machine, Output};
 use shoal_master::{Answer, Ask, Refused, Request, State};
 
@@ -27,6 +28,7 @@ pub(super) struct Shell {
     restarts: Driven<SecretRestarts>,
     keys: Driven<KeyRotation<Store>>,
     transfers: Driven<Transfers>,
+    upgrades: Driven<Upgrades>,
     /// When each running pull ends.
     pulls: BTreeMap<Key, Instant>,
 }
@@ -72,6 +74,7 @@ impl Cluster {
             restarts: Driven::new(SecretRestarts::default()),
             keys: Driven::new(KeyRotation::new(Store(self.hosts.calendar(host, now)))),
             transfers: Driven::new(Transfers::default()),
+            upgrades: Driven::new(super::upgrades::controller(self.plant)),
             pulls: BTreeMap::new(),
         });
         for (key, _) in shell.pulls.extract_if(.., |_, end| *end <= now) {
@@ -105,6 +108,12 @@ impl Cluster {
                 Step::AdvanceGossipKeys => "key stages",
                 Step::RetireBefore(_) => "retired CAs",
                 Step::RotateCa => panic!("a new CA was rotated because of its age"),
+            });
+        }
+        for effect in self.step_controller(host, &mut shell.upgrades) {
+            self.count_effect(match effect {
+                upgrades::Effect::Granted(_) => "upgrade turns",
+                upgrades::Effect::Halted(_) => "halted upgrades",
             });
         }
         self.run_transfers(host, &mut shell.transfers);
