@@ -68,6 +68,8 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
     Facts {
         cluster: config.cluster.as_str().to_owned(),
         domain: config.domain.clone(),
+        data: config.data.clone(),
+        upgrade_keys: config.upgrade_keys.clone(),
         hosts: hosts(config),
         kv_quota: config.kv.quota,
         chaos_max_percent: config.chaos.max_percent,

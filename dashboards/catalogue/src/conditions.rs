@@ -59,12 +59,24 @@ conditions! {
         "An agent has no session with a master.";
     AGENT_DISK_FULL = "agent_disk_full", "agents", Some("ShoalAgentDiskFull"),
         "An agent accepts no tasks because its disk is full or read-only.";
+    FORWARDING_FAILING = "forwarding_failing", "agents", Some(PROBLEM_ALERT),
+        "An agent has failed for 30 seconds to forward logs or metrics.";
+    FORWARDING_DROPPING = "forwarding_dropping", "agents", Some(PROBLEM_ALERT),
+        "An agent has dropped logs or metrics in the last 15 minutes.";
     AGENT_CORDONED = "agent_cordoned", "agents", None,
         "An agent is cordoned, draining, drained or shutting down.";
     SITE_DARK = "site_dark", "site", Some("ShoalSiteDark"),
         "Fewer than half of a site's agents are connected.";
+    SITE_INSTANCE_UNREACHABLE = "site_instance_unreachable", "site", Some(PROBLEM_ALERT),
+        "An agent of a site cannot connect to a healthy instance behind a port that it publishes.";
+    SITE_JOB_UNPREPARED = "site_job_unprepared", "site", Some(PROBLEM_ALERT),
+        "An agent cannot download the image or the files of a site job.";
     STANDBYS_MISSING = "standbys_missing", "site", Some("ShoalSiteStandbysMissing"),
         "A service's standbys are serving or missing.";
+    LEASE_WAITING = "lease_waiting", "service", Some("ShoalProblem"),
+        "An instance of an exclusive service cannot get the lease of its site.";
+    LOCAL_OVERRIDE = "local_override", "service", Some("ShoalProblem"),
+        "An operator has suspended or rolled back a service inside its site.";
     SERVICE_DOWN = "service_down", "service", Some("ShoalServiceDown"),
         "A service has no healthy instance.";
     SERVICE_DEGRADED = "service_degraded", "service", Some("ShoalServiceDegraded"),
@@ -75,6 +87,10 @@ conditions! {
         "After a restore, tasks of a service run that no service manages.";
     IMAGE_UNAVAILABLE = "image_unavailable", "image", Some(PROBLEM_ALERT),
         "No connected agent stores a loaded image.";
+    UPGRADE_HALTED = "upgrade_halted", "upgrade", Some(PROBLEM_ALERT),
+        "A new binary failed on a node, which runs its previous one.";
+    UPGRADE_STALLED = "upgrade_stalled", "upgrade", Some(PROBLEM_ALERT),
+        "A node refuses a new binary, or has not reported since it was told to restart.";
     INGRESS_CERTIFICATE_FAILING = "ingress_certificate_failing", "certificate", Some(PROBLEM_ALERT),
         "The certificate of a host name cannot be issued, renewed or read from its secret.";
     INGRESS_CERTIFICATE_EXPIRING = "ingress_certificate_expiring", "certificate", Some(PROBLEM_ALERT),
@@ -91,6 +107,8 @@ conditions! {
         "The agent of a volume with snapshots is gone, and its service waits for `shoal volumes restore`.";
     PORT_TAKEN = "port_taken", "port", Some(PROBLEM_ALERT),
         "An agent cannot listen on a published port.";
+    FLOATING_ADDRESS_FAILED = "floating_address_failed", "port", Some(PROBLEM_ALERT),
+        "An agent cannot hold its floating address.";
     ROLLOUT_WAITING = "rollout_waiting", "rollout", Some("ShoalDeploymentStuck"),
         "A deployment is paused, or waits for its canaries to be promoted.";
     ROLLOUT_FAILED = "rollout_failed", "rollout", Some(PROBLEM_ALERT),

@@ -146,6 +146,16 @@ catalogue! {
         "Scheduled backups of this master, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
         "Unix time of this master's latest successful scheduled backup.";
+    FORWARD_SENT = Kind::Counter, "shoal_forward_sent_total", ["destination"],
+        "Log lines or samples that a receiver accepted from this agent, by destination: otlp, syslog or metrics.";
+    FORWARD_DROPPED = Kind::Counter, "shoal_forward_dropped_total", ["destination", "reason"],
+        "Log lines or samples that were not forwarded, by reason: buffer_full, disk (full or damaged) or rejected (by the receiver).";
+    FORWARD_FAILURES = Kind::Counter, "shoal_forward_failures_total", ["destination"],
+        "Failed attempts to forward a batch, after which the agent tried again.";
+    FORWARD_BUFFER = Kind::Gauge, "shoal_forward_buffer_bytes", ["destination"],
+        "Compressed logs or metrics that wait to be forwarded.";
+    FORWARD_TRUNCATED = Kind::Counter, "shoal_forward_truncated_bytes_total", [],
+        "Task output that `task_log_size` removed before it reached the forwarding buffers.";
     INGRESS_REQUESTS = Kind::Counter, "shoal_ingress_requests_total", ["code"],
         "Responses of this node's ingress, by class of status code: 1xx to 5xx.";
     INGRESS_ERRORS = Kind::Counter, "shoal_ingress_errors_total", ["reason"],
@@ -156,6 +166,8 @@ catalogue! {
         "Open client connections to this node's ingress.";
     IMAGE_DELIVERIES = Kind::Counter, "shoal_image_deliveries_total", ["result"],
         "Deliveries of loaded images to agents that this master directed, by result (ok or failed).";
+    UPGRADE_TURNS = Kind::Counter, "shoal_upgrade_turns_total", [],
+        "Restarts of nodes with a new binary that this master ordered.";
     INGRESS_CERTIFICATES = Kind::Gauge, "shoal_ingress_certificates", ["state"],
         "Host names with TLS on the ingress, by the state of their certificate: valid, pending, failing or expiring. Only the leader counts them.";
     INGRESS_ISSUANCES = Kind::Counter, "shoal_ingress_issuances_total", ["issuer", "result"],
@@ -368,6 +380,10 @@ catalogue! {
         "Image pulls of this agent that failed or were interrupted.";
     AGENT_REGISTRY_RETRIES = Kind::Counter, "shoal_agent_registry_retries_total", [],
         "Registry requests that this agent repeated after a transient error or a rate limit.";
+    AGENT_DOWNLOAD_BYTES = Kind::Counter, "shoal_agent_download_bytes_total", ["source"],
+        "Bytes of layers and files that this agent received, by source: uplink or site.";
+    AGENT_DOWNLOAD_FAULTS = Kind::Counter, "shoal_agent_download_faults_total", ["cause"],
+        "Faults in this agent's downloads, by cause: digest (damaged content was discarded) or neighbour (an agent of the site did not answer).";
     AGENT_CLOCK_UNTRUSTED = Kind::Gauge, "shoal_agent_clock_untrusted", [],
         "Whether this agent's clock is behind its last recorded time or far from the clocks of other members: 1 or 0.";
     TASK_CPU = Kind::Scraped, "shoal_task_cpu_seconds_total", ["framework", "task"],
@@ -442,12 +458,22 @@ catalogue! {
         "1 if fewer than half of the site's agents are connected to a master.";
     SITE_STANDBYS_MISSING = Kind::Scraped, "shoal_site_standbys_missing", ["site"],
         "Standbys that the site's services declare, and that are not ready for a takeover.";
+    SITE_OVERRIDES = Kind::Scraped, "shoal_site_overrides", ["site"],
+        "Services that an operator has suspended or rolled back inside the site.";
     SITE_MEMBERS = Kind::Gauge, "shoal_site_members", ["state"],
         "Members of this agent's site, by state: up or down.";
     SITE_STANDBYS = Kind::Gauge, "shoal_site_standbys", ["state"],
         "Standbys on this agent, by state: preparing, idle or serving.";
+    SITE_LEASES_EXPIRED = Kind::Counter, "shoal_site_leases_expired_total", [],
+        "Processes of exclusive services that were stopped on this agent because their lease expired.";
+    SITE_FAULTS = Kind::Gauge, "shoal_site_faults", ["kind"],
+        "Faults of site work on this agent, by kind: a port that reaches no instance, a job that lacks its downloads, or a task that keeps failing.";
     SITE_TAKEOVERS = Kind::Counter, "shoal_site_takeovers_total", [],
         "Standbys that this agent started.";
+    FLOATING_HELD = Kind::Gauge, "shoal_floating_address_held", [],
+        "1 while this agent holds its floating address.";
+    FLOATING_ACQUISITIONS = Kind::Counter, "shoal_floating_address_acquisitions_total", [],
+        "Times that this agent took its floating address.";
     LANE_SLOTS = Kind::Gauge, "shoal_lane_slots", ["lane", "state"],
         "Slots of a lane on this agent, by state: free or busy.";
     LANE_QUEUED = Kind::Gauge, "shoal_lane_queued_reservations", ["lane"],

@@ -22,6 +22,7 @@ pub fn board() -> Board {
             secrets(),
             trash(),
             volume_copies(),
+            forwarding(),
             machine(),
         ],
     }
@@ -121,6 +122,8 @@ fn tasks() -> Row {
                 of_agents(&rate(&catalogue::AGENT_FIREWALL_REPAIRS, &[])),
             ),
             image_pulls(),
+            downloads(),
+            download_faults(),
             pre_stop_hooks(),
             lines(
                 "Stray processes",
@@ -147,6 +150,18 @@ fn image_pulls() -> Panel {
         "registry retries on {{instance}}",
         of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
     )
+}
+
+fn downloads() -> Panel {
+    let bytes = rate(&catalogue::AGENT_DOWNLOAD_BYTES, &[]);
+    let query = format!("sum by (source) ({bytes})");
+    lines("Downloads", Unit::BytesPerSecond, "{{source}}", query)
+}
+
+fn download_faults() -> Panel {
+    let faults = rate(&catalogue::AGENT_DOWNLOAD_FAULTS, &[]);
+    let query = format!("sum by (cause) ({faults})");
+    lines("Download faults", Unit::PerSecond, "{{cause}}", query)
 }
 
 fn pre_stop_hooks() -> Panel {
@@ -338,6 +353,12 @@ fn volume_copies() -> Row {
                 ),
             ),
             lines(
+                "Restarts with a new binary",
+                Unit::PerSecond,
+                "ordered",
+                format!("sum({})", rate(&catalogue::UPGRADE_TURNS, &[])),
+            ),
+            lines(
                 "Copies of volumes",
                 Unit::PerSecond,
                 "{{kind}}: {{result}}",
@@ -348,6 +369,39 @@ fn volume_copies() -> Row {
                 Unit::Seconds,
                 "{{instance}}",
                 frozen,
+            ),
+        ],
+    )
+}
+
+fn forwarding() -> Row {
+    let total = |metric, by| format!("sum by ({by}) ({})", rate(metric, &[]));
+    let sent = total(&catalogue::FORWARD_SENT, "destination");
+    let dropped = total(&catalogue::FORWARD_DROPPED, "destination, reason");
+    let fullest = format!(
+        "max by (destination) ({})",
+        shown(&catalogue::FORWARD_BUFFER, &[])
+    );
+    row(
+        "Forwarded logs and metrics",
+        vec![
+            lines(
+                "Lines and samples sent",
+                Unit::PerSecond,
+                "{{destination}}",
+                sent,
+            ),
+            lines(
+                "Lines and samples dropped",
+                Unit::PerSecond,
+                "{{destination}} {{reason}}",
+                dropped,
+            ),
+            lines(
+                "Fullest forwarding buffer",
+                Unit::Bytes,
+                "{{destination}}",
+                fullest,
             ),
         ],
     )

@@ -14,6 +14,7 @@ pub mod bind;
 pub mod check;
 pub mod docker;
 pub mod event_handlers;
+mod forwarding;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod given_tags;
@@ -30,6 +31,7 @@ pub mod limits;
 pub mod network;
 pub mod node;
 pub mod problem;
+pub mod proxy;
 mod raft_profile;
 pub mod reference;
 pub mod resource_names;
@@ -37,6 +39,7 @@ pub mod settings;
 mod site;
 pub mod site_name;
 pub mod storage;
+pub mod upgrade_keys;
 pub mod warnings;
 pub mod zone;
 
@@ -106,6 +109,10 @@ pub fn files(loaded: &Loaded) -> Vec<Problem> {
         ("rate_limits", limits.transpose().map(drop)),
         ("credentials", read_credentials(settings).map(drop)),
         ("acls", acls.transpose().map(drop)),
+        (
+            forwarding::key(settings),
+            forwarding::read(settings).map(drop),
+        ),
         ("notify", read_channels(settings.notify.clone()).map(drop)),
         ("gossip_key_file", keys.transpose().map(drop)),
     ];

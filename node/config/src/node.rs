@@ -69,6 +69,8 @@ pub struct NodeConfig {
     pub site: Option<SiteName>,
     /// Peer addresses of masters, in a remote site.
     pub masters: Vec<HostPort>,
+    /// The proxy through which it dials them.
+    pub uplink_proxy: Option<shoal_peer::Proxy>,
     /// The file that lists the nodes that `shoal dev cut` has cut off.
     pub dev_cut_file: Option<PathBuf>,
     /// Gossip binds here.
@@ -83,6 +85,8 @@ pub struct NodeConfig {
     pub other_http: Vec<SocketAddr>,
     /// Further host names under which browsers may call the node.
     pub http_hosts: Vec<String>,
+    /// The keys that may sign its next binary.
+    pub upgrade_keys: Vec<String>,
     /// The size of each of the two audit logs.
     pub audit_log_bytes: u64,
     /// An address of the API without TLS.
@@ -97,6 +101,8 @@ pub struct NodeConfig {
     pub agent_http: Listen,
     /// A second address for published ports.
     pub publish_extra_address: Option<std::net::IpAddr>,
+    /// The address that one of the agents with the same value holds.
+    pub floating_address: Option<std::net::Ipv4Addr>,
     /// Where DNS is answered, if it is.
     pub dns: Option<SocketAddr>,
     /// The domain that it is answered for.
@@ -141,6 +147,8 @@ pub struct NodeConfig {
     pub isolation: Holding,
     /// How the agent looks after its disk.
     pub storage: Storage,
+    /// Where its agent forwards task logs and metrics to.
+    pub forwarding: Option<shoal_telemetry::settings::Settings>,
     /// Whether the agent tells what tasks have used.
     pub ends: Ends,
     /// How much the agent lends of what its tasks hold and do not use.
@@ -205,6 +213,7 @@ impl NodeConfig {
             domain: self.domain.clone(),
             bootstrap_expect: self.bootstrap_expect,
             tls: self.tls,
+            floating_address: self.floating_address,
         }
     }
 
@@ -266,6 +275,7 @@ impl NodeConfig {
             chaos: Chaos::of(&settings),
             roles: NodeRoles::of(&settings.roles),
             storage: storage(&settings),
+            forwarding: crate::forwarding::read(&settings)?,
             ends: ends(&settings),
             gossip_tuning: tuning(&settings),
             keys: settings.keys(),
@@ -278,6 +288,7 @@ impl NodeConfig {
             site_discovery: settings.site_discovery,
             site: settings.site,
             masters: settings.masters,
+            uplink_proxy: settings.uplink_proxy,
             dev_cut_file: settings.dev_cut_file,
             gossip: settings.gossip,
             gossip_advertise: settings.advertise_gossip.unwrap_or(settings.gossip),
@@ -290,6 +301,7 @@ impl NodeConfig {
             require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             publish_extra_address: settings.publish_extra_address,
+            floating_address: settings.floating_address,
             dns: settings.dns,
             raft_tick: settings.raft_profile.tick(),
             libprocess: settings.libprocess,
@@ -321,6 +333,7 @@ impl NodeConfig {
             rejoin_after_leave: settings.rejoin_after_leave,
             insecure: settings.insecure,
             http_hosts: settings.http_hosts.0.clone(),
+            upgrade_keys: settings.upgrade_keys.0.clone(),
             audit_log_bytes: settings.audit_log_size.0,
             tls: settings.tls,
         })

@@ -28,6 +28,7 @@ use shoal_host::telemetry::log::{LogFilter, LogFormat};
 use shoal_images::Place;
 use shoal_kv::Scope;
 use shoal_membership::Label;
+use shoal_telemetry::settings::{ExtraLabels, HttpUrl, SyslogUrl};
 
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
@@ -38,15 +39,16 @@ use crate::http_hosts::HttpHosts;
 use crate::images::{PlainRegistries, Providers};
 use crate::key::Bind;
 use crate::key::{
-    AclsSource, CredentialsFile, Encryption, GossipKey, Interfaces, JoinFile, Key, KeyFile,
-    LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds, ServerUrl,
-    Setting, Standard,
+    AclsSource, CredentialsFile, Encryption, FilePath, GossipKey, Interfaces, JoinFile, Key,
+    KeyFile, LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds,
+    ServerUrl, Setting, Standard,
 };
 use crate::kv_values::{NodePath, WriteRate};
 use crate::problem::Problem;
 use crate::raft_profile::RaftProfile;
 use crate::resource_names::ResourceNames;
 use crate::site_name::SiteName;
+use crate::upgrade_keys::UpgradeKeys;
 
 macro_rules! settings {
     ($($field:ident: $type:ty, $default:ident($text:literal), $reload:ident, $help:literal;)*) => {
@@ -109,6 +111,8 @@ settings! {
         "the remote site of this node, which then gossips only within that site, dials masters by address, and runs only work that names the site";
     masters: Vec<HostPort>, Unset("those in the trust bundle, with `tls`"), Restart,
         "the peer addresses of masters, for a node in a remote site; one is enough, and the node learns the others";
+    uplink_proxy: Option<shoal_peer::Proxy>, Unset("none"), Restart,
+        "the HTTP proxy through which a node in a remote site reaches the masters, with `CONNECT`";
     bind: Option<Bind>, Unset("loopback"), Restart,
         "the address to listen on and advertise, for each of `gossip`, `peer`, `http` and `agent_http` that is not set, and for each listener written as `:PORT`";
     gossip: SocketAddr, Value("127.0.0.1:7946"), Restart,
@@ -121,6 +125,8 @@ settings! {
         "the listen address of the agent API, on an agent";
     publish_extra_address: Option<IpAddr>, Unset("only the address of `agent_http`"), Restart,
         "a second address on which an agent accepts connections to published ports, such as a public one";
+    floating_address: Option<std::net::Ipv4Addr>, Unset("that of the agent's site, if any"), Restart,
+        "an unused address of the LAN for published ports and the ingress; one healthy agent among those with the same value holds it";
     dns: Option<SocketAddr>, Unset("DNS is disabled"), Restart,
         "the listen address of the DNS server for services, members and tasks, UDP and TCP; only masters resolve services and tasks";
     dns_domain: Zone, Value("shoal"), Restart,
@@ -233,6 +239,26 @@ settings! {
         "how much of a task's newest standard output is kept, and likewise of its standard error; a task can override it with the environment variables CONTAINER_LOGGER_MAX_STDOUT_SIZE and CONTAINER_LOGGER_MAX_STDERR_SIZE";
     task_log_forward: Option<MachineLog>, Unset("logs are written only to files"), Restart,
         "the system log to which the agent forwards the standard output and error of tasks";
+    forward_otlp: Option<HttpUrl>, Unset("none"), Restart,
+        "the OTLP/HTTP receiver to which the agent forwards task logs; the default path is `/v1/logs`";
+    forward_otlp_headers_file: Option<FilePath>, Unset("none"), Restart,
+        "a file with a `Name: value` header on each line, for `forward_otlp`; read again for each request";
+    forward_syslog: Option<SyslogUrl>, Unset("none"), Restart,
+        "the syslog server to which the agent forwards task logs, in the format of RFC 5424";
+    forward_metrics: Option<HttpUrl>, Unset("none"), Restart,
+        "the Prometheus remote write receiver to which the agent forwards its metrics; the default path is `/api/v1/write`";
+    forward_metrics_headers_file: Option<FilePath>, Unset("none"), Restart,
+        "a file with a `Name: value` header on each line, for `forward_metrics`; read again for each request";
+    forward_metrics_interval: Seconds, Value("30"), Restart,
+        "the time between two samples of the forwarded metrics";
+    forward_labels: ExtraLabels, Unset("none"), Restart,
+        "labels that are added to all forwarded logs and metrics";
+    forward_buffer_size: Size, Value("256MB"), Restart,
+        "the disk space in which each forwarding destination buffers its data, at least 1MB; the oldest data is dropped first";
+    forward_ca_file: Option<FilePath>, Unset("only the machine's CA certificates"), Restart,
+        "a PEM file with additional CA certificates for the forwarding destinations";
+    forward_client_certificate_file: Option<FilePath>, Unset("none"), Restart,
+        "a PEM file with the certificate chain and the key that the agent presents to the forwarding destinations";
     task_usage: bool, Value("false"), Restart,
         "whether a task's final status update reports its CPU, memory and disk usage, in a Shoal-specific field of `container_status`";
     task_core_size: Option<Size>, Unset("the agent's own limit"), Restart,
@@ -319,6 +345,8 @@ settings! {
         "whether a node that left with `shoal leave` rejoins its previous members when it starts";
     http_hosts: HttpHosts, Unset("IP addresses, `localhost` and the node's own names"), Restart,
         "further host names under which browsers may call the HTTP ports; other names are refused to prevent DNS rebinding";
+    upgrade_keys: UpgradeKeys, Unset("`shoal upgrade apply` skips this node"), Restart,
+        "the keys that may sign the binaries of `shoal upgrade apply`";
     audit_log_size: Size, Value("64MB"), Restart,
         "the disk space for changes in the node's audit log; refusals get the same again; at least 64KB is used";
     log_level: LogFilter, Value("info"), Live,

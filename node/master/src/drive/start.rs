@@ -55,6 +55,8 @@ pub struct MasterParts<'a> {
     pub routes: mpsc::Sender<Connection>,
     /// Receives the connections of agents that follow the settings of the ingress.
     pub ingress: mpsc::Sender<Connection>,
+    /// Receives the connections of nodes that follow upgrades.
+    pub upgrades: mpsc::Sender<Connection>,
 }
 
 /// A running master.
@@ -133,7 +135,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         masters,
         parts.security,
         parts.routes,
-        parts.ingress,
+        [parts.ingress, parts.upgrades],
     ));
     tokio::spawn(inbound::links(events, mailbox.clone()));
     tokio::spawn(feed::run(parts.gossip, parts.changes, mailbox.clone()));

@@ -122,7 +122,11 @@ impl Transport {
         // These have heartbeats of their own, or carry nothing urgent.
         if matches!(
             purpose,
-            Purpose::Session | Purpose::Trust | Purpose::Ingress
+            Purpose::Session
+                | Purpose::Trust
+                | Purpose::Ingress
+                | Purpose::Upgrade
+                | Purpose::Routes
         ) {
             rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;
         }

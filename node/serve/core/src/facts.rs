@@ -7,6 +7,10 @@ use shoal_api::FaultDomain;
 pub struct Facts {
     /// The cluster's name; may be empty.
     pub cluster: String,
+    /// The node's data directory.
+    pub data: std::path::PathBuf,
+    /// The keys that may sign its next binary.
+    pub upgrade_keys: Vec<String>,
     /// Where the node stands, if it says so.
     pub domain: Option<FaultDomain>,
     /// The host names under which browsers may call the node, in lower case; see the key `http_hosts`.

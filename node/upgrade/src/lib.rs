@@ -1,0 +1,16 @@
+//! Distributes, verifies and stores the binaries of `shoal upgrade apply`. The decisions are in
+//! `shoal_controllers::upgrades`, and the launcher and the watcher are in the `shoal` binary.
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+pub mod follower;
+pub mod health;
+pub mod limits;
+mod prepare;
+mod protocol;
+pub mod service;
+pub mod store;
+pub mod verify;
+
+pub use protocol::Dialer;

@@ -1,0 +1,30 @@
+//! The limits of this crate. All values are ours.
+
+use std::time::Duration;
+
+/// Bytes in a binary. More: refused.
+pub const UPGRADE_BINARY_BYTES: u64 = 1024 * 1024 * 1024;
+/// Binaries in one upgrade. More: refused. A master keeps as many unused uploads.
+pub const UPGRADE_BINARIES: usize = 4;
+/// Bytes in a signature file or in a node's report. More: refused.
+pub const UPGRADE_MESSAGE_BYTES: usize = 4096;
+/// Characters of an error in a report. More: truncated.
+pub const UPGRADE_ERROR_CHARS: usize = 250;
+/// Bytes in one read of a binary.
+pub const UPGRADE_CHUNK_BYTES: usize = 256 * 1024;
+/// Binaries that a master delivers to agents at once. More: they wait.
+pub const UPGRADE_DELIVERIES: usize = 64;
+/// How long an upload, a copy between masters or an answer to a report may stall. Longer: the connection is closed.
+pub const UPGRADE_STALL: Duration = Duration::from_secs(60);
+/// The first pause before a node dials a master again.
+pub const UPGRADE_RETRY_MIN: Duration = Duration::from_millis(250);
+/// The longest such pause.
+pub const UPGRADE_RETRY_MAX: Duration = Duration::from_secs(15);
+/// How long a node is healthy before it answers a turn, so that its site hears it before the next box restarts.
+pub const UPGRADE_SETTLE: Duration = Duration::from_secs(5);
+/// The interval between checks of a node's health.
+pub const TRIAL_HEARTBEAT: Duration = Duration::from_millis(500);
+/// How long a new binary may be unresponsive. Longer: it is killed. It is below the default lease of an exclusive service.
+pub const TRIAL_SILENCE: Duration = Duration::from_secs(15);
+/// The longest trial that an operator can request. Longer: refused.
+pub const TRIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3600);

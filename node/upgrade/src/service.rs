@@ -1,0 +1,198 @@
+//! A master's side: stores reports, sends orders and binaries, and drives the controller.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::sync::Arc;
+
+use prost::Message as _;
+use shoal_api::NodeId;
+use shoal_controllers::upgrades::fleet::Node;
+use shoal_controllers::upgrades::record::{NodeRecord, Order, Report};
+use shoal_controllers::upgrades::{Effect, LEVEL, Upgrades};
+use shoal_host::clock;
+use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_master::{Answer, Request};
+use shoal_master_shell::controllers::drive;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::records::{read, update};
+use shoal_peer::Connection;
+use shoal_serve_core::blobs::deliver_file;
+use shoal_serve_core::state::Api;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::limits::{
+    UPGRADE_CHUNK_BYTES, UPGRADE_DELIVERIES, UPGRADE_MESSAGE_BYTES, UPGRADE_RETRY_MIN,
+};
+use crate::protocol::{Call, Chunk, expect};
+use crate::store::Store;
+
+struct Service {
+    api: Arc<Api>,
+    master: Mailbox,
+    deliveries: Semaphore,
+}
+
+/// Serves nodes until the master stops.
+pub fn start(
+    api: &Arc<Api>,
+    master: &Mailbox,
+    connections: mpsc::Receiver<Connection>,
+    stop: &Stop,
+) {
+    tokio::spawn(run(
+        Arc::clone(api),
+        master.clone(),
+        connections,
+        stop.clone(),
+    ));
+}
+
+async fn run(
+    api: Arc<Api>,
+    master: Mailbox,
+    mut connections: mpsc::Receiver<Connection>,
+    mut stop: Stop,
+) {
+    let service = Arc::new(Service {
+        api,
+        master,
+        deliveries: Semaphore::new(UPGRADE_DELIVERIES),
+    });
+    let turns = counter(&catalogue::UPGRADE_TURNS, &[]);
+    let control = drive(
+        &service.master,
+        &service.api.board,
+        || Upgrades(Node::all),
+        |effect, _| match effect {
+            Effect::Granted(node) => {
+                turns.increment(1);
+                tracing::info!(node, "upgrading a node");
+            }
+            Effect::Halted(reason) => tracing::error!(reason, "the upgrade has halted"),
+        },
+    );
+    let mut tasks = JoinSet::new();
+    tokio::pin!(control);
+    loop {
+        tokio::select! {
+            Some(connection) = connections.recv() => drop(tasks.spawn(Arc::clone(&service).serve(connection))),
+            Some(result) = tasks.join_next() => tracing::debug!(?result, "an upgrade connection has ended"),
+            () = &mut control => return,
+            () = stop.wanted() => return,
+        }
+    }
+}
+
+impl Service {
+    async fn serve(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
+        let call: Call = expect(&mut connection).await?;
+        let Some(digest) = call.fetch else {
+            return self.send_orders(connection, call.report).await;
+        };
+        let error = self
+            .send_binary(&mut connection, &digest)
+            .await
+            .err()
+            .map(|it| it.to_string());
+        connection
+            .send(&Chunk {
+                error,
+                ..Chunk::default()
+            })
+            .await
+    }
+
+    async fn send_orders(
+        &self,
+        mut connection: Connection,
+        mut report: Option<Report>,
+    ) -> io::Result<()> {
+        let (node, board) = (connection.peer.node, &self.api.board);
+        let (mut records, mut has_leader) = (board.watch_records(), board.watch_has_leader());
+        loop {
+            let order = self.exchange(node, report.take()).await?;
+            connection.send(&order).await?;
+            loop {
+                tokio::select! {
+                    call = connection.receive::<Call>() => {
+                        report = call.map_err(io::Error::other)?.report;
+                        break;
+                    }
+                    // The read fails if this master stays cut off, and the node then tries another.
+                    Ok(()) = has_leader.changed() => break,
+                    Ok(()) = records.changed() => {}
+                }
+                // Every node's report wakes every connection, so changes are coalesced.
+                tokio::time::sleep(UPGRADE_RETRY_MIN).await;
+                let answer = self.master.ask(Request::ReadStale).await;
+                if !matches!(answer, Answer::State(it) if Order::of(&it.state, node, clock::calendar()) == order)
+                {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Stores a report, and returns the node's current order.
+    async fn exchange(&self, node: NodeId, report: Option<Report>) -> io::Result<Order> {
+        let mut state = read(&self.master).await.map_err(io::Error::other)?;
+        if let Some(report) = report {
+            let is_known =
+                state.offers.agent_of(node).is_some() || state.charter.master_on(node).is_some();
+            if !is_known || state.level() < LEVEL || report.encoded_len() > UPGRADE_MESSAGE_BYTES {
+                return Err(io::Error::other("the report cannot be stored"));
+            }
+            let stored = update(&self.master, |records, writes| {
+                NodeRecord::store(records, writes, node, &report);
+                io::Result::Ok(())
+            });
+            stored.await.map_err(io::Error::other)??;
+            state = read(&self.master).await.map_err(io::Error::other)?;
+        }
+        Ok(Order::of(&state, node, clock::calendar()))
+    }
+
+    async fn send_binary(&self, connection: &mut Connection, digest: &str) -> io::Result<()> {
+        let path = Store::of(&self.api.facts.data).binary(digest);
+        let file = File::open(&path)
+            .map_err(|_| io::Error::other("the master does not have the binary yet"))?;
+        if connection.peer.roles.master {
+            return stream(connection, Arc::new(file)).await;
+        }
+        let agent = read(&self.master)
+            .await
+            .map_err(io::Error::other)?
+            .offers
+            .agent_of(connection.peer.node);
+        let agent = agent.ok_or_else(|| io::Error::other("the agent is not registered"))?;
+        let delivery = async {
+            let _slot = self.deliveries.acquire().await;
+            deliver_file(&self.api.tunnels, &self.master, agent, digest, &path).await
+        };
+        tokio::select! {
+            result = delivery => result.map_err(io::Error::other),
+            _ = connection.reader.next() => Err(io::ErrorKind::ConnectionAborted.into()),
+        }
+    }
+}
+
+async fn stream(connection: &mut Connection, file: Arc<File>) -> io::Result<()> {
+    loop {
+        let (mut part, mut data) = (
+            Arc::clone(&file).take(UPGRADE_CHUNK_BYTES as u64),
+            Vec::new(),
+        );
+        let data = spawn_blocking(move || part.read_to_end(&mut data).map(|_| data)).await??;
+        if data.is_empty() {
+            return Ok(());
+        }
+        connection
+            .send(&Chunk {
+                data: data.into(),
+                error: None,
+            })
+            .await?;
+    }
+}
