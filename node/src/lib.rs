@@ -15,8 +15,10 @@ pub mod dispatch;
 pub mod doctor;
 mod duplicate;
 pub mod facts;
+mod forwarding;
 pub mod limits;
 mod listeners;
+mod local_control;
 pub mod node;
 #[cfg(test)]
 mod openapi;
@@ -26,4 +28,5 @@ mod security;
 mod shutdown;
 mod standing;
 mod systemd;
+mod upgrade;
 mod uplink;

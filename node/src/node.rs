@@ -16,6 +16,7 @@ use shoal_auth::rate_limits::Limiter;
 use shoal_config::node::NodeConfig;
 use shoal_disk::DataDirectory;
 use shoal_disk::Minted;
+use shoal_floating::{Departure, Floating};
 use shoal_gossip_shell::gossip::memory::{self, Memory};
 use shoal_gossip_shell::gossip::{self, Given, Gossip};
 use shoal_gossip_shell::handlers::{self, Handlers};
@@ -74,8 +75,10 @@ pub async fn run(
     let for_guards = lifeline.as_ref().and_then(|it| it.try_clone().ok());
     let for_guards = for_guards.map(Arc::new);
     crate::chaos::start(&node.api, &node.config, for_guards.as_ref());
+    crate::upgrade::start(&node.api, &node.me, &node.masters);
     let outcome = node.live(lifeline, stop).await;
     if node.leaving.is_wanted() || outcome.as_ref().is_err_and(|it| it.exit == Exit::Gone) {
+        node.floating.stop(Departure::Final).await;
         shoal_dataplane::dismiss(&node.data.agent());
     }
     node.close().await;
@@ -195,6 +198,7 @@ struct Node {
     /// Keeps the trust store current, if the node uses TLS.
     local: Option<Local>,
     masters: uplink::Masters,
+    floating: Floating,
     changes: Option<mpsc::Receiver<gossip::Change>>,
     peer: Option<TcpListener>,
     zookeeper: Option<shoal_serve_kv::zookeeper::Port>,
@@ -263,6 +267,7 @@ impl Node {
         let node = Node {
             local: security::start_sync(&config, &me, &masters.addresses, &keys, &dice),
             masters,
+            floating: Floating::new(config.floating_address, config.agent_http.bind.ip()),
             config,
             isolation,
             data,
@@ -297,6 +302,7 @@ impl Node {
         self.remember();
         if self.config.roles.agent {
             self.start_agent(lifeline)?;
+            crate::local_control::start(&self.config, &self.api, &self.me, &self.masters, &stop);
         }
         let is_needed = self.config.roles.master || self.config.roles.agent;
         let was_member = !self.memory.addresses().is_empty();
@@ -389,6 +395,7 @@ impl Node {
         let _known = self.me.cluster.set(cluster);
         let (security, for_security) = mpsc::channel(limits::PEER_HANDSHAKES);
         let (ingress, for_ingress) = mpsc::channel(shoal_proxy::limits::ROUTES_ARRIVALS);
+        let (upgrades, for_upgrades) = mpsc::channel(limits::PEER_HANDSHAKES);
         let parts = MasterParts {
             settings: self.config.master_settings(),
             me: &self.me,
@@ -403,6 +410,7 @@ impl Node {
             security,
             routes: routes::start(&self.api, &stop),
             ingress,
+            upgrades,
         };
         let running = drive::start(parts)?;
         let backup_error = self.start_backups(cluster, &running.mailbox, &stop);
@@ -410,6 +418,7 @@ impl Node {
             unreachable!("a node has one master");
         }
         self.start_leader_tasks(&running.mailbox, &stop);
+        shoal_upgrade::service::start(&self.api, &running.mailbox, for_upgrades, &stop);
         shoal_serve_native::ingress::start(&self.api, &running.mailbox, for_ingress, &stop);
         shoal_serve_kv::zookeeper::start(self.zookeeper.take(), &self.api, &running.mailbox, &stop)
             .map_err(|error| refused(&error))?;
@@ -539,7 +548,7 @@ impl Node {
         let (networks, channels) = shoal_proxy::networks::Client::open(&self.data.agent());
         let attributes = self.config.agent_attributes();
         let known = self.config.credentials.as_ref();
-        let config = ExecutorConfig {
+        let mut config = ExecutorConfig {
             data: self.data.agent(),
             info: AgentInfo {
                 node: self.me.node,
@@ -547,7 +556,7 @@ impl Node {
                 http: self.config.agent_http.advertise.clone(),
                 resources: self.config.resources.clone(),
                 attributes,
-                version: Arc::from(env!("CARGO_PKG_VERSION")),
+                version: Arc::from(shoal_host::trial::version()),
             },
             lends: self.config.oversubscribe,
             generation: self.me.generation,
@@ -562,22 +571,33 @@ impl Node {
             asks_executors: known.is_some_and(|known| known.asks_for(Realm::Executors)),
             ends: self.config.ends,
             storage: self.config.storage.clone(),
+            output_observer: None,
         };
+        crate::forwarding::start(
+            &self.config,
+            &mut config,
+            &self.api,
+            &self.masters,
+            &stopped,
+        )?;
         let (site_routes, is_listed) = publish::start(
             &self.config,
             &config,
             &self.gossip,
             &self.masters.addresses,
             &dataplane,
+            &self.floating,
             &stopped,
         );
         let agent = Executor::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
+        shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
         agent.compare_clocks(self.gossip.times());
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);
         let sources = publish::sources(&self.me, &agent.window, &self.masters, is_listed);
         publish::route(&agent, channels, &dataplane, &stopped);
+        publish::float(&self.floating, &sources, &agent, &self.gossip, &self.api);
         tokio::spawn(networks.run(sources, stopped));
         shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {
@@ -599,6 +619,7 @@ impl Node {
 
     /// Leaves the gossip, then closes the listeners.
     async fn close(self) {
+        self.floating.stop(Departure::Restart).await;
         if let Some((stopper, remembering)) = self.remembering {
             stopper.stop();
             let kept = tokio::time::timeout(limits::NODE_END, remembering).await;
@@ -652,6 +673,7 @@ fn introduce_metrics(config: &NodeConfig) {
         data: config.data.clone(),
     });
     security::register_metrics();
+    shoal_telemetry::register_metrics();
     shoal_dataplane::components::register_metrics();
     shoal_edge_shell::lane::placers::register_metrics();
 }

@@ -99,7 +99,7 @@ pub async fn changed(flags: &NodeFlags, used: Option<(Bind, IpAddr)>) {
 }
 
 /// Checks the configuration, which a restart reads again. An invalid one would stop the node permanently.
-async fn check_start(flags: NodeFlags) -> Result<(), Failure> {
+pub async fn check_start(flags: NodeFlags) -> Result<(), Failure> {
     let check = move || NodeConfig::of(shoal_config::load(&flags)?.settings).map(drop);
     spawn_blocking(check)
         .await

@@ -1,6 +1,7 @@
 //! Restarts a node in the same process, so that it needs no supervisor and keeps its standard streams.
 
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{self, Command};
 use std::{env, fs};
 
@@ -12,22 +13,28 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Holds the id of a process that has restarted. A child that inherits it has another id.
 const MARKER: &str = "_SHOAL_RESTARTED";
 
-/// Whether this process ran as the node before, at another address.
+/// Whether this process ran as the node before, at another address or with another binary.
 pub fn is_restarted() -> bool {
     env::var(MARKER).is_ok_and(|pid| pid == process::id().to_string())
 }
 
+/// A command that runs a program with the arguments of this process.
+pub fn command(program: &Path) -> Command {
+    let (mut command, mut arguments) = (Command::new(program), env::args_os());
+    command
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments);
+    command
+}
+
 /// Executes the running build again, even if an upgrade has replaced its file. Returns only on failure.
-pub fn exec() -> Failure {
+pub fn exec(variables: &[(&str, &str)]) -> Failure {
     descriptors::restore(process::id());
-    let mut arguments = env::args_os();
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0(arguments.next().unwrap_or_default());
-    let error = command
-        .args(arguments)
+    let error = command(Path::new("/proc/self/exe"))
+        .envs(variables.iter().copied())
         .env(MARKER, process::id().to_string())
         .exec();
-    let error = format!("cannot restart at the new address: {error}");
+    let error = format!("cannot restart the node: {error}");
     Failure::new(Exit::Failed, error, "start the node again")
 }
 

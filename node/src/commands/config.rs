@@ -42,8 +42,11 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
         Some(file) => file.to_owned(),
         None => standard_file()?,
     };
+    // The unit runs this before the node, and the file may have keys of the upgraded binary.
+    let layers = layers::Layers::of_file(&file);
+    crate::upgrade::launch(&layers)?;
     let mut warnings = Vec::new();
-    let problems = match shoal_config::provisional(layers::Layers::of_file(&file)) {
+    let problems = match shoal_config::provisional(layers) {
         Ok(loaded) => {
             warnings.extend(warnings::advertised_loopback(&loaded));
             warnings.extend(warnings::join_file(&loaded));

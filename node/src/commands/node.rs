@@ -16,8 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use crate::address::{self, restart};
-use crate::node;
 use crate::reload::Reloader;
+use crate::{node, upgrade};
 
 /// Runs the node.
 ///
@@ -25,9 +25,13 @@ use crate::reload::Reloader;
 /// What keeps it from running.
 pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     let given = Layers::gather(flags, |name| std::env::var_os(name));
+    upgrade::launch(&given)?;
     let loaded = shoal_config::provisional(given.clone())?;
     let format = loaded.settings.log_format;
     let log = log::start(&loaded.settings.log_level, format);
+    if let Some(outcome) = upgrade::watch(&loaded.settings.data) {
+        return outcome;
+    }
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for (name, near) in layers::misspelt(variables) {
         tracing::warn!(
@@ -58,6 +62,7 @@ pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
 enum End {
     Stopped,
     Moved,
+    Upgrading,
 }
 
 fn live(flags: &NodeFlags, given: Layers, log: Log) -> Result<ExitCode, Failure> {
@@ -67,7 +72,8 @@ fn live(flags: &NodeFlags, given: Layers, log: Log) -> Result<ExitCode, Failure>
     runtime.shutdown_background();
     match end? {
         End::Stopped => Ok(ExitCode::SUCCESS),
-        End::Moved => Err(restart::exec()),
+        End::Moved => Err(restart::exec(&[])),
+        End::Upgrading => Err(upgrade::become_watcher()),
     }
 }
 
@@ -123,6 +129,7 @@ async fn serve(
             _ = terminate.recv() => End::Stopped,
             result = &mut life => return result.map(|()| end.unwrap_or(End::Stopped)),
             () = &mut moved, if end.is_none() => End::Moved,
+            () = upgrade::due(flags), if end.is_none() => End::Upgrading,
         });
         stop.stop();
     }

@@ -210,7 +210,7 @@ impl Control {
             true => Mirror::default(),
             false => Mirror::after(report.samples.clone()),
         };
-        if !self.has_spawned && report.binary != own_binary() {
+        if !self.has_spawned && report.binary != own_binary() && !shoal_host::trial::is_active() {
             tracing::info!(
                 pid = report.pid,
                 "replacing the data plane process of another binary"
@@ -266,7 +266,7 @@ impl Control {
             .open(self.directory.log())?;
         let lifeline = self.settings.lifeline.as_ref();
         let input = lifeline.map(OwnedFd::try_clone).transpose()?;
-        let child = Command::new(program::path())
+        let child = Command::new(program::previous().unwrap_or_else(program::path))
             .arg0(program::NAME)
             .arg(process::COMMAND)
             .arg(std::path::absolute(&self.settings.directory)?)

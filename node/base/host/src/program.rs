@@ -16,16 +16,26 @@ const OWN: &str = "/proc/self/exe";
 /// good for children of this process, also once another version has taken the program's place on disk.
 pub fn path() -> PathBuf {
     static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();
-    let held = HELD.get_or_init(|| {
+    protect(&HELD, Path::new(OWN))
+}
+
+/// During a [trial](crate::trial), the same for the previous binary. Processes that outlive the node must run that one.
+pub fn previous() -> Option<PathBuf> {
+    static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();
+    crate::trial::watcher().map(|pid| protect(&HELD, Path::new(&format!("/proc/{pid}/exe"))))
+}
+
+fn protect(held: &OnceLock<Option<OwnedFd>>, program: &Path) -> PathBuf {
+    let held = held.get_or_init(|| {
         // Tasks of anybody else can do no more than their agent; and what rights the file gives, it gives on its own
         // mount only.
         let is_root = rustix::process::getuid().is_root();
-        let file = is_root.then(|| shoal_keeper::read_only(Path::new(OWN)));
+        let file = is_root.then(|| shoal_keeper::read_only(program));
         file?.inspect_err(complain).ok()
     });
     match held {
         Some(file) => format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
-        None => OWN.into(),
+        None => program.into(),
     }
 }
 

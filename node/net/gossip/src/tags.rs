@@ -1,5 +1,6 @@
 //! What a node tells about itself in the gossip, written and read in one place.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use shoal_api::agent::HostPort;
@@ -21,6 +22,7 @@ const BOOTSTRAP: &str = "bootstrap_expect";
 const VERSION: &str = "version";
 const STARTED: &str = "started";
 const DOMAIN: &str = "fault_domain";
+const FLOATING: &str = "shoal_floating";
 const TLS: &str = "shoal_tls";
 /// The tag with the names of an agent's lanes, separated by commas.
 pub(crate) const LANES: &str = "shoal_lanes";
@@ -47,6 +49,7 @@ pub const OWN: &[&str] = &[
     BACKUP_FAILED,
     TLS,
     LANES,
+    FLOATING,
 ];
 
 /// The part of a node's configuration that it publishes in its tags.
@@ -66,6 +69,8 @@ pub struct Advertised {
     pub bootstrap_expect: Option<u8>,
     /// Whether the node uses a certificate.
     pub tls: bool,
+    /// The floating address in its configuration.
+    pub floating_address: Option<Ipv4Addr>,
 }
 
 /// What this node, which started then, tells about itself, beside the tags that it was given.
@@ -81,10 +86,13 @@ pub fn of(
     let mut tags = Tags::new();
     let mut put = |key: &str, value: String| tags.insert(Arc::from(key), Arc::from(value));
     put(ROLES, config.roles.to_string());
-    put(VERSION, env!("CARGO_PKG_VERSION").to_owned());
+    put(VERSION, shoal_host::trial::version().to_owned());
     put(HTTP, config.http.to_string());
     if config.roles.agent {
         put(AGENT_HTTP, config.agent_http.to_string());
+    }
+    if let Some(address) = config.floating_address.filter(|_| config.roles.agent) {
+        put(FLOATING, address.to_string());
     }
     if config.tls {
         put(TLS, "true".to_owned());
@@ -114,6 +122,11 @@ fn text<'a>(member: &'a Member, key: &str) -> Option<&'a str> {
 /// Whether a member says that it uses a certificate.
 pub fn uses_tls(member: &Member) -> bool {
     text(member, TLS).is_some()
+}
+
+/// The floating address in an agent's configuration.
+pub fn floating_address(member: &Member) -> Option<Ipv4Addr> {
+    text(member, FLOATING)?.parse().ok()
 }
 
 /// What a member says to be.

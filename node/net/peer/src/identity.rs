@@ -53,7 +53,7 @@ impl Identity {
         Handshake {
             magic: MAGIC,
             protocol_min: self.level.oldest_protocol(purpose).0,
-            protocol_max: PROTOCOL_MAX,
+            protocol_max: newest_protocol(),
             cluster: cluster.map_or_else(Bytes::new, |id| bytes_of(id.0)),
             node: bytes_of(self.node.0),
             generation: self.generation.0,
@@ -65,6 +65,11 @@ impl Identity {
             is_remote: self.uplink.is_some(),
         }
     }
+}
+
+/// An unconfirmed binary speaks the protocol of the previous one, so it receives nothing newer to store.
+fn newest_protocol() -> u32 {
+    shoal_host::trial::level().protocol().0
 }
 
 fn bytes_of(bits: u128) -> Bytes {
@@ -234,7 +239,7 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
     let oldest = purpose
         .map_or(Protocol::FIRST, |purpose| me.level.oldest_protocol(purpose))
         .0;
-    if max < oldest || min > PROTOCOL_MAX {
+    if max < oldest || min > newest_protocol() {
         return Err(HandshakeError::Protocol { min, max, oldest });
     }
     let node = NodeId(bits_of(&handshake.node).ok_or(HandshakeError::Malformed)?);
@@ -259,7 +264,7 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
         is_verified: false,
         is_remote: handshake.is_remote,
         cluster,
-        protocol: Protocol(max.min(PROTOCOL_MAX)),
+        protocol: Protocol(max.min(newest_protocol())),
     })
 }
 

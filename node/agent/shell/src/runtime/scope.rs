@@ -75,7 +75,8 @@ impl Scope {
     /// The scope of this process. The first call creates it, and blocks.
     pub(super) fn own() -> Option<&'static Scope> {
         static OWN: LazyLock<Option<Scope>> = LazyLock::new(|| {
-            let mut scope = Scope::of(std::process::id())?;
+            let mut scope =
+                Scope::of(shoal_host::trial::watcher().unwrap_or_else(std::process::id))?;
             let placeholder = scope.occupy().inspect_err(|error| {
                 tracing::warn!(scope = scope.name, %error, "cannot create a systemd scope; tasks run outside one until the node restarts");
             });
