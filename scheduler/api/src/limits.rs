@@ -57,3 +57,5 @@ pub const RANGES_PER_RESOURCE: usize = 65_536;
 
 const _: () = assert!(WORDS_BYTES < SESSION_MESSAGE_BYTES);
 const _: () = assert!(FILE_PIECE_BYTES < SESSION_MESSAGE_BYTES);
+/// Bytes in the name of the operator of a local override; a longer name is cut. Ours.
+pub const OVERRIDE_AUTHOR_BYTES: usize = 128;

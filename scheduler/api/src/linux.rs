@@ -94,6 +94,7 @@ impl Demand {
             | Demand::Constraints(_)
             | Demand::NamedVolumes(_)
             | Demand::PrivateNetworks(_)
+            | Demand::Fallback(_)
             | Demand::Supervision(_) => FormatLevel(3),
             Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)

@@ -86,6 +86,24 @@ pub enum Plant {
     ForgetJobMarks,
     /// Snapshots store the dark services in the section of the trash labels.
     ShareSection,
+    /// A run that an operator starts at an agent takes the next scheduled time.
+    ManualRunTakesTime,
+    /// After a pause, an agent renews a floating address that has expired.
+    RenewExpiredAddress,
+    /// A restarted agent forgets to which task it promised a lease.
+    ForgetPromises,
+    /// The holder of a lease relies on it for as long as the voters keep their promises.
+    IgnoreClockDrift,
+    /// An agent neither stores nor promptly reports the local overrides of its site.
+    ForgetOverrides,
+    /// The takeover rule counts a process that keeps failing.
+    CountFailingProcesses,
+    /// A standby that keeps failing returns to idle, and so takes over again.
+    StopFailingStandbys,
+    /// Masters do not record on which agents instances fail.
+    ForgetFailingAgents,
+    /// The last agents of a site start nothing, although they reach masters.
+    LastBoxStaysIdle,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

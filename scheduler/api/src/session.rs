@@ -86,6 +86,8 @@ pub enum AgentMessage {
     Words(Words),
     /// Confirms [`MasterMessage::TrashVolume`]: the move is on disk.
     VolumeTrashed(VolumeKey),
+    /// An encoded [`crate::overrides::Override`]. Repeated until a site plan contains it.
+    Override(Bytes),
 }
 
 impl AgentMessage {
@@ -93,7 +95,7 @@ impl AgentMessage {
     pub fn protocol(&self) -> Protocol {
         match self {
             AgentMessage::Update(update) if update.source.pid().is_some() => Protocol(2),
-            AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
+            AgentMessage::Override(_) | AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
             AgentMessage::Hello(_)
             | AgentMessage::Update(_)
             | AgentMessage::Pong

@@ -151,6 +151,8 @@ pub enum Demand {
     NamedVolumes(Vec<crate::named::NamedMount>),
     /// Join these private networks in place of the bridge.
     PrivateNetworks(Arc<crate::private_network::PrivateNetworks>),
+    /// An encoded [`crate::overrides::Fallback`]. Requires format level 3.
+    Fallback(Bytes),
 }
 
 /// A folder in the sandbox of an executor, which its tasks have in common.

@@ -69,6 +69,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::SetDark(_)
         | ServicesCommand::Transfer(_)
         | ServicesCommand::RemoveVolume(_)
+        | ServicesCommand::Override(_)
         | ServicesCommand::Prefetched(_)
         | ServicesCommand::ChangeIndexes { .. }
         | ServicesCommand::VolumeTrashed { .. }

@@ -492,7 +492,11 @@ impl Master {
             let rows = &self.state.offers;
             let offers = rows.offers_of(&framework).map(|row| &row.offer);
             let fleet = self.state.fleet();
-            let now = Moment::new(time, self.wall).with(&fleet);
+            let now = Moment {
+                level: self.state.level(),
+                ..Moment::new(time, self.wall)
+            }
+            .with(&fleet);
             let plan = place(&self.state.services, now, offers);
             self.answer_offers(&framework, SERVICES_STREAM, plan);
         }

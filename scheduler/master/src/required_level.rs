@@ -157,7 +157,9 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
         ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
         ServicesCommand::Prefetched(_) => FormatLevel(3),
-        ServicesCommand::Transfer(_) | ServicesCommand::RemoveVolume(_) => FormatLevel(3),
+        ServicesCommand::Transfer(_)
+        | ServicesCommand::RemoveVolume(_)
+        | ServicesCommand::Override(_) => FormatLevel(3),
         ServicesCommand::VolumeTrashed { .. } | ServicesCommand::SetDark(_) => FormatLevel(2),
     }
 }

@@ -412,6 +412,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         AgentMessage::Pong
         | AgentMessage::Stale { .. }
         | AgentMessage::VolumeTrashed(_)
+        | AgentMessage::Override(_)
         | AgentMessage::Words(_)
         | AgentMessage::FilePiece { .. } => return,
     };

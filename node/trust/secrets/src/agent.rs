@@ -131,7 +131,9 @@ impl<S: Source> TaskSecrets<S> {
     }
 
     fn track(&self, task: &Assignment) {
-        if task.spec.secrets().next().is_none() || pin_of(task).is_some() {
+        // The copy also holds the secrets of a previous release.
+        let has_none = task.spec.secrets().next().is_none() && task.spec.fallback().is_none();
+        if has_none || pin_of(task).is_some() {
             return;
         }
         self.fetcher.copies.allow(&task.key);

@@ -65,6 +65,15 @@ fn deliver(
     };
     let names = task.assignment.spec.secrets();
     let names: BTreeSet<Name> = names.filter_map(Name::of).collect();
+    // For a local rollback. They come last, and are left out if they do not fit.
+    let previous = task.assignment.spec.rolled_back();
+    let spare = BTreeSet::from_iter(
+        previous
+            .iter()
+            .flat_map(|it| it.secrets())
+            .filter_map(Name::of),
+    );
+    let mut required = None;
     let (mut values, mut bytes) = (Values::default(), 0);
     let get =
         |secret: &SecretName| match store::get(records, key, secret, restored(secret.as_str())) {
@@ -72,7 +81,10 @@ fn deliver(
             Err(StoreError::NoVersion { .. }) => store::get(records, key, secret, None),
             found => found,
         };
-    for name in names {
+    for name in names.iter().chain(spare.difference(&names)).cloned() {
+        if !names.contains(&name) {
+            required.get_or_insert_with(|| values.clone());
+        }
         match &name {
             Name::Secret(secret) => match get(secret) {
                 Ok(revealed) => values.insert(&name, revealed.value.expose()),
@@ -88,6 +100,9 @@ fn deliver(
         }
         bytes += values.expose(&name).map_or(0, <[u8]>::len);
         if bytes > TASK_BYTES {
+            if let Some(values) = required {
+                return Outcome::Delivered(values);
+            }
             return Outcome::Refused(format!(
                 "a task has at most {TASK_BYTES} bytes of secrets and stored values"
             ));

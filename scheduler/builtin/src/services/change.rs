@@ -73,6 +73,7 @@ impl Services {
         self.count(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
         self.check_site_sizes(&changes)?;
+        super::site::check_exclusive(&changes)?;
         if undoes.is_none() {
             self.check_volumes(&changes, now)?;
         }
@@ -407,7 +408,9 @@ impl Services {
         self.remove_orphans(id, number, out);
         self.services.remove(id);
         self.names.remove(&number);
+        self.overrides.remove(&number);
         self.scales.remove(&number);
+        self.failures.remove(&number);
         self.remove_indexes(number);
     }
 

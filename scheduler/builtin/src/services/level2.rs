@@ -57,3 +57,13 @@ pub(super) fn lacks_transfers(level: FormatLevel) -> bool {
 pub(super) fn completes_reverted_restarts(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether sites have no local overrides, and their tasks carry no previous release.
+pub fn lacks_overrides(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}
+
+/// Whether the ledger lacks a record of the agents on which instances fail.
+pub(super) fn ignores_failing_agents(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

@@ -4,6 +4,7 @@
 //! at once by what that makes necessary, the same on every replica. A leader only answers offers for what
 //! waits (`plan`), and says that time has passed (`Tick`).
 
+mod avoid;
 mod balance;
 #[cfg(test)]
 mod chance;
@@ -14,6 +15,7 @@ mod context;
 mod disks;
 mod eligible;
 mod events;
+mod fallback;
 mod forecast;
 mod gates;
 mod groups;
@@ -28,6 +30,7 @@ mod named;
 mod networks;
 mod observe;
 mod orphans;
+mod overrides;
 mod partial;
 mod plan;
 mod pods;
@@ -68,12 +71,14 @@ use shoal_ledger::{
     Violation, Writer,
 };
 
+pub use avoid::AgentFailures;
 use change::Order;
 pub use containers::ContainerRow;
 pub use context::{Context, Moment};
 pub use eligible::obstacles;
 pub(crate) use eligible::supports_level;
 pub use events::{Heard, News, Part, Story, Turn};
+pub use fallback::Delegation;
 pub use forecast::{Forecast, NoPlacement};
 pub use gates::{Download, Prefetch, Prefetched, Recipient, downloads, job_named};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
@@ -174,6 +179,8 @@ pub enum ServicesCommand {
     RemoveVolume(String),
     /// Starts or advances a move or a restore of volumes.
     Transfer(shoal_ledger::Proto<transfers::TransferCommand>),
+    /// Merges a local override of a site service.
+    Override(shoal_ledger::Proto<shoal_api::overrides::Override>),
 }
 
 /// What somebody wants of one service.
@@ -335,8 +342,10 @@ pub struct Services {
     recovery: Recovery,
     /// The services that are paused because their site is dark.
     dark: Table<u64, Mark>,
+    overrides: Table<u64, shoal_ledger::Proto<overrides::OverrideRow>>,
     gates: gates::Gates,
     gate_runs: gates::GateRuns,
+    failures: avoid::FailureTable,
 }
 
 impl Default for Services {
@@ -361,8 +370,10 @@ impl Default for Services {
             transfers: transfers::Transfers::default(),
             named: NamedVolumes::default(),
             recovery: Recovery::default(),
+            overrides: Table::new(section(53)),
             gates: Table::new(section(39)),
             gate_runs: Table::new(section(40)),
+            failures: Table::new(section(50)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
         }
     }
@@ -472,7 +483,9 @@ impl Services {
                     number: 0,
                 };
                 let found = self.service_of(*id);
-                if let Some((id, row)) = found.filter(|(_, row)| row.delay.until <= now) {
+                if let Some((id, row)) =
+                    found.filter(|(_, row)| row.delay.until <= now || self.launches_early(row))
+                {
                     return Some((id, row));
                 }
             }
@@ -565,6 +578,7 @@ impl Services {
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
             ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
+            ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
             ServicesCommand::Tick => self.tick(now, out),
             ServicesCommand::Measured(all) => self.measured(all, now, out),
             ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),
@@ -633,6 +647,8 @@ impl Module for Services {
             .with(self.dark.hash())
             .with(self.gates.hash())
             .with(self.gate_runs.hash())
+            .with(self.failures.hash())
+            .with(self.overrides.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -663,6 +679,8 @@ impl Module for Services {
         self.named.write(writer);
         self.gates.write_unless_empty(1, writer);
         self.gate_runs.write_unless_empty(1, writer);
+        self.failures.write_unless_empty(1, writer);
+        self.overrides.write_unless_empty(1, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -698,8 +716,10 @@ impl Module for Services {
             transfers: transfers::Transfers::read(snapshot)?,
             named: NamedVolumes::read(snapshot)?,
             recovery: Recovery::read(snapshot)?,
+            overrides: Table::read_or_empty(section(53), 1, snapshot)?,
             gates: Table::read_or_empty(section(39), 1, snapshot)?,
             gate_runs: Table::read_or_empty(section(40), 1, snapshot)?,
+            failures: Table::read_or_empty(section(50), 1, snapshot)?,
             dark: Services::default().dark.filled(VERSION, snapshot)?,
         })
     }

@@ -20,7 +20,7 @@ use shoal_api::{
 use super::preemption::Kept;
 use super::{Context, ServiceRow, Services, homes, networks, pods};
 use crate::limits::PLACEMENTS_PER_PLAN;
-use crate::placement::{Needs, Search, Target};
+use crate::placement::{Candidate, Needs, Search, Target};
 use crate::plan::Plan;
 use crate::spread::Spread;
 
@@ -55,7 +55,8 @@ pub fn place<'a>(
     // Of one service and one definition, all ask for the same.
     let line = services.line(now.time);
     let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
-    for (id, row, definition) in line {
+    for (id, row, mut definition) in line {
+        definition.delegation = services.delegation((id, row), definition.configured, *now);
         if placed >= PLACEMENTS_PER_PLAN {
             plan.deferred += 1;
             break;
@@ -73,7 +74,13 @@ pub fn place<'a>(
             continue;
         }
         let (mut filter, closed) = (services.filter(row, spec, now), kept.closed_to(spec));
-        let awaited = services.awaited_agents(row, spec, now);
+        let offered = open.iter().filter(|it| it.is_open_to(&spec.holding.role));
+        let offered = offered
+            .map(|it| &it.target)
+            .filter(|it| !closed.contains(&it.agent));
+        let avoided = services.avoided_agents((row, definition), &filter, offered, now);
+        let mut awaited = services.awaited_agents(row, spec, now);
+        awaited.retain(|it| !avoided.contains(&it.agent));
         for (instance, definition) in services.pending(row, definition) {
             if placed + tasks > PLACEMENTS_PER_PLAN {
                 plan.deferred += 1;
@@ -84,7 +91,9 @@ pub fn place<'a>(
                     filter.load(other.agent) < filter.load(one.target.agent)
                         && filter.fit(instance, other).is_some()
                 };
-                !closed.contains(&one.target.agent) && !awaited.iter().any(is_better)
+                let is_avoided =
+                    avoided.contains(&one.target.agent) && !filter.is_assigned(instance);
+                !is_avoided && !closed.contains(&one.target.agent) && !awaited.iter().any(is_better)
             });
             let Some((at, fit)) = found else {
                 plan.unplaced += 1;
@@ -118,6 +127,8 @@ pub(super) struct Definition<'a> {
     pub(super) configured: Timestamp,
     /// The index of the instance, once one is chosen.
     pub(super) index: Option<u32>,
+    /// What its tasks get for local overrides, once it is being placed.
+    pub(super) delegation: Option<super::Delegation<'a>>,
 }
 
 impl Definition<'_> {
@@ -166,12 +177,14 @@ impl Services {
                 version: goal.version,
                 configured: goal.configured,
                 index: None,
+                delegation: None,
             };
             let former = goal.former.as_ref().map(|former| Definition {
                 spec: &former.spec,
                 version: former.version,
                 configured: former.configured,
                 index: None,
+                delegation: None,
             });
             [newest]
                 .into_iter()
@@ -254,6 +267,27 @@ fn nth(ranges: &[Range], mut at: u64) -> Option<u16> {
 
 /// What is launched for an instance on an agent, with the name of its machine.
 pub(super) fn launch(
+    service: &ServiceId,
+    definition: Definition<'_>,
+    instance: InstanceId,
+    ports: &[u16],
+    resources: Resources,
+    agent: (AgentId, &AgentInfo),
+) -> Option<Launch> {
+    super::fallback::launch(definition, ports, agent.1, |definition, ports| {
+        build(
+            service,
+            definition,
+            instance,
+            ports,
+            resources.clone(),
+            agent,
+        )
+    })
+}
+
+/// The same without the previous release.
+pub(super) fn build(
     service: &ServiceId,
     definition: Definition<'_>,
     instance: InstanceId,

@@ -236,6 +236,7 @@ mod tests {
     fn launched(spec: &ServiceSpec, ports: &[u16], resources: Resources) -> Option<Hosted> {
         let definition = Definition {
             index: Some(0),
+            delegation: None,
             spec,
             version: Timestamp::default(),
             configured: Timestamp::default(),

@@ -21,7 +21,8 @@ impl Services {
         if self.is_on_hold(*now) {
             return;
         }
-        if !self.is_dark(service) {
+        self.delegate_backoff(service, now);
+        if !self.is_dark(service) && self.unsuperseded_override(service).is_none() {
             self.judge(service, now, out);
             self.begin_batch(service, now);
         }
@@ -169,6 +170,9 @@ impl Services {
     pub(super) fn is_reached(&self, row: &ServiceRow, now: Context<'_>) -> bool {
         if level1::counts_instances(now.level) {
             return self.is_count_reached(row, *now);
+        }
+        if self.holds_update(row) {
+            return false;
         }
         let (goal, range) = (&row.goal, self.range_of(row));
         if goal.spec.kind == ServiceKind::Everywhere {

@@ -148,7 +148,7 @@ impl Services {
         if row.goal.spec.site().is_none() {
             return;
         }
-        let is_dark = self.is_dark(row.number);
+        let is_dark = self.is_dark(row.number) || self.holds_update(row);
         actions.stop.retain(|id| {
             let placed = self.instance(*id).and_then(|one| one.placed());
             placed.is_none_or(|placed| !is_dark && placed.lost.is_none())
@@ -156,6 +156,17 @@ impl Services {
         let is_vacant = |index: u32| members.iter().all(|member| member.index != index);
         (actions.start).retain(|(index, _)| !is_dark || is_vacant(*index));
     }
+}
+
+/// Refuses to scale an exclusive service beyond one instance.
+pub(super) fn check_exclusive(changes: &[ServiceChange]) -> Result<(), ServiceRefusal> {
+    let is_many = |spec: &ServiceSpec| spec.instances > 1 && spec.is_exclusive();
+    let found = changes
+        .iter()
+        .find(|it| it.wanted.spec().is_some_and(is_many));
+    found.map_or(Ok(()), |it| {
+        Err(ServiceRefusal::Exclusive(it.service.clone()))
+    })
 }
 
 /// What the agent of a site service's task reports about it. `None` for other services.
@@ -188,6 +199,10 @@ pub struct Standby<'a> {
     pub index: u32,
     /// Makes its task id unique.
     pub serial: u64,
+    /// What it gets for local overrides.
+    pub delegation: Option<super::Delegation<'a>>,
+    /// Selects the current definition, or the one that an update replaces.
+    pub config: u64,
 }
 
 impl Standby<'_> {
@@ -198,14 +213,32 @@ impl Standby<'_> {
             service: row.number,
             number: self.serial,
         };
+        let goal = &row.goal;
+        let former = goal
+            .former
+            .iter()
+            .map(|it| (&it.spec, it.version, it.configured));
+        let mut both = [(&goal.spec, goal.version, goal.configured)]
+            .into_iter()
+            .chain(former);
+        let (spec, version, configured) = both.find(|(spec, ..)| spec.config == self.config)?;
         let definition = Definition {
-            spec: &row.goal.spec,
-            version: row.goal.version,
-            configured: row.goal.configured,
+            spec,
+            version,
+            configured,
             index: Some(self.index),
+            delegation: self.delegation,
         };
         let (ports, taken) = reserved::fit(free, definition.spec, instance)?;
-        let mut launch = plan::launch(id, definition, instance, &ports, taken, agent)?;
+        super::fallback::launch(definition, &ports, agent.1, |definition, ports| {
+            let launch = plan::build(id, definition, instance, ports, taken.clone(), agent)?;
+            self.convert(launch, definition)
+        })
+    }
+
+    /// Turns the launch of an instance into that of this standby.
+    fn convert(self, mut launch: Launch, definition: Definition<'_>) -> Option<Launch> {
+        let id = self.service.0;
         let path = id.as_str().trim_start_matches('/').replace('/', "_");
         let name = format!("{path}.standby-{}-{}", self.serial, self.index);
         if let Launch::Task { spec, .. } = &mut launch {

@@ -276,7 +276,7 @@ impl World {
     }
 
     /// One offer of all resources from each schedulable agent.
-    fn offers(&self) -> Vec<Offer> {
+    pub(super) fn offers(&self) -> Vec<Offer> {
         (0..)
             .zip(&self.agents.list)
             .filter(|(_, (agent, _))| self.agents.is_schedulable(*agent))

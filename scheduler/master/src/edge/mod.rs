@@ -4,6 +4,7 @@
 //! That framework has no rows of its own. The leader compares the wanted pins with its tasks.
 
 mod lanes;
+mod overrides;
 mod pins;
 mod plans;
 mod sites;
@@ -29,6 +30,8 @@ pub(crate) struct Supervisor {
     /// Since when each member of a site with jobs has been disconnected while its site was not dark.
     absent: BTreeMap<AgentId, Instant>,
     pins: pins::Pins,
+    /// Since when each dark site has had a connected agent.
+    surviving: BTreeMap<Arc<str>, Instant>,
 }
 
 impl Master {

@@ -36,10 +36,12 @@ impl State {
             incarnation: self.incarnation().0,
             index: 0,
             members: self.plan_members(site),
-            services: services.map(|(id, row)| service(id, row)).collect(),
+            services: services.map(|(id, row)| service(site, self, id, row)).collect(),
             jobs: self.plan_jobs(site),
+            drained: self.drained_nodes(site.members.iter().copied()),
             images: self.plan_images(site),
             network: self.site_network(name, site),
+            settings: crate::site_settings::stored(&self.records, name),
             masters: self
                 .charter
                 .masters()
@@ -107,9 +109,10 @@ fn supports_sites(agent: &AgentRow) -> bool {
     FormatLevel::of_agent(&agent.info.version) > FormatLevel::FIRST
 }
 
-fn service(id: &ServiceId, row: &ServiceRow) -> Service {
+fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> Service {
     let goal = &row.goal;
     let policy = goal.spec.site();
+    let definitions = || goal.former.iter().map(|it| &it.spec).chain([&goal.spec]);
     let extension = shoal_workload::extension_of(&row.spec.definition).unwrap_or_default();
     let named = (extension.ports.iter()).filter(|(_, port)| !port.hostnames.is_empty());
     let http = named.map(|(name, port)| HttpPort {
@@ -134,8 +137,16 @@ fn service(id: &ServiceId, row: &ServiceRow) -> Service {
         instances: goal.instances,
         standby: policy.map_or(0, |policy| policy.standby),
         configured: goal.configured.as_nanos(),
+        release: match shoal_builtin::services::level2::lacks_overrides(state.level()) {
+            true => 0,
+            false => state.services.release_of(id, goal.configured),
+        },
+        overridden: state.services.known_override(row.number).cloned(),
         takeover_after_ms: policy.map_or(0, |policy| policy.takeover_after.as_millis() as u64),
         published: published.collect(),
+        minority_may_start: site.is_dark() && definitions().all(|it| it.may_start_on_minority()),
+        is_movable: definitions().all(|it| it.is_movable()),
+        is_exclusive: goal.spec.is_exclusive(),
         http,
     }
 }
