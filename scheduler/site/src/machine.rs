@@ -5,13 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shoal_api::overrides::{Command, Override, Refusal};
 use shoal_api::ring::Ring;
 use shoal_api::{Generation, Instant, NodeId, Plant, Plants, Timestamp};
 
 use crate::coverage::needs;
+use crate::failures::Failures;
+use crate::fault::{Fault, Kind};
 use crate::limits;
 use crate::neighbour::Neighbour;
 use crate::note::{Datagram, Mark, Note, Process, State, Wanted};
+use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::takeover::{Census, Entry, Takeover};
 use crate::view::{JobView, MemberState, MemberView, ProcessView, ServiceView, View};
@@ -38,6 +42,10 @@ pub struct Local {
     pub host: String,
     /// Changes when its machine reboots.
     pub boot: u64,
+    /// The task ids of the processes that fail their checks after their grace period.
+    pub failing_checks: Vec<String>,
+    /// The faults of its ports and jobs.
+    pub faults: Vec<Fault>,
 }
 
 /// An event for a [`Site`].
@@ -63,6 +71,8 @@ pub enum Input {
         /// When it expects to be back.
         back_within: Duration,
     },
+    /// An override from [`Site::decide_override`], from the checkpoint or from a launch.
+    Override(Override),
 }
 
 /// A request of a [`Site`].
@@ -92,7 +102,8 @@ pub enum Output {
 ///
 /// # Invariants
 /// - `neighbours` has an entry for exactly the other members of the plan;
-/// - it starts no standby within `takeover_after` of `active_since`, nor without hearing [`needs`] members;
+/// - it starts no standby within `takeover_after` of `active_since`, nor without hearing [`needs`] members unless
+///   its plan allows that;
 /// - its outputs concern only standbys that [`Local`] names.
 #[derive(Debug)]
 pub struct Site {
@@ -106,10 +117,12 @@ pub struct Site {
     wanted: BTreeMap<String, Wanted>,
     /// The timers of each service.
     takeovers: BTreeMap<String, Takeover>,
+    failures: Failures,
     /// The newest time of each job that another member took.
     marks: BTreeMap<String, Timestamp>,
     /// Since when it has been sending notes. `None` while the site has no work.
     active_since: Option<Instant>,
+    overrides: Overrides,
     outbox: Outbox,
     started: u64,
     view: Option<Arc<View>>,
@@ -138,8 +151,10 @@ impl Site {
             alive: BTreeSet::new(),
             wanted: BTreeMap::new(),
             takeovers: BTreeMap::new(),
+            failures: Failures::default(),
             marks,
             active_since: None,
+            overrides: Overrides::default(),
             outbox: Outbox::default(),
             started: 0,
             view: None,
@@ -156,6 +171,7 @@ impl Site {
         self.now = now;
         match input {
             Input::Wake => {}
+            Input::Override(heard) => self.overrides.merge(&heard),
             Input::Plan(plan) => self.set_plan(plan),
             Input::Local(local) => self.local = Some(local),
             Input::Alive(nodes) => self.alive = nodes.into_iter().collect(),
@@ -176,8 +192,14 @@ impl Site {
             return;
         };
         self.adopt_newest(&plan);
+        self.hear_overrides(&plan);
         self.take_marks(&plan, wall);
         self.activate(&plan);
+        if let Some(local) = &mut self.local
+            && !self.config.plants.has(Plant::CountFailingProcesses)
+        {
+            self.failures.mark(now, &plan, local);
+        }
         if let Some(since) = self.active_since {
             self.decide(&plan, since);
             self.announce(&plan);
@@ -229,6 +251,39 @@ impl Site {
         self.marks.insert(name.to_owned(), taken);
     }
 
+    /// The local overrides. The caller stores those that have changed after a step.
+    pub fn overrides(&self) -> &Overrides {
+        &self.overrides
+    }
+
+    /// The override that a local command results in. It takes effect as [`Input::Override`].
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub fn decide_override(&self, command: &Command, wall: Timestamp) -> Result<Override, Refusal> {
+        let plan = self
+            .plan
+            .as_ref()
+            .ok_or_else(|| Refusal::NoService(command.service.clone()))?;
+        let mut entries = self.census(&command.service).entries;
+        entries.retain(|entry| entry.member != MemberState::Down);
+        self.overrides.decide(plan, &entries, command, wall)
+    }
+
+    /// A suspended service wants no instances, so no standby takes it over.
+    fn hear_overrides(&mut self, plan: &Plan) {
+        let mut overrides = std::mem::take(&mut self.overrides);
+        let noted = self.neighbours.values().flat_map(|it| &it.note.overrides);
+        overrides.hear(plan, self.own_processes(), noted);
+        for service in Vec::from_iter(overrides.iter().map(|it| it.service.clone())) {
+            overrides.take_turns(self.now, &service, &self.census(&service).entries);
+            if overrides.suspends(Some(plan), &service) {
+                self.wanted.entry(service).and_modify(|it| it.instances = 0);
+            }
+        }
+        self.overrides = overrides;
+    }
+
     fn set_plan(&mut self, plan: Arc<Plan>) {
         let mut earlier = std::mem::take(&mut self.neighbours);
         for node in plan.nodes().filter(|node| *node != self.config.node) {
@@ -238,6 +293,8 @@ impl Site {
         }
         (self.marks).retain(|name, _| plan.has_job(name));
         (self.takeovers.values_mut()).for_each(|one| one.ring.clear());
+        self.overrides
+            .prune(&plan, self.local.as_ref().map_or(&[], |it| &it.processes));
         self.plan = Some(plan);
     }
 
@@ -349,14 +406,19 @@ impl Site {
             let is_hasty =
                 self.config.plants.has(Plant::DecideRightAfterBoot) && now < first_decision;
             let has_listened = first_decision <= now + limits::SETTLE || is_hasty;
-            takeover.set_ready(now, hears_enough && has_listened);
+            let is_last = plan
+                .services
+                .iter()
+                .any(|it| it.id == service && it.minority_may_start)
+                && !self.config.plants.has(Plant::LastBoxStaysIdle);
+            takeover.set_ready(now, (hears_enough || is_last) && has_listened);
             takeover.count(now, &census);
             if is_hasty {
                 takeover.skip_waits();
             }
             let (start, stop) = (
                 takeover.choose_starts(now, &census),
-                takeover.choose_stops(now, &census),
+                takeover.choose_stops(now, &census, self.config.plants),
             );
             self.started += start.len() as u64;
             for task in start {
@@ -384,6 +446,7 @@ impl Site {
             marks,
             host,
             boot,
+            ..
         } = self.local.clone().unwrap_or_default();
         for process in &mut processes {
             let takeover = self.takeovers.get(&process.service);
@@ -391,9 +454,17 @@ impl Site {
                 process.state() == State::Idle && takeover.is_some_and(Takeover::is_ready);
         }
         let note = Note {
+            faults: self
+                .local
+                .iter()
+                .flat_map(|it| &it.faults)
+                .take(limits::FAULTS)
+                .cloned()
+                .collect(),
             incarnation: plan.incarnation,
             index: plan.index,
             services: wanted_by(plan),
+            overrides: self.overrides.iter().cloned().collect(),
             processes,
             marks,
             host,
@@ -488,6 +559,11 @@ impl Site {
             let silent =
                 neighbour.filter(|_| state != MemberState::Up && self.active_since.is_some());
             MemberView {
+                faults: match (neighbour, &self.local) {
+                    (Some(it), _) => faults_of(&it.note.faults, &it.note.processes),
+                    (None, Some(own)) => faults_of(&own.faults, &own.processes),
+                    (None, None) => Vec::new(),
+                },
                 boot: neighbour.map_or(0, |it| it.note.boot),
                 node,
                 name: member.name.clone(),
@@ -521,15 +597,25 @@ impl Site {
                 is_routed: is_good(entry) || (!has_good && is_healthy(entry)),
                 ports: ports.collect(),
                 private: entry.process.private.clone(),
+                lease_wait: entry.process.lease_wait.clone(),
             })
         });
         ServiceView {
             id: id.to_owned(),
             wanted: census.wanted,
             takeover_after: census.after,
+            overridden: self.overrides.in_force(plan, id, &census.entries).cloned(),
+            behind: self.overrides.behind(plan, id, &census.entries),
             processes: processes.collect(),
         }
     }
+}
+
+/// The reported faults of a member, and one for each of its failing processes.
+fn faults_of(reported: &[Fault], processes: &[Process]) -> Vec<Fault> {
+    let failing = processes.iter().filter(|it| it.is_failing);
+    let failing = failing.map(|it| Fault::new(Kind::TaskFailing, &it.task, 0, ""));
+    reported.iter().cloned().chain(failing).collect()
 }
 
 fn wanted_by(plan: &Plan) -> Vec<Wanted> {

@@ -29,6 +29,12 @@ pub struct Note {
     /// Changes when the sender's machine reboots. 0 in a site without private networks.
     #[prost(fixed64, tag = "7")]
     pub boot: u64,
+    /// The local overrides that the sender knows.
+    #[prost(message, repeated, tag = "65")]
+    pub overrides: Vec<shoal_api::overrides::Override>,
+    /// What does not work on the sender.
+    #[prost(message, repeated, tag = "50")]
+    pub faults: Vec<crate::fault::Fault>,
 }
 
 /// What a plan says about a service, as far as takeovers depend on it.
@@ -75,6 +81,15 @@ pub struct Process {
     /// Present if it is in private networks.
     #[prost(message, optional, tag = "8")]
     pub private: Option<Private>,
+    /// Why it waits for the lease of its exclusive service. Empty if it does not.
+    #[prost(string, tag = "60")]
+    pub lease_wait: String,
+    /// Absent if its task cannot follow local overrides.
+    #[prost(message, optional, tag = "65")]
+    pub followed: Option<crate::overrides::Followed>,
+    /// Whether it keeps failing, even if it is healthy at the moment. The [`Site`](crate::Site) sets this.
+    #[prost(bool, tag = "50")]
+    pub is_failing: bool,
 }
 
 /// Where a process listens in its private networks.

@@ -35,6 +35,12 @@ pub struct Plan {
     /// The peer addresses of the masters.
     #[prost(string, repeated, tag = "15")]
     pub masters: Vec<String>,
+    /// The members that are drained or being drained.
+    #[prost(message, repeated, tag = "55")]
+    pub drained: Vec<Node>,
+    /// Absent if all settings have their defaults.
+    #[prost(message, optional, tag = "16")]
+    pub settings: Option<crate::Settings>,
 }
 
 impl Plan {
@@ -46,6 +52,13 @@ impl Plan {
     /// The nodes of its members.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node.into())
+    }
+
+    /// Whether it has an exclusive service with this id.
+    pub fn is_exclusive(&self, id: &str) -> bool {
+        self.services
+            .iter()
+            .any(|it| it.is_exclusive && it.id == id)
     }
 
     /// Whether it has a job of this name.
@@ -125,6 +138,22 @@ pub struct Service {
     /// Its ports with host names.
     #[prost(message, repeated, tag = "30")]
     pub http: Vec<HttpPort>,
+    /// Whether its processes need a [lease](crate::lease).
+    #[prost(bool, tag = "60")]
+    pub is_exclusive: bool,
+    /// The release of its current definition. 0 below format level 3.
+    #[prost(int64, tag = "65")]
+    pub release: i64,
+    /// The masters' copy of its local override.
+    #[prost(message, optional, tag = "66")]
+    pub overridden: Option<shoal_api::overrides::Override>,
+    /// Whether a member may take over without hearing half of the site. Masters set it while the site is dark, so it
+    /// reaches only the members that still have an uplink.
+    #[prost(bool, tag = "50")]
+    pub minority_may_start: bool,
+    /// Whether a standby covers a process that keeps failing.
+    #[prost(bool, tag = "51")]
+    pub is_movable: bool,
 }
 
 impl Service {

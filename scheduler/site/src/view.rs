@@ -6,6 +6,7 @@ use std::time::Duration;
 use shoal_api::{Instant, NodeId, Timestamp};
 
 use crate::coverage::{Gap, Placement, coverage};
+use crate::fault::{Fault, Kind};
 use crate::note::State;
 use crate::plan::Plan;
 
@@ -40,6 +41,8 @@ pub struct MemberView {
     pub silent_since: Option<Instant>,
     /// The boot id in its last note, or 0.
     pub boot: u64,
+    /// What does not work on it, by its last note.
+    pub faults: Vec<Fault>,
 }
 
 /// Whether a member is heard. In a site without work no notes are sent, and gossip decides between up and down.
@@ -66,6 +69,10 @@ pub struct ServiceView {
     pub takeover_after: Duration,
     /// Its instances and standbys on the members that are not down.
     pub processes: Vec<ProcessView>,
+    /// The suspension or the rollback that is in force.
+    pub overridden: Option<shoal_api::overrides::Override>,
+    /// The processes that have not followed the last local command yet.
+    pub behind: u32,
 }
 
 /// An instance or a standby.
@@ -90,6 +97,8 @@ pub struct ProcessView {
     pub ports: Vec<(String, u16)>,
     /// Its address and ports in private networks.
     pub private: Option<crate::note::Private>,
+    /// Why it waits for the lease of its exclusive service. Empty if it does not.
+    pub lease_wait: String,
 }
 
 /// One job.
@@ -121,22 +130,30 @@ impl View {
         let up = self.members.iter();
         let up = up.filter(|member| member.state != MemberState::Down);
         let up: Vec<NodeId> = up.map(|member| member.node).collect();
-        let services: Vec<Placement> = self.services.iter().map(ServiceView::placement).collect();
+        let services: Vec<Placement> = self.services.iter().map(|it| self.placement(it)).collect();
         coverage(self.members.len(), &up, &services)
     }
-}
 
-impl ServiceView {
-    /// Where its processes and its idle standbys are.
-    pub fn placement(&self) -> Placement {
+    /// Where the working processes and the idle standbys of a service are.
+    fn placement(&self, service: &ServiceView) -> Placement {
+        let is_failing = |task: &str| {
+            let mut faults = self.members.iter().flat_map(|member| &member.faults);
+            faults.any(|it| it.kind() == Kind::TaskFailing && it.subject == task)
+        };
         let nodes = |is_meant: fn(State) -> bool| {
-            let meant = self.processes.iter().filter(|one| is_meant(one.state));
+            let meant = service
+                .processes
+                .iter()
+                .filter(|one| is_meant(one.state) && !is_failing(&one.task));
             meant.map(|one| one.node).collect()
         };
         Placement {
-            service: self.id.clone(),
-            wanted: self.wanted,
-            running: nodes(State::is_active),
+            service: service.id.clone(),
+            wanted: service.wanted,
+            is_exclusive: self.plan.is_exclusive(&service.id),
+            running: nodes(|state| {
+                matches!(state, State::Starting | State::Unhealthy | State::Healthy)
+            }),
             idle: nodes(|state| state == State::Idle),
         }
     }

@@ -38,6 +38,10 @@ pub(crate) struct Book {
     pub site_marks: BTreeMap<String, Timestamp>,
     /// See [`Record::DoubtedMark`].
     pub doubted_marks: BTreeMap<String, Option<Timestamp>>,
+    /// See [`Record::Lease`].
+    pub leases: BTreeMap<String, Bytes>,
+    /// The local overrides, by service.
+    pub overrides: BTreeMap<String, shoal_api::overrides::Override>,
 }
 
 /// One task that is not forgotten.
@@ -59,6 +63,10 @@ pub(crate) struct Standing {
     pub pending: VecDeque<StatusUpdate>,
     /// The newest updates of its executor; at most [`limits::HEARD`].
     pub heard: Vec<UpdateId>,
+    /// What masters launched. `assignment` is the same `Arc`, unless the task is rolled back.
+    pub launched: Arc<Assignment>,
+    /// The last local restart that it has carried out.
+    pub restart: i64,
 }
 
 impl Standing {
@@ -66,6 +74,8 @@ impl Standing {
     fn new(assignment: &Arc<Assignment>, container: ContainerId) -> Standing {
         Standing {
             assignment: Arc::clone(assignment),
+            launched: Arc::clone(assignment),
+            restart: 0,
             container,
             kill: None,
             overdue: false,
@@ -178,9 +188,12 @@ impl Book {
             Record::Booted(boot) => self.boot = Some(*boot),
             Record::Bound { cluster, agent } => self.bound = Some((*cluster, *agent)),
             Record::Fenced(fence) => self.raise(*fence),
+            Record::Override(bytes) => self.set_override(bytes),
+            Record::Followed(task, restart, back) => self.set_followed(task, *restart, *back),
             Record::Time(time) => self.time = Some(*time),
             Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
             Record::DoubtedMark { job, mark } => _ = self.doubted_marks.insert(job.clone(), *mark),
+            Record::Lease { service, state } => self.set_lease(service, state),
             Record::SiteMark { job, taken } => _ = self.site_marks.insert(job.clone(), *taken),
             Record::Launched {
                 fence,
@@ -277,7 +290,21 @@ impl Book {
         let plan = shoal_site::Plan::parse(bytes).unwrap_or_default();
         self.doubted_marks.retain(|job, _| plan.has_job(job));
         self.site_marks.retain(|job, _| plan.has_job(job));
+        self.overrides.retain(|id, _| {
+            let mut own = self
+                .tasks
+                .values()
+                .filter_map(|it| it.launched.spec.site_task());
+            plan.services.iter().any(|it| it.id == *id) || own.any(|it| it.service.as_str() == id)
+        });
         self.site_plan = Some(bytes.clone());
+    }
+
+    fn set_lease(&mut self, service: &str, state: &Bytes) {
+        match state.is_empty() {
+            true => self.leases.remove(service),
+            false => self.leases.insert(service.to_owned(), state.clone()),
+        };
     }
 
     fn raise(&mut self, fence: Fence) {
@@ -298,11 +325,13 @@ impl Book {
         image.extend(plan.map(|plan| Record::SitePlan { fence, plan }));
         let marks = self.site_marks.clone().into_iter();
         image.extend(marks.map(|(job, taken)| Record::SiteMark { job, taken }));
+        let leases = self.leases.clone().into_iter();
+        image.extend(leases.map(|(service, state)| Record::Lease { service, state }));
         let doubted = self.doubted_marks.clone().into_iter();
         image.extend(doubted.map(|(job, mark)| Record::DoubtedMark { job, mark }));
         for standing in self.tasks.values() {
             image.push(Record::Standing {
-                assignment: Arc::clone(&standing.assignment),
+                assignment: Arc::clone(&standing.launched),
                 container: standing.container,
                 kill: standing.kill,
                 durable: standing.durable.clone(),
@@ -322,6 +351,7 @@ impl Book {
             image.extend(standing.overdue.then_some(Record::Overdue { task }));
             image.extend(standing.pending.iter().cloned().map(Record::Updated));
         }
+        image.extend(self.override_records());
         image
     }
 

@@ -18,17 +18,22 @@ mod book;
 mod callers;
 mod clock;
 mod config;
+mod exclusive;
 mod executors;
+mod follow;
 pub mod frames;
 mod groups;
 mod health;
 pub mod image;
+mod job_downloads;
 mod lanes;
 mod lending;
 pub mod limits;
 mod local;
 mod machine;
+mod manual;
 mod networks;
+mod overrides;
 mod port;
 mod pre_stop;
 mod process;
@@ -53,6 +58,8 @@ pub use callers::{ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, 
 pub use config::{Config, Recovered, Share};
 pub use health::explains_checks;
 pub use machine::{Agent, Counters};
+pub use manual::Manual;
+pub use overrides::{OverrideInput, OverrideOutput};
 pub use port::{
     ConnectionId, End, Failure, Input, KeeperEvent, KeeperTask, Output, Process, SessionChange,
     Signal, Spawn, Start, Use,

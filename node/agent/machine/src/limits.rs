@@ -146,7 +146,20 @@ const _: () = assert!(KILL_GRACE.as_nanos() < KILL_GRACE_MAX.as_nanos());
 
 /// The shortest time between a sidecar's exit and its restart, whatever its backoff. Ours.
 pub const SIDECAR_RESTART: Duration = Duration::from_secs(1);
+/// The pause between two processes of a task that follows a local override. The shell cleans up meanwhile. Ours.
+pub const PARKED: Duration = Duration::from_secs(1);
+/// The pause before a site task tries again to download a release. Ours.
+pub const PREFETCH_RETRY: Duration = Duration::from_secs(30);
+/// Local commands that wait for the disk; further ones are refused. Ours.
+pub const OVERRIDE_COMMANDS: usize = 64;
 
 /// The failure of a health check, counted from the start, whose cause is reported during the grace period. The first
 /// one is normal. Ours.
 pub const REPORTED_EARLY_FAILURE: u32 = 2;
+
+/// The first wait before the downloads of a site job are tried again. It then doubles. Ours.
+pub const JOB_DOWNLOAD_RETRY_MIN: Duration = Duration::from_secs(2);
+/// The longest such wait. Ours.
+pub const JOB_DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(60);
+/// A site process that is not ready after this long, and after the grace period of its health checks, is failing. Ours.
+pub const READY_WITHIN: Duration = Duration::from_secs(60);

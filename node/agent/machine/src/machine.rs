@@ -13,6 +13,7 @@ use crate::book::Book;
 use crate::callers::{ExecutorAnswer, ExecutorRequest};
 use crate::clock::{Clock, Company};
 use crate::config::{Config, Recovered};
+use crate::exclusive::Exclusive;
 use crate::executors::Executors;
 use crate::lanes::Lanes;
 use crate::lending::Lending;
@@ -56,6 +57,8 @@ pub struct Counters {
     pub words: u64,
     /// Processes that were restarted within their task.
     pub restarted: u64,
+    /// Processes that were stopped because their exclusive lease expired.
+    pub leases_expired: u64,
 }
 
 /// One agent.
@@ -96,9 +99,15 @@ pub struct Agent {
     pub(crate) lanes: Lanes,
     pub(crate) lending: Lending,
     pub(crate) pins: Pins,
+    pub(crate) paused: std::collections::BTreeSet<TaskKey>,
     pub(crate) written: Ticket,
     pub(crate) site: shoal_site::Site,
     pub(crate) site_tasks: SiteTasks,
+    /// The tasks that can follow local overrides.
+    pub(crate) followers: BTreeMap<TaskKey, crate::follow::Follower>,
+    /// The numbers of the local commands that wait for a record.
+    pub(crate) unanswered: VecDeque<(Ticket, u64)>,
+    pub(crate) exclusive: Exclusive,
     /// Sidecars whose TERM waits for their main process. A subset of the book's tasks.
     pub(crate) waiting_sidecars: std::collections::BTreeSet<TaskKey>,
     last: Ticket,
@@ -145,6 +154,9 @@ impl Agent {
             run_dice: dice.child("run"),
             site: site::recover(now, &config, &book),
             site_tasks: SiteTasks::recovered(&book),
+            followers: crate::follow::Follower::recovered(&book),
+            unanswered: VecDeque::new(),
+            exclusive: Exclusive::recovered(now, &config, &book),
             book,
             allocated,
             running,
@@ -163,6 +175,7 @@ impl Agent {
             room: Room::Free,
             lending: Lending::default(),
             pins,
+            paused: Default::default(),
             written: Ticket(0),
             waiting_sidecars: Default::default(),
             last: Ticket(0),
@@ -222,8 +235,12 @@ impl Agent {
             Input::NotProbed { task, kind } => self.not_probed(&task, kind),
             Input::ImageHealth { task, kind, timing } => self.adopt_timing(&task, kind, timing),
             Input::PreStopped { task } => self.pre_stopped(&task),
-            Input::Prepared { task, result } => self.standby_prepared(&task, result),
-            Input::Note { from, bytes } => self.step_site(shoal_site::Input::Note { from, bytes }),
+            Input::PortFaults(faults) => self.site_tasks.port_faults = faults,
+            Input::Prepared { task, result } if self.pins.downloads.contains_key(&task) => {
+                self.job_prepared(&task, result)
+            }
+            Input::Prepared { task, result } => self.prepared(&task, result),
+            Input::Note { from, bytes } => self.take_datagram(from, bytes),
             Input::Alive(nodes) => self.step_site(shoal_site::Input::Alive(nodes)),
             Input::FileRead {
                 connection,
@@ -232,15 +249,20 @@ impl Agent {
             } => self.file_read(connection, request, piece),
             Input::VolumeTrashed(volume) => self.volume_trashed(volume),
             Input::Lane(input) => self.lane_input(input),
+            Input::Manual(request) => self.manual(request),
+            Input::Override(input) => self.override_input(input),
             Input::Evicted => self.evicted = true,
             Input::MachineShutdown => self.begin_shutdown(),
             Input::Shutdown { restarting } => self.shut_down(restarting),
         }
         self.leave_if_evicted();
         self.advance_shutdown();
+        self.advance_pause();
         self.stop_waiting_sidecars();
         self.settle_lanes();
         self.report_to_site();
+        self.follow_overrides();
+        self.settle_leases();
         self.end_if_over();
     }
 
@@ -465,8 +487,10 @@ impl Agent {
                 Timer::Check(task, kind) => self.check_due(&task, kind),
                 Timer::Completion(task) => self.completion_due(&task),
                 Timer::Executor(executor) => self.executor_late(&executor),
+                Timer::JobDownload(pin) => self.download_for_job(&pin),
                 Timer::Job(pin) => self.look_at_job(&pin),
                 Timer::Held(task) => self.held_too_long(&task),
+                Timer::Leases => self.step_leases(shoal_site::lease::Input::Wake),
                 Timer::Site => self.step_site(shoal_site::Input::Wake),
             }
         }

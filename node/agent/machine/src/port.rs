@@ -151,7 +151,7 @@ pub enum Input {
     },
     /// The answer to [`Output::Prepare`].
     Prepared {
-        /// The standby.
+        /// The standby, or the pin of a site job.
         task: TaskKey,
         /// An error says why it could not start.
         result: Result<(), Arc<str>>,
@@ -165,6 +165,8 @@ pub enum Input {
     },
     /// The nodes that gossip calls alive or suspect. Only the members of the agent's site matter.
     Alive(Vec<NodeId>),
+    /// The ports of the site's services that do not work on this agent.
+    PortFaults(Vec<shoal_site::fault::Fault>),
     /// The answer to [`Output::ReadFile`].
     FileRead {
         /// On which connection it was asked.
@@ -178,6 +180,8 @@ pub enum Input {
     VolumeTrashed(VolumeKey),
     /// An event on a stream from a placer of lane tasks.
     Lane(shoal_lanes::worker::Input),
+    /// An operator's request at this agent.
+    Manual(crate::Manual),
     /// The cluster revoked this node: kill all tasks. [`Output::Fatal`] follows when none runs.
     Evicted,
     /// The machine shuts down: stop all processes, until [`crate::Agent::is_ready_for_power_off`].
@@ -187,6 +191,8 @@ pub enum Input {
         /// Ask the master to keep the lease for that much longer, at most 60 s.
         restarting: Option<Duration>,
     },
+    /// A local command, or the result of a prefetch.
+    Override(crate::OverrideInput),
 }
 
 /// What the processes of a task use.
@@ -343,6 +349,14 @@ pub enum Output {
         /// What.
         signal: Signal,
     },
+    /// Have the keeper stop the task unless a later `Lease` arrives in time. It precedes each [`Output::Spawn`] of an
+    /// exclusive task, and lasts until [`Output::Forget`].
+    Lease {
+        /// The task.
+        task: TaskKey,
+        /// When it is killed. It receives TERM [`shoal_site::limits::LEASE_GRACE`] earlier.
+        kill_at: shoal_api::Instant,
+    },
     /// The keeper may forget the task, and take it for a new one if it is asked for it again.
     Forget {
         /// Which.
@@ -414,6 +428,8 @@ pub enum Output {
     Fatal(SessionRefusal),
     /// After [`Input::Shutdown`]: all is on disk and sent, nothing follows.
     Stopped,
+    /// The answer to a local command, or a request for a prefetch.
+    Override(crate::OverrideOutput),
 }
 
 /// A process to start.

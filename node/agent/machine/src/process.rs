@@ -196,6 +196,7 @@ impl Agent {
                     .expect("what fits does not overlap");
                 self.executors.add(&key, &assignment);
                 self.site_tasks.add(&key, &assignment.spec);
+                self.add_follower(&assignment);
                 // One with an image has not begun before that is there. The ledger only notes that the agent has it.
                 let state = match assignment.spec.image() {
                     None if !assignment.spec.is_standby() => TaskState::Starting,
@@ -357,6 +358,9 @@ impl Agent {
     }
 
     pub(crate) fn spawn(&mut self, task: &TaskKey, start: Start) {
+        let Some(start) = self.admit_start(task, start) else {
+            return;
+        };
         self.begin_executor(task);
         if self.is_stand_in(task) {
             self.stand_in(task);
@@ -366,8 +370,12 @@ impl Agent {
             self.begin_pin(task);
             return;
         }
+        if start == Start::Again && self.hold_paused(task) {
+            return;
+        }
         match start {
             Start::First if self.is_standby(task) => self.prepare_standby(task),
+            _ if self.is_exclusive(task) => self.defer_for_lease(task, start),
             Start::First | Start::Again => self.output(Output::Spawn(self.order(task, start))),
         }
     }
@@ -379,7 +387,9 @@ impl Agent {
         let is_own = !self.runtime[task].hosted && !task.task.is_executor();
         has_image
             && is_own
+            && !self.followers.contains_key(task)
             && !self.is_standby(task)
+            && !self.is_exclusive(task)
             && !self.is_stand_in(task)
             && !self.is_pin(task)
     }
@@ -630,7 +640,7 @@ impl Agent {
     fn observe_running(&mut self, task: &TaskKey, since: Timestamp) {
         let resumed = self.is_interrupted(task).then(|| self.grace_of(task, None));
         let grace = self.book.tasks[task].kill.or(resumed);
-        let now = self.now;
+        let (now, was_parked) = (self.now, self.is_resumed(task));
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
         runtime.used = None;
@@ -638,12 +648,13 @@ impl Agent {
             // A kill of an earlier life of the agent: its grace begins again.
             runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
         }
-        let is_again = runtime.tries.is_some() && before != Stage::Running;
+        let is_again = (runtime.tries.is_some() || was_parked) && before != Stage::Running;
         if is_again || (before == Stage::Recovered && self.is_reported_down(task)) {
             self.release(task);
             self.say_restarted(task, since);
         }
         self.say_running(task, since);
+        self.pass_absent_checks(task);
         self.begin_watch(task, since);
         self.expect_executor(task, before);
         self.terminate(task);

@@ -140,6 +140,17 @@ pub enum Record {
         /// The mark. `None` ends the doubt.
         mark: Option<Timestamp>,
     },
+    /// The agent's vote on the lease of an exclusive service.
+    Lease {
+        /// The service's id.
+        service: String,
+        /// See [`shoal_site::lease::Output::Store`].
+        state: Bytes,
+    },
+    /// An encoded [`shoal_api::overrides::Override`].
+    Override(Bytes),
+    /// A task has carried out the local restart with this number, and runs its previous release if the flag is set.
+    Followed(TaskKey, i64, bool),
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -177,6 +188,9 @@ impl Record {
             | Record::SitePlan { .. }
             | Record::SiteMark { .. }
             | Record::DoubtedMark { .. }
+            | Record::Override(_)
+            | Record::Followed(..)
+            | Record::Lease { .. }
             | Record::PortTaken { .. } => true,
         }
     }

@@ -88,7 +88,8 @@ impl Agent {
 
     /// A task's process is gone: so is the task, unless it may have to be started again.
     pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
-        if self.standby_exited(task) {
+        let end = self.blame_lease(task, end);
+        if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
             return;
         }
         if let Some(policy) = self.sidecar_policy(task).filter(|_| !end.is_interruption()) {
@@ -118,7 +119,7 @@ impl Agent {
             policy
         });
         let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.now)) else {
-            self.end(task, end);
+            self.end_or_keep_for_rollback(task, end);
             return;
         };
         self.timers.stop(&Timer::Kill(task.clone()));
@@ -201,7 +202,12 @@ impl Agent {
         self.hold_until(task, None, Some(self.now + limits::HELD));
     }
 
-    fn hold_until(&mut self, task: &TaskKey, end: Option<Minted>, until: Option<Instant>) {
+    pub(crate) fn hold_until(
+        &mut self,
+        task: &TaskKey,
+        end: Option<Minted>,
+        until: Option<Instant>,
+    ) {
         let sequence = self.book.tasks[task].next_sequence() - 1;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.held = Some(Box::new(Held {
@@ -280,6 +286,7 @@ impl Agent {
         });
         let minted = Minted::of(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
+            _ if self.is_resumed(task) => "the agent started the process after a local command",
             _ if self.sidecar_policy(task).is_some() => "the agent restarted the sidecar",
             true => "the agent restarted the standby's process",
             false => "the agent restarted the task because no master was reachable",

@@ -228,18 +228,19 @@ impl Agent {
             if let Some(last) = updates.last() {
                 reported.push((key, last.sequence));
             } else {
-                // A restored ledger lacks the job's progress. Any other ledger ignores the repeated update.
+                // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
+                let is_overridden = self.override_for(&key).is_some();
                 let last = standing.durable.iter();
                 updates.extend(
-                    last.filter(|it| matches!(it.source, Source::Ran(_)))
+                    last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)))
                         .cloned(),
                 );
             }
             raw_bytes += standing.assignment.spec.raw.len();
             let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {
-                Arc::clone(&standing.assignment)
+                Arc::clone(&standing.launched)
             } else {
-                without_raw(&standing.assignment)
+                without_raw(&standing.launched)
             };
             tasks.push(TaskReport {
                 assignment,
@@ -413,6 +414,7 @@ impl Agent {
                 // What was told of the disk may have been lost with a leader, or overtaken.
                 self.tell_room();
                 self.tell_lent();
+                self.report_overrides();
             }
             MasterMessage::Move { peer } => {
                 if self.session.attempt.is_none() {
@@ -538,6 +540,7 @@ impl Agent {
         let reported = attempt.reported.unwrap_or_default();
         self.tell_room();
         self.tell_lent();
+        self.report_overrides();
         self.send_all(&reported);
     }
 

@@ -25,6 +25,8 @@ pub(crate) struct SiteTasks {
     keys: BTreeSet<TaskKey>,
     /// What the site machine was given last.
     reported: Option<Local>,
+    /// What the proxy has reported last.
+    pub port_faults: Vec<shoal_site::fault::Fault>,
 }
 
 impl SiteTasks {
@@ -35,6 +37,10 @@ impl SiteTasks {
             tasks.add(key, &standing.assignment.spec);
         }
         tasks
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &TaskKey> {
+        self.keys.iter()
     }
 
     /// Adds a task if it belongs to a site.
@@ -56,6 +62,9 @@ pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
     let plan = book.site_plan.as_ref();
     if let Some(plan) = plan.and_then(|bytes| own_plan(config, bytes)) {
         site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
+    }
+    for known in book.overrides.values().cloned() {
+        site.step(now, book.last_time(), shoal_site::Input::Override(known));
     }
     site
 }
@@ -82,6 +91,7 @@ impl Agent {
         };
         self.record(Record::SitePlan { fence, plan: bytes });
         self.step_site(shoal_site::Input::Plan(plan));
+        self.report_overrides();
         self.look_at_jobs();
     }
 
@@ -91,6 +101,7 @@ impl Agent {
             return;
         }
         self.site.step(self.now, self.clock.best(self.now), input);
+        self.store_overrides();
         while let Some(output) = self.site.poll_output() {
             match output {
                 shoal_site::Output::Note { to, bytes } => self.output(Output::Note { to, bytes }),
@@ -116,7 +127,7 @@ impl Agent {
     }
 
     /// The tasks of an instance or a standby that have not ended. The first represents it in the site.
-    fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
+    pub(crate) fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
         let own = &self.book.tasks[task].assignment;
         match own.host().zip(own.spec.host()) {
             Some((executor, host)) => self.members(&executor, host.group),
@@ -161,6 +172,14 @@ impl Agent {
         }
         let keys = self.site_tasks.keys.iter();
         let local = Local {
+            failing_checks: keys
+                .clone()
+                .filter_map(|key| self.failing_pod(key))
+                .collect(),
+            faults: self
+                .job_faults()
+                .chain(self.site_tasks.port_faults.clone())
+                .collect(),
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
             marks: keys.filter_map(|key| self.mark(key)).collect(),
             host: self.config.info.http.host.to_string(),
@@ -170,6 +189,13 @@ impl Agent {
             self.site_tasks.reported = Some(local.clone());
             self.step_site(shoal_site::Input::Local(local));
         }
+    }
+
+    /// The task id under which the site knows a task, if that fails its checks after their grace period.
+    fn failing_pod(&self, task: &TaskKey) -> Option<String> {
+        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let fails = self.site_state(task, own) == State::Unhealthy && self.is_past_grace(task);
+        fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
     }
 
     fn mark(&self, pin: &TaskKey) -> Option<Mark> {
@@ -190,6 +216,9 @@ impl Agent {
             is_standby: own.is_standby,
             state: self.pod_state(&pod).into(),
             is_ready: false,
+            is_failing: false,
+            followed: self.followed(task),
+            lease_wait: self.lease_wait(task),
             ports: ports(&own.ports),
             private: self.private_address(task),
         })
@@ -241,6 +270,7 @@ impl Agent {
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
             Stage::Running | Stage::Dormant if self.is_shutting_down() => State::Stopping,
+            Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,
             Stage::Dormant if can_start => State::Idle,
             Stage::Dormant => State::Preparing,
             Stage::Writing if own.is_standby => State::Preparing,

@@ -33,6 +33,8 @@ pub const TUNNELS: usize = 64;
 pub const VIEWS: usize = 16;
 /// Datagrams of site notes that wait for gossip. Full: the oldest is dropped. Ours.
 pub const NOTES: usize = 4 * 1024;
+/// How long a local command waits for the agent to store it. Ours.
+pub const OVERRIDE_ANSWER: Duration = Duration::from_secs(20);
 /// Executor requests queued for the agent. Full: the next one waits. Ours.
 pub const VISITS: usize = 256;
 /// Events queued for one executor. Full: it is disconnected and subscribes again. Ours.

@@ -17,6 +17,7 @@ pub(crate) fn of(view: &View) -> Routes {
     Routes {
         routes: routes.collect(),
         http: http.collect(),
+        drained: view.plan.drained.clone(),
         ..Routes::default()
     }
 }
@@ -95,10 +96,13 @@ mod tests {
             state: State::Healthy,
             is_current,
             is_routed,
+            lease_wait: String::new(),
             ports: vec![(name.to_owned(), port)],
             private: None,
         };
         let service = ServiceView {
+            overridden: None,
+            behind: 0,
             id: "/till".to_owned(),
             wanted: 2,
             takeover_after: Duration::from_secs(30),

@@ -89,6 +89,7 @@ mod tests {
             state,
             is_current: true,
             is_routed: state == State::Healthy,
+            lease_wait: String::new(),
             ports: Vec::new(),
             private: Some(Private {
                 address,
@@ -107,6 +108,7 @@ mod tests {
             }),
             node: NodeId(3),
             members: vec![MemberView {
+                faults: Vec::new(),
                 node: NODE,
                 name: String::new(),
                 state: MemberState::Up,
@@ -114,6 +116,8 @@ mod tests {
                 boot: 9,
             }],
             services: vec![ServiceView {
+                overridden: None,
+                behind: 0,
                 id: "/db".into(),
                 wanted: 1,
                 takeover_after: Default::default(),

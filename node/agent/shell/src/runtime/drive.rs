@@ -13,7 +13,7 @@ use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
 use shoal_host::stop::Stop;
-use shoal_keeper::protocol::Request;
+use shoal_keeper::protocol::{Deadlines, Request};
 use shoal_peer::Stream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -406,8 +406,10 @@ impl Driver {
                 Output::Expect(spawn) => self.preparer.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
                 Output::Prepare(spawn) => self.preparer.prepare_standby(spawn),
+                Output::Override(output) => self.override_output(output),
                 Output::Note { to, bytes } => self.site.send(to, bytes),
                 Output::Signal { task, signal } => self.signal(task, signal),
+                Output::Lease { task, kill_at } => self.lease(task, kill_at),
                 Output::Forget { task } => self.forget(task),
                 Output::Lane(output) => self.lane_output(output),
                 Output::Answer { number, answer } => {
@@ -529,6 +531,10 @@ impl Driver {
     fn spawn(&mut self, spawns: Vec<Spawn>) {
         pass(Point::AgentSpawn);
         for Spawn { task, .. } in spawns.iter().filter(|spawn| spawn.start == Start::Again) {
+            if self.agent.is_resumed(task) {
+                tracing::info!(%task, "starting a process after a local command");
+                continue;
+            }
             if self.agent.is_standby(task) {
                 tracing::info!(%task, "starting a standby, because its service has too few processes");
                 continue;
@@ -539,6 +545,13 @@ impl Driver {
         if let Some(life) = self.life {
             self.preparer.start(spawns, life);
         }
+    }
+
+    fn lease(&self, task: TaskKey, kill_at: shoal_api::Instant) {
+        let kill_at = kill_at.since(shoal_api::Instant::ZERO);
+        let term_at = kill_at.saturating_sub(shoal_site::limits::LEASE_GRACE);
+        let (key, deadlines) = (keeper::key_text(&task), Deadlines { term_at, kill_at });
+        self.order(task, Request::Lease { key, deadlines });
     }
 
     fn forget(&mut self, task: TaskKey) {
@@ -642,6 +655,7 @@ impl Driver {
             connected: self.agent.is_connected(),
             keeper: self.life.is_some(),
             room: self.agent.room(),
+            is_shutting_down: self.agent.is_shutting_down(),
             is_ready_for_power_off: self.agent.is_ready_for_power_off(),
             doubts_clock: !self.agent.trusts_clock(),
             tasks: self.agent.tasks().len(),

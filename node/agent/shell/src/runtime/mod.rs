@@ -46,6 +46,8 @@ mod name_files;
 mod name_watch;
 mod named;
 pub mod nested;
+mod output_observer;
+mod overrides;
 mod oversubscription;
 mod pins;
 mod ports;
@@ -67,6 +69,7 @@ mod sandboxing;
 pub mod scope;
 mod secrets;
 mod site;
+mod site_job;
 mod standby;
 pub mod storage;
 mod store;
@@ -108,6 +111,7 @@ pub use isolation::Isolation;
 pub use keeper::{Ends, KeeperProgram};
 pub use lanes::Lanes;
 pub use log::LogError;
+pub use output_observer::OutputObserver;
 pub use shoal_network as network;
 pub use site::Notes;
 pub use storage::Storage;
@@ -140,6 +144,8 @@ pub struct ExecutorConfig {
     pub ends: Ends,
     /// How it looks after its disk.
     pub storage: Storage,
+    /// Forwards the logs of its tasks to other machines.
+    pub output_observer: Option<Arc<dyn OutputObserver>>,
 }
 
 impl ExecutorConfig {
@@ -170,6 +176,8 @@ pub struct Status {
     pub room: Room,
     /// Whether its clock is before the last time that it knew, or far from those of other members.
     pub doubts_clock: bool,
+    /// Whether its machine is shutting down.
+    pub is_shutting_down: bool,
     /// Whether it has stopped its tasks for the machine's shutdown.
     pub is_ready_for_power_off: bool,
     /// Tasks that are not forgotten.

@@ -115,6 +115,7 @@ pub struct Surroundings {
     ipc: Arc<IpcSpaces>,
     /// The open log files of tasks.
     pub(super) log_handles: Arc<LogHandles>,
+    pub(super) output_observer: Option<Arc<dyn super::OutputObserver>>,
     /// The cluster's secrets, if the agent uses TLS.
     pub(super) secrets: Option<Arc<TaskSecrets>>,
     pub(super) launch_secrets: Arc<super::launch_secrets::LaunchSecrets>,
@@ -128,7 +129,7 @@ impl Surroundings {
     pub fn of(config: &ExecutorConfig, data: &Path) -> Result<Surroundings, ExecutorError> {
         let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
         let tokens = Tokens::of(data, config.asks_executors);
-        let images = config.isolation.images.clone();
+        let images = Images::new(data, config.isolation.images.clone().unwrap_or_default());
         let told = config.isolation.networks.clone();
         let networks = Networks::of(data, config.info.node, told);
         let docker = Docker::of(data, config.info.node, config.isolation.daemon.as_ref());
@@ -139,12 +140,13 @@ impl Surroundings {
             tokens: Arc::new(tokens.map_err(|error| folder(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
             enforces_quota: config.storage.enforces_quota,
-            cache: Arc::new(kept),
-            images: Arc::new(Images::new(data, images.unwrap_or_default())),
+            cache: Arc::new(kept.with_downloads(images.downloads())),
+            images: Arc::new(images),
             networks: Arc::new(networks.map_err(|error| folder(data, error))?),
             gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
             docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
             ipc: Arc::new(IpcSpaces::of(config.info.node)),
+            output_observer: config.output_observer.clone(),
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
             launch_secrets: Arc::default(),
@@ -462,15 +464,20 @@ impl Workshop {
         // in place.
         let failed = |error| format!("cannot create the sandbox: {error}");
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        let lacks_files = super::overrides::select_sandbox(spawn, &sandbox).map_err(failed)?;
         // Also a first start may have been prepared before, for a keeper that never heard of it.
         sandbox::take_back(&sandbox).map_err(failed)?;
         let is_first = durability::recover(spawn, &sandbox).map_err(failed)? == Start::First;
+        let is_first = lacks_files.unwrap_or(is_first);
         let request = self.furnish(spawn, is_first, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
         if is_first && durability::restarts_at_boot(&assignment.spec) {
             durability::sync(&sandbox)?;
         }
         self.around.log_handles.open(spawn.container, &sandbox);
+        if let Some(observer) = &self.around.output_observer {
+            observer.starting(assignment, sandbox.clone());
+        }
         if let Some(owner) = &identity {
             chown(&sandbox, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
         }
@@ -581,7 +588,9 @@ impl Workshop {
             Some(_) => run_as.identity(&spawn.assignment)?,
             None => None,
         };
+        let fallback = self.fallback_of(&spawn.assignment);
         let order = fetch::Order {
+            fallback: fallback.as_deref(),
             owner,
             reader: reader.as_ref(),
             cache: Some(&self.around.cache),
@@ -748,6 +757,7 @@ mod tests {
             gpus: Arc::new(Gpus::of(data, isolation.gpus.clone())),
             docker: None,
             ipc: Arc::new(IpcSpaces::of(node)),
+            output_observer: None,
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
             launch_secrets: Arc::default(),

@@ -21,8 +21,9 @@ pub(super) fn pull(
     tasks: &[&Assignment],
     mut image: Image,
     secret: Option<&str>,
+    cancel: &Cancel,
 ) -> Result<(), String> {
-    let (cancel, isolation) = (Cancel::default(), &around.isolation);
+    let isolation = &around.isolation;
     if let Some(name) = secret {
         let is_it = |secret: &&Secret| secret.is_pull_config() && *secret.name == *name;
         let mut users = tasks
@@ -34,7 +35,7 @@ pub(super) fn pull(
         let owner = isolation
             .means(&task.spec)?
             .owner(isolation.run_as.identity(task)?)?;
-        let mut values = around.load_secrets(task, &[secret], owner.as_ref(), &cancel)?;
+        let mut values = around.load_secrets(task, &[secret], owner.as_ref(), cancel)?;
         image.login = values.pop().map(Into::into);
     }
     let means = Means::of_agent(isolation);
@@ -43,9 +44,9 @@ pub(super) fn pull(
         .as_ref()
         .filter(|_| image.rules == Rules::Docker)
     {
-        Some(daemon) => super::docker::provide(daemon, isolation, &image, &means, &cancel),
+        Some(daemon) => super::docker::provide(daemon, isolation, &image, &means, cancel),
         // An agent that cannot run images has no instance that the update would stop.
         None if isolation.images.is_none() => Ok(()),
-        None => around.images.fetch(&image, means.users(), &cancel),
+        None => around.images.fetch(&image, means.users(), cancel),
     }
 }

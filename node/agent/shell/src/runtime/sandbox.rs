@@ -288,7 +288,7 @@ fn sweep_runs(
 ) -> usize {
     let mut removed = 0;
     for run in runs {
-        let name = run.file_name().and_then(|name| name.to_str());
+        let name = run.file_stem().and_then(|name| name.to_str());
         let kept = name.is_none_or(|name| known.contains(name));
         let changed = fs::metadata(run).and_then(|metadata| metadata.modified());
         let is_old = matches!((changed, old), (Ok(changed), Some(old)) if changed < old);

@@ -197,7 +197,13 @@ impl Window {
         let pulled = tokio::task::spawn_blocking(move || {
             let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
             let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
-            super::pull::pull(&around, &tasks, image, secret.as_deref())
+            super::pull::pull(
+                &around,
+                &tasks,
+                image,
+                secret.as_deref(),
+                &Default::default(),
+            )
         });
         pulled.await.map_err(|error| error.to_string())?
     }

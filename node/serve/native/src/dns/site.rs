@@ -61,10 +61,13 @@ mod tests {
             state: State::Healthy,
             is_current: true,
             is_routed,
+            lease_wait: String::new(),
             ports: vec![("admin".to_owned(), 1), ("http".to_owned(), 2)],
             private: None,
         };
         let service = |id: &str| ServiceView {
+            overridden: None,
+            behind: 0,
             id: id.to_owned(),
             wanted: 1,
             takeover_after: Duration::from_secs(30),

@@ -38,6 +38,7 @@ pub fn output(output: &Output) -> String {
         } => format!("hold {} by {resources}", key(executor)),
         Output::Expect(spawn) => format!("expect {}", key(&spawn.task)),
         Output::Prepare(spawn) => format!("prepare {}", key(&spawn.task)),
+        Output::Lease { task, kill_at } => format!("lease {} until {kill_at}", key(task)),
         Output::Note { to, .. } => format!("note to {to}"),
         Output::GiveUp { task } => format!("give up {}", key(task)),
         Output::PreStop { task, .. } => format!("run pre-stop of {}", key(task)),
@@ -74,6 +75,7 @@ pub fn output(output: &Output) -> String {
             SessionChange::Refused(why) => format!("session refused: {why}"),
         },
         Output::Fatal(why) => format!("fatal: {why}"),
+        Output::Override(output) => format!("{output:?}"),
         Output::Stopped => "stopped".to_owned(),
     }
 }
@@ -115,6 +117,7 @@ fn message(message: &AgentMessage) -> String {
         AgentMessage::Room(Room::Full) => "the disk is full".to_owned(),
         AgentMessage::Room(Room::ReadOnly) => "the disk is read-only".to_owned(),
         AgentMessage::Lends { resources } => format!("lends {resources}"),
+        AgentMessage::Override(_) => "override".to_owned(),
         AgentMessage::VolumeTrashed(volume) => format!("trashed {volume:?}"),
         AgentMessage::Words(words) => {
             format!("words of {} {} bytes", words.executor, words.data.len())
@@ -196,6 +199,8 @@ fn record(record: &Record) -> String {
         Record::Bound { .. } => "bound".to_owned(),
         Record::Time(time) => format!("time {time}"),
         Record::SitePlan { fence: of, .. } => format!("site plan by {}", fence(*of)),
+        Record::Lease { service, .. } => format!("lease {service}"),
+        Record::Override(_) | Record::Followed(..) => "override".to_owned(),
         Record::DoubtedMark { job, mark } => format!("doubted mark {job} {mark:?}"),
         Record::SiteMark { job, taken } => format!("site mark {job} {taken}"),
         Record::Fenced(to) => format!("fence {}", fence(*to)),
