@@ -12,7 +12,13 @@ pub fn board() -> Board {
         title: "Shoal: sites and lanes",
         about: "Dark sites, standbys and takeovers; the slots and queues of lanes.",
         variable: None,
-        rows: vec![sites(), standbys(), rollouts(), lanes()],
+        rows: vec![
+            sites(),
+            standbys(),
+            floating_addresses(),
+            rollouts(),
+            lanes(),
+        ],
     }
 }
 
@@ -27,6 +33,11 @@ fn sites() -> Row {
             number("Sites with work", Unit::Count, format!("count({dark})")),
             number("Dark sites", Unit::Count, format!("sum({dark})")),
             number("Missing standbys", Unit::Count, format!("sum({missing})")),
+            number(
+                "Local overrides",
+                Unit::Count,
+                format!("sum({})", by_site(&catalogue::SITE_OVERRIDES)),
+            ),
             areas("Dark sites, by name", Unit::Count, "{{site}}", dark),
             areas(
                 "Missing standbys, by site",
@@ -57,11 +68,35 @@ fn standbys() -> Row {
                 format!("sum by (state) ({standbys})"),
             ),
             lines(
+                "Faults by kind",
+                Unit::Count,
+                "{{kind}}",
+                format!("sum by (kind) ({})", shown(&catalogue::SITE_FAULTS, &[])),
+            ),
+            lines(
                 "Takeovers",
                 Unit::PerSecond,
                 "all",
                 format!("sum({takeovers})"),
             ),
+            lines(
+                "Expired exclusive leases",
+                Unit::PerSecond,
+                "all",
+                format!("sum({})", rate(&catalogue::SITE_LEASES_EXPIRED, &[])),
+            ),
+        ],
+    )
+}
+
+fn floating_addresses() -> Row {
+    let held = format!("sum({})", shown(&catalogue::FLOATING_HELD, &[]));
+    let moves = format!("sum({})", rate(&catalogue::FLOATING_ACQUISITIONS, &[]));
+    row(
+        "Floating addresses",
+        vec![
+            lines("Holders", Unit::Count, "all", held),
+            lines("Acquisitions", Unit::PerSecond, "all", moves),
         ],
     )
 }

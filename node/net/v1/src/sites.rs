@@ -39,6 +39,52 @@ pub struct SiteStatus {
     pub jobs: Vec<SiteJob>,
     /// The services that the loss of one more agent would leave with too few instances.
     pub uncovered: Vec<Uncovered>,
+    /// The ports that do not reach a healthy instance, and the jobs that could not run without the uplink.
+    #[serde(default)]
+    pub problems: Vec<SiteProblem>,
+    /// Whether every service has its healthy instances, and `uncovered` and `problems` are empty. Masters report false for
+    /// a dark site.
+    #[serde(default)]
+    pub covered: bool,
+    /// Its floating address, if it has one.
+    #[serde(default)]
+    pub floating: Option<FloatingAddress>,
+    /// Its settings.
+    #[serde(default)]
+    pub settings: SiteSettings,
+}
+
+/// The settings of a site. In a request, a null or absent field stays as it is, and an empty string or 0 unsets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteSettings {
+    /// The IPv4 address on the site's LAN that one healthy agent holds.
+    pub floating_address: Option<String>,
+    /// Whether API tokens may run local actions.
+    pub local_tokens: Option<bool>,
+    /// The limit on the downloads of all its agents together.
+    pub bandwidth_bytes_per_second: Option<u64>,
+    /// When rollouts and upgrades may start, such as `02:00-05:00 Europe/Berlin`.
+    pub update_window: Option<String>,
+}
+
+/// A floating address and its holder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FloatingAddress {
+    /// The IPv4 address.
+    pub address: String,
+    /// The name of the agent that holds it, if that is known. Masters know only a connected one.
+    pub holder: Option<String>,
+    /// Why agents cannot hold it, each as `AGENT: REASON`. An agent reports only its own.
+    pub problems: Vec<String>,
+}
+
+impl std::fmt::Display for FloatingAddress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.holder {
+            Some(holder) => write!(f, "{} on {holder}", self.address),
+            None => write!(f, "{}, no known holder", self.address),
+        }
+    }
 }
 
 /// One agent of a site.
@@ -69,6 +115,20 @@ pub struct SiteService {
     pub published: Vec<u16>,
     /// Its instances, then its standbys.
     pub tasks: Vec<SiteTask>,
+    /// Present while a local suspension or rollback is in force. `instances` is 0 during a suspension.
+    #[serde(default, rename = "override")]
+    pub overridden: Option<SiteOverride>,
+}
+
+/// What an operator has decided about a service inside its site.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteOverride {
+    /// `suspended`, `rolled back`, or `rolled back and suspended`.
+    pub state: String,
+    /// The operator.
+    pub by: String,
+    /// When it was decided.
+    pub at: f64,
 }
 
 /// An instance or a standby.
@@ -80,11 +140,14 @@ pub struct SiteTask {
     pub agent: String,
     /// Whether it is a standby.
     pub standby: bool,
-    /// `starting`, `healthy`, `unhealthy`, `restarting`, `stopping` or `unreachable`. A standby is `preparing` or
-    /// `idle` before a takeover, and `serving` in place of `healthy`.
+    /// `starting`, `healthy`, `unhealthy`, `restarting`, `failing`, `stopping` or `unreachable`. A standby is
+    /// `preparing` or `idle` before a takeover, and `serving` in place of `healthy`. A local override makes an instance `suspended`.
     pub state: String,
     /// `HOST:PORT` of each of its ports.
     pub addresses: Vec<String>,
+    /// Why it waits for the lease of an exclusive service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_wait: Option<String>,
 }
 
 /// One job of a site.
@@ -109,6 +172,20 @@ pub struct Uncovered {
     pub missing: u32,
     /// Whether a standby would remain, but fewer than half of the agents, so that it could not start.
     pub lacks_agents: bool,
+}
+
+/// A problem of a published port, an ingress route or a job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteProblem {
+    /// The service id or the job name.
+    pub workload: String,
+    /// `not_published`, `one_publisher`, `not_listening`, `no_instance`, `instance_unreachable`, `job_preparing` or
+    /// `job_unprepared`.
+    pub cause: String,
+    /// The agents that it concerns.
+    pub agents: Vec<String>,
+    /// A description.
+    pub message: String,
 }
 
 impl SiteService {

@@ -49,6 +49,7 @@ impl Standbys {
 struct Metrics {
     dark: GaugeVec,
     missing: GaugeVec,
+    overrides: GaugeVec,
     /// The sites that have series.
     shown: Mutex<BTreeSet<Arc<str>>>,
 }
@@ -64,6 +65,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     Metrics {
         dark: register(&catalogue::SITE_DARK),
         missing: register(&catalogue::SITE_STANDBYS_MISSING),
+        overrides: register(&catalogue::SITE_OVERRIDES),
         shown: Mutex::default(),
     }
 });
@@ -74,7 +76,7 @@ pub fn export(state: &State) {
     sites.retain(|_, site| !site.services.is_empty() || !site.jobs.is_empty());
     let mut shown = METRICS.shown.lock().unwrap_or_else(PoisonError::into_inner);
     for name in shown.iter().filter(|name| !sites.contains_key(*name)) {
-        for gauges in [&METRICS.dark, &METRICS.missing] {
+        for gauges in [&METRICS.dark, &METRICS.overrides, &METRICS.missing] {
             let _absent = gauges.remove_label_values(&[&**name]);
         }
     }
@@ -82,6 +84,11 @@ pub fn export(state: &State) {
         let services = site.services.iter();
         let missing = services.map(|(id, row)| Standbys::of(state, site, id, row).missing());
         let labels = [&**name];
+        let overrides = site
+            .services
+            .iter()
+            .filter_map(|(id, _)| state.services.override_of(id));
+        (METRICS.overrides.with_label_values(&labels)).set(overrides.count() as f64);
         (METRICS.dark.with_label_values(&labels)).set(u8::from(site.is_dark()).into());
         (METRICS.missing.with_label_values(&labels)).set(missing.sum::<u32>().into());
     }

@@ -2,8 +2,11 @@
 
 use shoal_api::{HostPort, Instant, NodeId, Timestamp};
 use shoal_auth::authorize::{List, Sight};
+use shoal_edge_shell::site::problems::Reports;
 use shoal_site::{ProcessView, State, View};
-use shoal_v1::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
+use shoal_v1::sites::{
+    FloatingAddress, SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered,
+};
 
 /// Describes what the caller may see of a site. `is_connected` says whether the agent has a session.
 pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Instant) -> SiteStatus {
@@ -26,6 +29,7 @@ pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Inst
         SiteService {
             service: plan.id.clone(),
             instances: seen.wanted,
+            overridden: describe_override(seen.overridden.as_ref(), &mut tasks),
             standby: plan.standby,
             takeover_after_seconds: seen.takeover_after.as_secs_f64(),
             published: plan.published.iter().map(|one| one.port as u16).collect(),
@@ -46,20 +50,59 @@ pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Inst
         lacks_agents: gap.lacks_members,
         service: gap.service,
     });
-    SiteStatus {
+    let status = SiteStatus {
         name: view.plan.site.clone(),
+        settings: super::settings::describe(view.plan.settings.clone().unwrap_or_default()),
         state: if is_connected {
             "connected"
         } else {
             "disconnected"
         }
         .to_owned(),
+        floating: None,
         seen_by: Some(name(view, view.node)),
         members,
         services: services.collect(),
         jobs: jobs.collect(),
         uncovered: uncovered.collect(),
+        ..SiteStatus::default()
+    };
+    super::verdict::complete(status, &view.plan, &Reports::of_view(view))
+}
+
+/// The floating address of the answering agent.
+pub(super) fn floating(view: &View, report: &shoal_proxy::floating::Report) -> FloatingAddress {
+    let own = name(view, view.node);
+    FloatingAddress {
+        address: std::net::Ipv4Addr::from(report.address).to_string(),
+        holder: report.holder.map(|node| name(view, node.into())),
+        problems: report
+            .problem
+            .iter()
+            .map(|it| format!("{own}: {it}"))
+            .collect(),
     }
+}
+
+/// Describes an override, and marks the instances that it has stopped.
+pub(super) fn describe_override(
+    known: Option<&shoal_api::overrides::Override>,
+    tasks: &mut [SiteTask],
+) -> Option<shoal_v1::sites::SiteOverride> {
+    let known = known?;
+    for task in tasks
+        .iter_mut()
+        .filter(|it| known.is_suspended && !it.standby)
+    {
+        if !matches!(task.state.as_str(), "healthy" | "unreachable") {
+            "suspended".clone_into(&mut task.state);
+        }
+    }
+    Some(shoal_v1::sites::SiteOverride {
+        state: known.state().to_owned(),
+        by: known.by.clone(),
+        at: Timestamp::from_nanos(known.at).as_seconds(),
+    })
 }
 
 fn name(view: &View, node: NodeId) -> String {
@@ -79,6 +122,7 @@ fn task(view: &View, process: &ProcessView) -> SiteTask {
         id: process.task.clone(),
         agent: name(view, process.node),
         standby: process.is_standby,
+        lease_wait: Some(process.lease_wait.clone()).filter(|it| !it.is_empty()),
         state: state.to_owned(),
         addresses: addresses.collect(),
     }

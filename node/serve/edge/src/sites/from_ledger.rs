@@ -5,6 +5,7 @@ use shoal_api::{AgentId, HostPort, NodeId, ServiceId, TaskState};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::{Fate, ServiceRow};
+use shoal_edge_shell::site::problems::Reports;
 use shoal_master::{Site, State};
 use shoal_offers::AgentRow;
 use shoal_proxy::exposure::exposures;
@@ -30,7 +31,13 @@ pub(super) fn state_of(site: &Site<'_>) -> &'static str {
 }
 
 /// Describes what the caller may see of a site.
-pub(super) fn describe(state: &State, sight: &Sight, name: &str, site: &Site<'_>) -> SiteStatus {
+pub(super) fn describe(
+    state: &State,
+    hub: &shoal_proxy::hub::Hub,
+    sight: &Sight,
+    name: &str,
+    site: &Site<'_>,
+) -> SiteStatus {
     let services = (site.services.iter()).filter(|(id, row)| sight.service(id, &row.spec));
     let services = services.map(|(id, row)| service(state, site, id, row));
     let (services, placements): (Vec<_>, Vec<_>) = services.unzip();
@@ -62,15 +69,20 @@ pub(super) fn describe(state: &State, sight: &Sight, name: &str, site: &Site<'_>
         lacks_agents: gap.lacks_members,
         service: gap.service,
     });
-    SiteStatus {
+    let status = SiteStatus {
         name: name.to_owned(),
         state: state_of(site).to_owned(),
+        floating: None,
         seen_by: None,
+        settings: super::settings::describe(shoal_master::site_settings::of(&state.records, name)),
         members,
         services,
         jobs,
         uncovered: uncovered.collect(),
-    }
+        ..SiteStatus::default()
+    };
+    let plan = state.site_plan(name, site);
+    super::verdict::complete(status, &plan, &Reports::of_ledger(state, hub, site, &plan))
 }
 
 fn name_of(site: &Site<'_>, node: NodeId) -> String {
@@ -92,11 +104,13 @@ impl Tasks<'_> {
         };
         match task.state.as_str() {
             "idle" => self.placement.idle.push(row.info.node),
-            "preparing" | "stopping" => {}
+            "preparing" | "stopping" | "unhealthy" => {}
             _ => self.placement.running.push(row.info.node),
         }
         let addresses = ports.map(|port| HostPort::new(&row.info.http.host, port).to_string());
         self.listed.push(SiteTask {
+            lease_wait: shoal_edge_shell::site::lease::of_task(self.state, &task.id)
+                .filter(|_| row.is_connected()),
             agent: row.info.name.to_string(),
             state: if row.is_connected() {
                 &task.state
@@ -117,8 +131,9 @@ fn service(
     row: &ServiceRow,
 ) -> (SiteService, Placement) {
     let placement = Placement {
+        is_exclusive: row.goal.spec.supervision().is_exclusive,
         service: id.to_string(),
-        wanted: row.goal.instances,
+        wanted: row.goal.instances * u32::from(!state.services.is_suspended_locally(row)),
         running: Vec::new(),
         idle: Vec::new(),
     };
@@ -137,7 +152,7 @@ fn service(
         let Some(placed) = one.placed() else { continue };
         let word = match () {
             () if placed.fate == Fate::Ends => "stopping",
-            () if placed.serves() => "healthy",
+            () if placed.serves() && placed.healthy != Some(false) => "healthy",
             () if placed.healthy == Some(false) => "unhealthy",
             () => "starting",
         };
@@ -150,10 +165,12 @@ fn service(
         );
     }
     for standby in site.standbys_of(id) {
+        let is_checked = standby.row.assignment.spec.health_checks().next().is_some();
         let word = match standby.row.reported {
             TaskState::Staging => "preparing",
             TaskState::Starting => "idle",
             _ if standby.row.findings().healthy == Some(false) => "unhealthy",
+            _ if is_checked && standby.row.findings().healthy.is_none() => "starting",
             _ => "serving",
         };
         let (assignment, own) = (&standby.row.assignment, standby.key.task.to_string());
@@ -166,7 +183,11 @@ fn service(
     let exposed = exposures(&row.spec).into_values();
     let service = SiteService {
         service: id.to_string(),
-        instances: row.goal.instances,
+        instances: tasks.placement.wanted,
+        overridden: super::from_agent::describe_override(
+            state.services.override_of(id),
+            &mut tasks.listed,
+        ),
         standby: policy.map_or(0, |policy| policy.standby),
         takeover_after_seconds: policy.map_or(0.0, |policy| policy.takeover_after.as_secs_f64()),
         published: exposed.filter_map(|port| port.publish).collect(),

@@ -86,7 +86,8 @@ impl<'a> Inspector<'a> {
         instances.truncate(STATUS_INSTANCES);
         instances.sort_by_key(|one| one.index);
         let backoff = row.delay.until.since(self.view.time);
-        let is_delayed = summary.pending > 0 && !backoff.is_zero() && !row.delay.is_for_ever();
+        let waits = summary.pending > 0 || self.view.state.services.launches_early(row);
+        let is_delayed = waits && !backoff.is_zero() && !row.delay.is_for_ever();
         Some(ServiceStatus {
             summary,
             changed: row.version.as_seconds(),
@@ -144,6 +145,7 @@ impl<'a> Inspector<'a> {
         problems: &mut Vec<Problem>,
     ) -> (ServiceSummary, Option<Placement>) {
         problems.extend(self.restored_secrets(id, row));
+        problems.extend(self.local_override(id));
         self.assess((id, row), deployment, self.placement(row), problems)
     }
 
@@ -186,7 +188,8 @@ impl<'a> Inspector<'a> {
         let instances = || rows().map(|(_, one)| one.placed());
         let healthy = instances().flatten();
         let healthy = healthy.filter(|placed| placed.serves() && !self.is_lost(row, placed));
-        let healthy = healthy.count() as u32;
+        let is_suspended = services.is_suspended_locally(row);
+        let healthy = healthy.filter(|_| !is_suspended).count() as u32;
         let blocked = placement.as_ref().and_then(blocker);
         let age = deployment.map(|(_, deployment)| now.since(deployment.began));
         let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));
@@ -208,7 +211,7 @@ impl<'a> Inspector<'a> {
         let state = match () {
             () if site.is_some_and(|(_, site)| site.is_dark()) => "dark",
             () if wanted == 0 && services.finished(id) > 0 => "completed",
-            () if wanted == 0 => "suspended",
+            () if wanted == 0 || is_suspended => "suspended",
             () if healthy >= wanted && is_crashing(row, now) => "degraded",
             () if healthy >= wanted => "healthy",
             () if is_on_track && age < Some(STATUS_SLOW_ROLLOUT) => "deploying",
@@ -237,6 +240,7 @@ impl<'a> Inspector<'a> {
         {
             problems.extend(sites::standby_problem(id, name, standbys));
         }
+        problems.extend(self.lease_problem(id, row));
         let (latest, is_recent) = (summary.rollout.as_ref(), age < Some(STATUS_FAILED_ROLLOUT));
         problems.extend(latest.and_then(|rollout| rollout_problem(id, rollout, is_recent)));
         (summary, placement)

@@ -54,7 +54,7 @@ impl<'a> Inspector<'a> {
         let known = self.view.state.services.override_of(id)?;
         let (state, by) = (known.state(), &known.by);
         let message = format!(
-            "service {id} is {state} in its site by {by}, until a new version is applied or the override is cleared"
+            "service {id} is {state} in its site (last changed by {by}), until a new version is applied or the override is cleared"
         );
         let next = format!("shoal site clear {id}");
         Some(problem(Severity::Warning, conditions::LOCAL_OVERRIDE, message, next).about(id))

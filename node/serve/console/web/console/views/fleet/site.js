@@ -8,6 +8,7 @@ import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Notice, Page } from "../../ui/layout.js";
 import { Pager, Table, pageOf } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
+import { SiteSettings } from "./site-settings.js";
 
 const FIRST_ROWS = 20;
 
@@ -40,7 +41,7 @@ const serviceColumns = (isDark) => [
 const TASKS = [
   { title: "Task", class: "wide", cell: ({ id }) => html`<a class="mono" href=${link.task(id)} title=${id}>${shortId(id)}</a>` },
   { title: "Role", cell: ({ standby }) => (standby ? "standby" : "instance") },
-  { title: "State", cell: ({ state }) => html`<${Badge} state=${state} />` },
+  { title: "State", cell: (task) => html`<${Badge} state=${task.state} /> ${task.lease_wait}` },
   { title: "Agent", cell: ({ agent }) => agentLink(agent) },
   { title: "Addresses", class: "optional", cell: ({ addresses }) => html`<span class="mono">${addresses.join(" ") || html`<${None} />`}</span>` },
 ];
@@ -57,7 +58,7 @@ const UNCOVERED = [
   { title: "If this agent is lost", cell: ({ agent }) => agentLink(agent) },
   { title: "Service", cell: serviceLink },
   { title: "Would lack", cell: ({ missing }) => plural(missing, "instance") },
-  { title: "Cause", class: "wide", cell: (gap) => (gap.lacks_agents ? "A takeover needs half of the agents" : "Too few idle standbys on other agents") },
+  { title: "Cause", class: "wide", cell: (gap) => (gap.lacks_agents ? "Too few agents would remain" : "Too few idle standbys on other agents") },
 ];
 
 /** @param {{services: Api<"SiteService">[], isDark: boolean}} props The masters do not know the standbys of a dark site. */
@@ -89,6 +90,13 @@ function Details(site) {
   const noServices = html`<${Empty} title="No services"><p>A service belongs to this site if its definition has <code>site = "${name}"</code>.</p><//>`;
   return html`
     <${Coverage} ...${site} />
+    ${services.map(({ service, override }) => override && html`
+      <${Notice} tone="warning" title="Local override">
+        <p>${serviceLink({ service })} is ${override.state} (last changed by ${override.by}, <${Time} at=${override.at} />). To end this, apply a new
+          version or run <code>shoal site clear ${service}</code>.</p>
+      <//>
+    `)}
+    ${site.floating && html`<${Floating} ...${site.floating} />`}
     <${Card} title="Services" flush>
       <${Table} label="Services" columns=${serviceColumns(state === "dark")} rows=${services} empty=${noServices} />
     <//>
@@ -105,7 +113,18 @@ function Details(site) {
         <//>
       `}
       ${jobs.length > 0 && html`<${Card} title="Jobs" flush><${Table} label="Jobs" columns=${JOBS} rows=${jobs} /><//>`}
+      <${SiteSettings} ...${site.settings} />
     </div>
+  `;
+}
+
+/** @param {Api<"FloatingAddress">} floating */
+function Floating({ address, holder, problems }) {
+  return html`
+    <${Notice} tone=${holder && problems.length === 0 ? "good" : "warning"} title=${`Floating address ${address}`}>
+      <p>${holder ? html`Held by ${agentLink(holder)}.` : "No connected agent holds it."}</p>
+      ${problems.map((problem) => html`<p>It cannot be held by ${problem}.</p>`)}
+    <//>
   `;
 }
 
@@ -121,7 +140,7 @@ function FirstRows({ label, columns, rows }) {
 }
 
 /** @param {Api<"SiteStatus">} site */
-function Coverage({ state, services, uncovered }) {
+function Coverage({ state, services, uncovered, problems = [] }) {
   if (state === "dark") {
     return html`
       <${Notice} tone="warning" title="This site is dark">
@@ -136,12 +155,13 @@ function Coverage({ state, services, uncovered }) {
     ${short.map((service) => html`
       <${Notice} tone="bad">${serviceLink(service)} lacks ${service.instances - healthy(service)} of ${plural(service.instances, "healthy instance")}<//>
     `)}
+    ${problems.slice(0, FIRST_ROWS).map(({ message }) => html`<${Notice} tone="warning">Not covered: ${message}<//>`)}
     ${uncovered.length > 0 && html`
       <${Card} title="Losses that the site cannot cover without the masters" flush>
         <${FirstRows} label="Uncovered losses" columns=${UNCOVERED} rows=${uncovered} />
       <//>
     `}
-    ${services.length > 0 && short.length + uncovered.length === 0 && html`
+    ${services.length > 0 && short.length + uncovered.length + problems.length === 0 && html`
       <${Notice} tone="good" title="Every service is covered against the loss of any one agent" />
     `}
   `;
