@@ -1,7 +1,7 @@
 //! What a key of the configuration is, and the types that a value can have.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,14 +19,17 @@ use shoal_host::roles::NodeRole;
 use shoal_host::telemetry::log::{LogFilter, LogFormat};
 use shoal_master::RemovalRate;
 use shoal_membership::{Key as Secret, Label, Policy};
+use shoal_telemetry::settings::{HttpUrl, SyslogUrl};
 
 use crate::attributes::Attributes;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::limits;
 
 mod bind;
+mod forwarding;
 
 pub use bind::Bind;
+pub use forwarding::FilePath;
 
 /// One key: everything that is the same for its flag, its variable and its line in a file.
 #[derive(Clone, Copy, Debug)]
@@ -210,6 +213,14 @@ fn parse_resources(text: &str) -> Result<Resources, String> {
     Resources::parse(text).map_err(|error| error.to_string())
 }
 
+fn host_address(text: &str) -> Result<Ipv4Addr, String> {
+    let is_special = |it: &Ipv4Addr| {
+        it.is_unspecified() || it.is_loopback() || it.is_multicast() || it.is_broadcast()
+    };
+    let address = text.parse().ok().filter(|it| !is_special(it));
+    address.ok_or_else(|| format!("{text:?} is not the IPv4 address of a host on a LAN"))
+}
+
 texts! {
     Name: Text, "NAME", "1 to 128 letters, digits, `-`, `_` and `.`",
         node_name;
@@ -217,6 +228,8 @@ texts! {
         socket_address;
     IpAddr: Text, "IP", "an IPv4 or IPv6 address",
         |text| text.parse().map_err(|_| format!("{text:?} is not an IP address"));
+    Ipv4Addr: Text, "IP", "the IPv4 address of a host",
+        host_address;
     Bind: Text, "ADDRESS|INTERFACE", "an IPv4 or IPv6 address, or an interface to follow, such as `eth0` or `eth0 in 10.0.0.0/24`; `0.0.0.0` and `::` listen on every address and advertise the detected one",
         Bind::parse;
     HostPort: Text, "HOST:PORT", "HOST:PORT, a name or an address",
@@ -247,6 +260,9 @@ texts! {
         LogFilter::parse;
     Encryption: Text, "MODE", "`required`, `outgoing` (also accepts plaintext), `incoming` (sends plaintext, accepts both) or `off`",
         |text| key_text::parse_policy(text).map(Encryption);
+    FilePath: Text, "FILE", "a path", |text| KeyFile::parse(text).map(|file| FilePath(file.0));
+    HttpUrl: Text, "URL", "an HTTP or HTTPS URL without credentials", HttpUrl::parse;
+    SyslogUrl: Text, "URL", "`tcp://HOST:PORT` or `tls://HOST:PORT`", SyslogUrl::parse;
     KeyFile: Text, "FILE", "a path; the file has a key in base64 on each line",
         KeyFile::parse;
     JoinFile: Text, "FILE", "a path; the file has an address HOST:PORT on each line, and comments after `#`",

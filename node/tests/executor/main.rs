@@ -312,6 +312,7 @@ async fn read(connection: &mut Connection) -> AgentMessage {
 
 fn config(home: &Home, number: u64, resources: &str) -> ExecutorConfig {
     ExecutorConfig {
+        output_observer: None,
         data: home.data(),
         info: AgentInfo {
             node: home.node,

@@ -198,6 +198,7 @@ impl Home {
             isolation: Arc::clone(&self.isolation),
             asks_executors: false,
             ends: Ends::Plain,
+            output_observer: None,
             storage: Storage {
                 // What a task leaves on the disk goes at the next look.
                 kept: Duration::ZERO,

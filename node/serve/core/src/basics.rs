@@ -61,6 +61,27 @@ pub async fn metrics(
     workloads: impl FnOnce(&View) -> Samples + Send + 'static,
 ) -> Reply {
     let form = metrics_form(headers);
+    let Some(text) = scrape(api, form, workloads).await else {
+        let why = "Cannot render the metrics; try again";
+        return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
+    };
+    match form {
+        Form::Json => reply::whole(StatusCode::OK, "application/json", text),
+        Form::Text => {
+            let mut reply = reply::whole(StatusCode::OK, "text/plain", text);
+            let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+            reply.headers_mut().insert(CONTENT_TYPE, content_type);
+            reply
+        }
+    }
+}
+
+/// The body of [`metrics`].
+pub async fn scrape(
+    api: &Arc<Api>,
+    form: Form,
+    workloads: impl FnOnce(&View) -> Samples + Send + 'static,
+) -> Option<String> {
     let view = ledger(api).await;
     let seen = tasks_seen(api).await;
     // Counting a large ledger takes a while: aside, and not in many threads at once.
@@ -77,19 +98,7 @@ pub async fn metrics(
         }
         render_with(registry(), samples.unwrap_or_default(), form)
     });
-    let Ok(text) = written.await else {
-        let why = "Cannot render the metrics; try again";
-        return reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
-    };
-    match form {
-        Form::Json => reply::whole(StatusCode::OK, "application/json", text),
-        Form::Text => {
-            let mut reply = reply::whole(StatusCode::OK, "text/plain", text);
-            let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-            reply.headers_mut().insert(CONTENT_TYPE, content_type);
-            reply
-        }
-    }
+    written.await.ok()
 }
 
 /// The ledger of a master. A machine that does not answer in time does not keep the other metrics from

@@ -28,7 +28,7 @@ use super::prepare::Workshop;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::trash::VolumeTrash;
-use super::{durability, weigh};
+use super::{OutputObserver, durability, weigh};
 use crate::limits;
 use crate::settings::isolation::Isolator;
 use crate::settings::storage::MachineLog;
@@ -100,6 +100,7 @@ pub struct Caretaker {
     names: Arc<tokio::sync::Mutex<NameWatch>>,
     /// Sends on what tasks write, if it is to.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
+    observer: Option<Arc<dyn OutputObserver>>,
     /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
     ended: Arc<Mutex<Vec<(Running, Handles)>>>,
     /// Hears when tasks lack memory.
@@ -137,6 +138,7 @@ impl Caretaker {
             names: Arc::new(NameWatch::new(workshop).into()),
             rules,
             forwarder: forwarder.map(|forwarder| Arc::new(Mutex::new(forwarder))),
+            observer: workshop.around.output_observer.clone(),
             ended: Arc::default(),
             pressures: Arc::new(Mutex::new(Pressures::new())),
             listens: Arc::default(),
@@ -171,7 +173,10 @@ impl Caretaker {
 
     /// Whether it has something to look after also while no task runs.
     pub fn has_more(&self) -> bool {
-        self.forwarder.is_some() || self.listens.load(Ordering::Relaxed) || !self.ended().is_empty()
+        self.forwarder.is_some()
+            || self.observer.is_some()
+            || self.listens.load(Ordering::Relaxed)
+            || !self.ended().is_empty()
     }
 
     fn ended(&self) -> MutexGuard<'_, Vec<(Running, Handles)>> {
@@ -211,6 +216,13 @@ impl Caretaker {
     }
 
     fn forward(&self, running: &[Running], ended: &[Running]) {
+        if let Some(observer) = &self.observer {
+            let sandbox = |it: &Running| {
+                self.sandboxes
+                    .path(it.task.agent, &it.task.key, it.container)
+            };
+            observer.running(&mut running.iter().map(|it| (&*it.task, sandbox(it))));
+        }
         if let Some(forwarder) = &self.forwarder {
             let mut forwarder = forwarder.lock().unwrap_or_else(PoisonError::into_inner);
             forwarder.look(running, ended);

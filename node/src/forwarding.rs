@@ -1,0 +1,114 @@
+//! Wires an agent's tasks and metrics to the forwarder, and the forwarder's problems to the masters.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use shoal_agent_shell::runtime::{ExecutorConfig, OutputObserver};
+use shoal_api::task::Assignment;
+use shoal_auth::authorize::Sight;
+use shoal_config::node::NodeConfig;
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::Form;
+use shoal_proxy::protocol::Forwarding;
+use shoal_serve_core::basics;
+use shoal_serve_core::state::Api;
+use shoal_serve_native::v1;
+use shoal_telemetry::{Forwarder, Problems, TaskLogs, Tasks};
+use tokio::sync::watch;
+
+use crate::uplink::Masters;
+
+/// Starts to forward if the node has a destination, and makes the agent announce its tasks.
+///
+/// # Errors
+/// A certificate file cannot be used.
+pub fn start(
+    config: &NodeConfig,
+    agent: &mut ExecutorConfig,
+    api: &Arc<Api>,
+    masters: &Masters,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    let Some(mut settings) = config.forwarding.clone() else {
+        return Ok(());
+    };
+    settings
+        .labels
+        .insert("node".to_owned(), config.name.to_string());
+    settings.labels.extend(
+        agent
+            .info
+            .site()
+            .map(|site| ("site".to_owned(), site.to_string())),
+    );
+    let forwarder = Forwarder::new(settings, config.data.join("forwarding"));
+    let forwarder =
+        forwarder.map_err(|why| Failure::new(Exit::Usage, why, "run `shoal config check`"))?;
+    if let Some(tasks) = forwarder.tasks() {
+        agent.output_observer = Some(Arc::new(Observer(tasks)));
+    }
+    let (found, mut problems) = watch::channel(Problems::default());
+    let (me, mut masters) = (agent.identity.clone(), masters.addresses.clone());
+    tokio::spawn(async move {
+        loop {
+            let Problems { failing, dropping } = problems.borrow_and_update().clone();
+            let report = Forwarding { failing, dropping };
+            tokio::select! {
+                () = shoal_proxy::forwarding::report(&me, &mut masters, report) => {}
+                changed = problems.changed() => if changed.is_err() { return },
+            }
+        }
+    });
+    let (api, mut stop) = (Arc::clone(api), stop.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = forwarder.run(move || scrape(Arc::clone(&api)), found) => {}
+            () = stop.wanted() => {}
+        }
+    });
+    Ok(())
+}
+
+async fn scrape(api: Arc<Api>) -> Option<String> {
+    let own = Arc::clone(&api);
+    basics::scrape(&api, Form::Text, move |view| {
+        v1::metrics::samples(&own, view, &Sight::default())
+    })
+    .await
+}
+
+#[derive(Debug)]
+struct Observer(Arc<Tasks>);
+
+impl OutputObserver for Observer {
+    fn starting(&self, task: &Assignment, sandbox: PathBuf) {
+        self.0.starting(logs(task, sandbox));
+    }
+
+    fn running(&self, all: &mut dyn Iterator<Item = (&Assignment, PathBuf)>) {
+        self.0
+            .running(all.map(|(task, sandbox)| logs(task, sandbox)).collect());
+    }
+}
+
+/// An assignment names its service, job or lane only in the variables that the built-in frameworks set.
+fn logs(task: &Assignment, sandbox: PathBuf) -> TaskLogs {
+    let label = |label, variable| {
+        Some((
+            label,
+            task.spec.environment.get(variable)?.trim_start_matches('/'),
+        ))
+    };
+    let workload = label("job", "CHRONOS_JOB_NAME")
+        .or_else(|| label("lane", "SHOAL_LANE"))
+        .or_else(|| label("service", "MARATHON_APP_ID"))
+        .unwrap_or(("name", &*task.spec.name));
+    let sidecar = label("sidecar", "MARATHON_CONTAINER_ID").filter(|_| task.is_sidecar());
+    let id = task.key.task.executor().to_string();
+    let labels = [workload, ("task", id.as_str())].into_iter().chain(sidecar);
+    let labels = labels
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    TaskLogs { sandbox, labels }
+}
