@@ -15,6 +15,8 @@ pub enum World {
     Replicas,
     /// Placers and agents that run the tasks of a lane.
     Lanes,
+    /// Agents that elect the holder of a floating address.
+    Floating,
     /// Masters, agents, gossip, processes and frameworks.
     Cluster,
     /// The same without frameworks: agents that reach no master for most of the time run jobs by themselves.
@@ -23,6 +25,8 @@ pub enum World {
     Services,
     /// Agents that form sites, and that replace each other's instances and run jobs without masters.
     Sites,
+    /// The same with exclusive services, hung agents and drifting clocks.
+    Exclusive,
     /// Masters that serve ZooKeeper clients.
     Kv,
     /// Masters that run rollouts across sites, restarts for secrets, and key rotations.
@@ -33,13 +37,15 @@ pub enum World {
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 9] = [
+    pub const ALL: [World; 11] = [
         World::Replicas,
         World::Lanes,
+        World::Floating,
         World::Cluster,
         World::Alone,
         World::Services,
         World::Sites,
+        World::Exclusive,
         World::Kv,
         World::Controllers,
         World::Whole,
@@ -50,10 +56,12 @@ impl World {
         match self {
             World::Replicas => "replicas",
             World::Lanes => "lanes",
+            World::Floating => "floating",
             World::Cluster => "cluster",
             World::Alone => "alone",
             World::Services => "services",
             World::Sites => "sites",
+            World::Exclusive => "exclusive",
             World::Kv => "kv",
             World::Controllers => "controllers",
             World::Whole => "whole",
@@ -69,10 +77,12 @@ impl World {
     pub fn run(self, seed: u64, faulty: Duration, plant: Option<Plant>) -> Report {
         match self {
             World::Lanes => Lanes::new(seed, plant).run(faulty),
+            World::Floating => crate::floating::Lan::run(seed, faulty, plant),
             World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
+            World::Exclusive => Cluster::of_exclusive(seed, faulty, plant).run(faulty),
             World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
             World::Controllers => Cluster::of_controllers(seed, faulty, plant).run(faulty),
             World::Whole => Cluster::whole(seed, faulty, plant).run(faulty),

@@ -3,6 +3,7 @@
 mod alone;
 mod cluster;
 mod controllers;
+mod floating;
 mod gossip;
 mod kv;
 mod lanes;

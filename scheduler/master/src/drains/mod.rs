@@ -113,6 +113,17 @@ impl crate::State {
         agents.filter_map(|agent| Some((agent, self.migrating_drain(agent)?)))
     }
 
+    /// Those of `agents` that are drained or being drained.
+    pub fn drained_nodes<'a>(
+        &self,
+        agents: impl Iterator<Item = (AgentId, &'a shoal_offers::AgentRow)>,
+    ) -> Vec<shoal_site::plan::Node> {
+        let drained = agents.filter(|(id, _)| {
+            self.drains.get(*id).is_some() || self.offers.drain_state(*id).is_some()
+        });
+        drained.map(|(_, row)| row.info.node.into()).collect()
+    }
+
     /// Checks the invariant of [`Drains`] that spans modules.
     pub(crate) fn check_drains(&self) -> Result<(), Violation> {
         let mut agents = self.drains.rows.iter().map(|(agent, _)| *agent);
