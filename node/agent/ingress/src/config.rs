@@ -29,6 +29,9 @@ pub struct Config {
     /// The addresses or CIDR ranges of load balancers whose forwarding headers are kept.
     #[prost(string, repeated, tag = "8")]
     pub trusted_proxies: Vec<String>,
+    /// An IPv4 address on which it listens even while the machine lacks it.
+    #[prost(fixed32, optional, tag = "55")]
+    pub floating: Option<u32>,
 }
 
 /// The instances behind one path of one host.

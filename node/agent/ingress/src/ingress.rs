@@ -82,8 +82,10 @@ impl Ingress {
         let http = config.http.iter().map(|it| (it.clone(), Scheme::Http));
         for key in http.chain(config.https.iter().map(|it| (it.clone(), Scheme::Https))) {
             let (address, scheme) = &key;
-            let open =
-                || listen(address, inherited.remove(address)).map(|it| self.start(it, *scheme));
+            let open = || {
+                listen(address, config.floating, inherited.remove(address))
+                    .map(|it| self.start(it, *scheme))
+            };
             match old.remove(&key).map_or_else(open, Ok) {
                 Ok(listener) => drop(self.listeners.insert(key, listener)),
                 Err(error) => self.listener_problems.push(explain(address, &error)),
@@ -132,7 +134,11 @@ impl Ingress {
     }
 }
 
-fn listen(address: &str, inherited: Option<OwnedFd>) -> io::Result<TcpListener> {
+fn listen(
+    address: &str,
+    floating: Option<u32>,
+    inherited: Option<OwnedFd>,
+) -> io::Result<TcpListener> {
     if let Some(socket) = inherited.map(std::net::TcpListener::from) {
         socket.set_nonblocking(true)?;
         return TcpListener::from_std(socket);
@@ -144,6 +150,9 @@ fn listen(address: &str, inherited: Option<OwnedFd>) -> io::Result<TcpListener> 
     }?;
     socket.set_reuseaddr(true)?;
     tune(SockRef::from(&socket))?;
+    if matches!(address, SocketAddr::V4(it) if Some(it.ip().to_bits()) == floating) {
+        SockRef::from(&socket).set_freebind_v4(true)?;
+    }
     socket.bind(address)?;
     socket.listen(limits::INGRESS_BACKLOG)
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use prost::Message;
@@ -41,6 +41,7 @@ impl Channels {
         me: &Identity,
         directory: &Path,
         addresses: &[IpAddr],
+        mut floating: watch::Receiver<Option<Ipv4Addr>>,
         mut site: watch::Receiver<Routes>,
         mut cluster: watch::Receiver<Routes>,
     ) {
@@ -53,7 +54,13 @@ impl Channels {
                     &site.borrow_and_update().http,
                     &cluster.borrow_and_update().http,
                 );
-                let config = setup.borrow_and_update().config(addresses, &routes);
+                let extra = *floating.borrow_and_update();
+                let addresses = crate::floating::listen_on(addresses, extra);
+                let config = setup.borrow_and_update().config(&addresses, &routes);
+                let config = config.map(|it| Config {
+                    floating: extra.map(u32::from),
+                    ..it
+                });
                 // A confined agent gets no routes from masters, so it cannot know whether the ingress is enabled.
                 want.send_replace(
                     config.is_some()
@@ -66,6 +73,7 @@ impl Channels {
                 tokio::select! {
                     _ = setup.changed() => {}
                     Ok(()) = site.changed() => {}
+                    Ok(()) = floating.changed() => {}
                     Ok(()) = cluster.changed() => {}
                 }
             }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use rustix::net::sockopt::set_ip_freebind;
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use shoal_api::{AgentInfo, HostPort};
 use shoal_host::descriptors;
 use shoal_host::telemetry::metrics::catalogue::{self, Metric};
@@ -30,6 +32,12 @@ pub struct Config {
     /// The IP addresses for the routes that name none.
     #[prost(string, repeated, tag = "2")]
     pub addresses: Vec<String>,
+    /// One more, on which the agent listens even while the machine lacks it.
+    #[prost(fixed32, optional, tag = "55")]
+    pub floating: Option<u32>,
+    /// The instances of the agent's site to probe, each as `HOST:PORT`.
+    #[prost(string, repeated, tag = "50")]
+    pub probed: Vec<String>,
 }
 
 impl Config {
@@ -47,9 +55,17 @@ impl Config {
         let routes: Vec<Route> = routes.collect();
         let addresses = addresses.iter().filter(|_| !routes.is_empty());
         Config {
+            probed: Vec::new(),
             addresses: addresses.map(IpAddr::to_string).collect(),
             routes,
+            floating: None,
         }
+    }
+
+    /// Adds a floating address, unless there are no ports.
+    pub(crate) fn with_floating(self, address: Option<Ipv4Addr>) -> Config {
+        let floating = address.filter(|_| !self.routes.is_empty()).map(u32::from);
+        Config { floating, ..self }
     }
 
     fn bindings(&self, route: &Route) -> Vec<Binding> {
@@ -58,6 +74,7 @@ impl Config {
             .iter()
             .filter_map(|it| it.parse().ok())
             .collect();
+        let own = crate::floating::listen_on(&own, self.floating.map(Ipv4Addr::from));
         let listener = route.listener.clone().unwrap_or_default();
         let ips = listener.address_on(&own).map_or(own, |ip| vec![ip]);
         let addresses = ips
@@ -79,6 +96,9 @@ pub struct Status {
     /// The routes that cannot be published.
     #[prost(message, repeated, tag = "1")]
     pub failures: Vec<Failure>,
+    /// The probed instances that accept no connections, each with the error.
+    #[prost(btree_map = "string, string", tag = "50")]
+    pub unreachable: BTreeMap<String, String>,
 }
 
 /// What one socket is bound to.
@@ -97,7 +117,9 @@ impl Binding {
         }
     }
 
-    fn bind(self) -> io::Result<OwnedFd> {
+    fn bind(self, floating: Option<u32>) -> io::Result<OwnedFd> {
+        let floats =
+            |address| matches!(address, SocketAddr::V4(it) if Some(it.ip().to_bits()) == floating);
         match self {
             Binding::Tcp(address) => {
                 let socket = match address {
@@ -106,8 +128,19 @@ impl Binding {
                 }?;
                 socket.set_reuseaddr(true)?;
                 relay::tune(&socket)?;
+                if floats(address) {
+                    set_ip_freebind(&socket, true)?;
+                }
                 socket.bind(address)?;
                 Ok(socket.listen(limits::PROXY_BACKLOG)?.into_std()?.into())
+            }
+            Binding::Udp(address) if floats(address) => {
+                let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+                let socket =
+                    rustix::net::socket_with(AddressFamily::INET, SocketType::DGRAM, flags, None)?;
+                set_ip_freebind(&socket, true)?;
+                rustix::net::bind(&socket, &address)?;
+                Ok(socket)
             }
             Binding::Udp(address) => {
                 let socket = UdpSocket::bind(address)?;
@@ -175,6 +208,7 @@ pub struct Listeners {
     flows: Slots,
     listening: usize,
     failures: Vec<Failure>,
+    probes: crate::probes::Probes,
 }
 
 impl Default for Listeners {
@@ -194,6 +228,7 @@ impl Listeners {
             connections: Slots::new(connections),
             flows: Slots::new(flows),
             listening: 0,
+            probes: Default::default(),
             failures: Vec::new(),
         }
     }
@@ -202,6 +237,7 @@ impl Listeners {
     pub fn update(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
         let mut old = std::mem::take(&mut self.sockets);
         self.failures.clear();
+        self.probes.set(&config.probed);
         for route in &config.routes {
             let mut result = Ok(());
             for binding in config.bindings(route) {
@@ -213,7 +249,7 @@ impl Listeners {
                 } else {
                     let bound = inherited
                         .remove(&binding.name())
-                        .map_or_else(|| binding.bind(), Ok);
+                        .map_or_else(|| binding.bind(config.floating), Ok);
                     bound
                         .and_then(|it| self.start(binding, it, route))
                         .map_err(|error| binding.explain(&error))
@@ -265,6 +301,11 @@ impl Listeners {
     /// The routes that the last update could not publish.
     pub fn failures(&self) -> &[Failure] {
         &self.failures
+    }
+
+    /// See [`Status::unreachable`].
+    pub fn unreachable(&self) -> BTreeMap<String, String> {
+        self.probes.unreachable()
     }
 
     /// The number of open TCP connections.

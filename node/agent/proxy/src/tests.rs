@@ -476,3 +476,24 @@ fn a_host_name_has_one_owner() {
         assert!(error.ends_with("it is not a valid DNS name"), "{name}");
     }
 }
+
+#[test]
+fn only_a_floating_address_may_be_absent() {
+    let (absent, (_held, port)) = (Ipv4Addr::new(203, 0, 113, 100), reserve());
+    let mut routes = routes(port, &[]);
+    let listener = Listener {
+        udp: true,
+        ..Default::default()
+    };
+    routes.routes[0].port = Listener::encode_port(port, Some(&listener));
+    routes.routes[0].listener = Some(listener);
+    let sockets = |config: Config| {
+        let mut proxy = listeners();
+        let _entered = proxy.1.enter();
+        proxy.0.update(&config, &mut BTreeMap::new());
+        proxy.0.hand_over().len()
+    };
+    let on = |addresses: &[_]| Config::of(&agent("r1"), addresses, &routes);
+    assert_eq!(sockets(on(&[PROXY.into(), absent.into()])), 2);
+    assert_eq!(sockets(on(&[PROXY.into()]).with_floating(Some(absent))), 4);
+}
