@@ -11,6 +11,7 @@ use shoal_api::FormatLevel;
 use shoal_config::node::NodeConfig;
 use shoal_dataplane::Supervisor;
 use shoal_dataplane::components::Ports;
+use shoal_floating::Floating;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::masters;
 use shoal_host::stop::Stop;
@@ -41,7 +42,7 @@ pub fn supervise(
     Ok(Supervisor::start(settings, stop.clone()))
 }
 
-/// Starts the proxy, which stops with the agent. Returns the sender for the routes of its site, and whether
+/// Starts the proxy, which stops with the agent. Returns its link to the site, and whether
 /// the agent is a peer of private networks.
 pub fn start(
     config: &NodeConfig,
@@ -49,16 +50,20 @@ pub fn start(
     gossip: &Gossip,
     masters: &watch::Receiver<Vec<shoal_api::HostPort>>,
     dataplane: &Supervisor,
+    floating: &Floating,
     stop: &Stop,
-) -> (watch::Sender<Routes>, watch::Receiver<bool>) {
+) -> (shoal_proxy::site::Link, watch::Receiver<bool>) {
     let (is_listed, listed) = watch::channel(false);
     let (sender, site_routes) = watch::channel(Routes::default());
+    let (link, site_faults) = shoal_proxy::site::Link::new(sender);
     let settings = Settings {
         identity: agent.identity.clone(),
         info: agent.info.clone(),
         addresses: addresses(config.agent_http.bind.ip(), config.publish_extra_address),
+        floating: floating.channels(),
         directory: agent.data.clone(),
         site_routes,
+        site_faults,
         ingress: shoal_proxy::ingress::Channels {
             masters: masters.clone(),
             dataplane: dataplane.component::<shoal_dataplane::components::Ingress>(),
@@ -70,7 +75,24 @@ pub fn start(
     let masters =
         masters::watch_supporting(gossip.watch_members(), agent.info.node, FormatLevel(2));
     tokio::spawn(agent::run(settings, masters, stop.clone()));
-    (sender, listed)
+    (link, listed)
+}
+
+/// Enters the agent in the election for its floating address.
+pub fn float(
+    floating: &Floating,
+    sources: &Sources,
+    agent: &Executor,
+    gossip: &Gossip,
+    api: &shoal_serve_core::state::Api,
+) {
+    floating.start(shoal_floating::Parts {
+        identity: sources.identity.clone(),
+        window: agent.window.clone(),
+        gossip: gossip.clone(),
+        masters: sources.masters.clone(),
+        report: api.routes.floating.own.clone(),
+    });
 }
 
 /// Starts the agent's router of private networks.

@@ -239,7 +239,10 @@ fn assigned() -> Result<Vec<Assigned>, Failure> {
             IfAddr::V4(it) => it.prefixlen,
             IfAddr::V6(it) => it.prefixlen,
         };
-        (flags & UNCONFIRMED == 0).then_some(Assigned {
+        let is_floating = interface
+            .name
+            .ends_with(shoal_host::address::FLOATING_LABEL);
+        (flags & UNCONFIRMED == 0 && !is_floating).then_some(Assigned {
             address,
             network: IpNet::new(address, prefix).ok()?.trunc(),
             is_up: interface.is_oper_up(),

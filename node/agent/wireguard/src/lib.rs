@@ -14,7 +14,7 @@ mod key;
 pub mod limits;
 mod link;
 mod namespace;
-mod netlink;
+pub mod netlink;
 mod probe;
 mod status;
 mod supervisor;

@@ -72,7 +72,7 @@ impl Link {
         let mut body = vec![link_header(0, 0), string(libc::IFLA_IFNAME, name), info];
         let target = namespace.descriptor();
         body.extend(target.map(|it| attribute(libc::IFLA_NET_NS_FD, &it.to_ne_bytes())));
-        let netlink = Netlink::open(&Namespace::default(), None)?;
+        let netlink = Netlink::route()?;
         let flags = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
         match netlink.request(libc::RTM_NEWLINK, flags, &body.concat()) {
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(false),

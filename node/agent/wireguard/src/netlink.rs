@@ -15,13 +15,22 @@ const HEADER_BYTES: usize = 16;
 const DATAGRAM_BYTES: usize = 32 * 1024;
 
 /// A netlink socket. An error can leave a response unread, so each request has a sequence number.
+#[derive(Debug)]
 pub struct Netlink {
     socket: OwnedFd,
     sequence: Cell<u32>,
 }
 
 impl Netlink {
-    pub fn open(namespace: &Namespace, protocol: Option<Protocol>) -> io::Result<Self> {
+    /// Opens a socket for links, addresses and routes in the namespace of the calling thread.
+    ///
+    /// # Errors
+    /// The kernel refuses the socket.
+    pub fn route() -> io::Result<Self> {
+        Self::open(&Namespace::default(), None)
+    }
+
+    pub(crate) fn open(namespace: &Namespace, protocol: Option<Protocol>) -> io::Result<Self> {
         let (family, flags) = (AddressFamily::NETLINK, SocketFlags::CLOEXEC);
         let open = || {
             Ok(rustix::net::socket_with(
@@ -40,6 +49,9 @@ impl Netlink {
     }
 
     /// Sends a request, and returns the body of each message in the response.
+    ///
+    /// # Errors
+    /// The kernel refuses the request, or does not answer in time.
     pub fn request(&self, kind: u16, flags: libc::c_int, body: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         self.sequence.update(|it| it.wrapping_add(1));
         let sequence = self.sequence.get().to_ne_bytes();

@@ -4,6 +4,9 @@ use std::net::Ipv6Addr;
 
 use shoal_api::agent::HostPort;
 
+/// The end of the kernel's label for a floating address. A node never takes such an address as its own.
+pub const FLOATING_LABEL: &str = ":shoal";
+
 /// Reads `HOST:PORT`, `1.2.3.4:PORT` or `[v6]:PORT`.
 ///
 /// # Errors

@@ -68,6 +68,7 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
         let mut routes = table::routes(&deriver.endpoints(&view.state));
         let has_networks = crate::networks::offer(api, &view.state, &mut routes);
         routes.ingress_enabled = shoal_proxy::setup::Settings::of(&view.state.records).is_some();
+        routes.drained = view.state.drained_nodes(view.state.offers.agents());
         api.routes.offer(&routes);
         applied =
             (has_networks || !routes.routes.is_empty() || !routes.http.is_empty()).then_some(later);
