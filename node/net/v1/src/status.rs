@@ -18,6 +18,9 @@ pub struct Overview {
     pub problems: Vec<Problem>,
     /// Absent for a token with a prefix.
     pub nodes: Option<Nodes>,
+    /// The floating addresses, except those of sites. Empty for a token with a prefix.
+    #[serde(default)]
+    pub floating: Vec<crate::sites::FloatingAddress>,
     /// Ordered by id.
     pub services: Vec<ServiceSummary>,
     /// Ordered by name.

@@ -5,6 +5,7 @@
 
 pub mod autoscaler;
 pub mod dns;
+pub mod floating;
 pub mod ingress;
 pub mod keyring;
 pub mod limits;

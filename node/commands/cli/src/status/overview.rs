@@ -28,6 +28,9 @@ pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published,
             "Agents",
             &format!("{}/{} ready", nodes.agents_ready, nodes.agents),
         );
+        for floating in &overview.floating {
+            page.field("Floating", &floating.to_string());
+        }
     }
 
     let mut services: Vec<&ServiceSummary> = overview.services.iter().collect();
