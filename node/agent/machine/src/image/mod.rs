@@ -10,6 +10,7 @@ mod layer;
 mod manifest;
 mod name;
 mod process;
+pub mod sharing;
 mod user;
 
 pub use challenge::Challenge;
