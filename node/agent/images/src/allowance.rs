@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
-use tokio::runtime::Handle;
 
+use crate::blocking::block_on;
 use crate::limits::{self, RESERVE_FILE_BYTES};
 
 /// What is left of it. Shared by all that takes part in one pull, on one thread.
@@ -16,7 +16,7 @@ use crate::limits::{self, RESERVE_FILE_BYTES};
 pub struct Allowance {
     bytes: Cell<u64>,
     files: Cell<u64>,
-    until: Instant,
+    until: Cell<Instant>,
     cancel: Cancel,
     reserve: Reserve,
 }
@@ -27,19 +27,26 @@ impl Allowance {
         Allowance {
             bytes: Cell::new(limits::IMAGE_BYTES),
             files: Cell::new(limits::IMAGE_FILES),
-            until: Instant::now() + limits::PULL_TIME,
+            until: Cell::new(Instant::now() + limits::PULL_TIME),
             cancel,
             reserve: Reserve::of(home),
         }
     }
 
-    /// Blocks on a network operation until it completes or the pull is cancelled.
+    /// Blocks on a network operation until it completes or the pull is cancelled. Its time does not count.
     ///
     /// # Errors
-    /// The error of `work`, or the cancellation.
-    pub fn block_on<T>(&self, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-        let done = Handle::current().block_on(self.cancel.interrupt(work));
-        done.map_err(|cancelled| cancelled.to_string())?
+    /// The cancellation.
+    pub fn block_on<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+        let start = Instant::now();
+        let done = block_on(self.cancel.interrupt(work))?;
+        self.until.set(self.until.get() + start.elapsed());
+        done.map_err(|cancelled| cancelled.to_string())
+    }
+
+    /// Restarts the time limit, because a download that the pull waits for is in progress.
+    pub fn renew(&self) {
+        self.until.set(Instant::now() + limits::PULL_TIME);
     }
 
     /// Takes these bytes.
@@ -51,7 +58,7 @@ impl Allowance {
         if self.cancel.is_cancelled() {
             return refused("cancelled because the task was killed".to_owned());
         }
-        if Instant::now() >= self.until {
+        if Instant::now() >= self.until.get() {
             return refused(format!("timed out after {:?}", limits::PULL_TIME));
         }
         let Some(left) = self.bytes.get().checked_sub(bytes) else {

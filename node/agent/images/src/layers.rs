@@ -205,6 +205,7 @@ impl Layers {
         while !state.busy.insert(what.clone()) {
             let waited = self.freed.wait_timeout(state, limits::LOOK);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            allowance.renew();
             allowance.take(0).map_err(|error| error.to_string())?;
         }
         Ok(Turn { store: self, what })
@@ -270,6 +271,8 @@ impl Layers {
             let path = self.new.join(&name);
             let modified = fs::symlink_metadata(&path).and_then(|about| about.modified());
             let age = modified.ok().and_then(|modified| modified.elapsed().ok());
+            // The directory of a layer stays empty during its download, however long that takes.
+            let age = age.filter(|_| self.state().busy.is_empty());
             if left.contains(&name) || age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2)
             {
                 let _left = remove(&path);

@@ -1,6 +1,7 @@
 //! Container images: where they come from, where they are kept, and the files that a task has of one.
 //!
 //! ```text
+//! images/downloads/…  partial downloads, and complete ones for the site
 //! images/known/…      what is known of an image, by the digest of its name
 //! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
 //! images/loaded/…     the blobs of the images from `shoal image load`
@@ -18,7 +19,9 @@
 
 mod allowance;
 mod attributes;
+pub mod blocking;
 mod copy;
+pub mod downloads;
 pub mod fetch;
 mod gate;
 mod health;
@@ -31,6 +34,8 @@ mod pax;
 mod pull;
 mod registry;
 mod remove;
+mod resolved;
+mod retry;
 mod root;
 mod sources;
 mod sum;
@@ -44,11 +49,11 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use shoal_agent::image::{Digest, ImageName, Known, Owner, Process, unneeded};
+use shoal_agent::image::{ImageName, Known, Owner, Process, unneeded};
 use shoal_api::isolation::CapabilitySet;
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{ContainerId, Image};
@@ -56,6 +61,7 @@ use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use self::allowance::Allowance;
+use self::downloads::Downloads;
 use self::layers::{Layers, Pinned, digest_in, names_of};
 use self::sum::digest_of;
 use crate::root::spare::Spare;
@@ -66,6 +72,7 @@ pub use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::sources::{Place, Sources};
 pub use attributes::DEFAULT_CAPABILITIES;
+pub use shoal_agent::image::Digest;
 
 /// The images of an agent.
 #[derive(Debug)]
@@ -73,6 +80,7 @@ pub struct Images {
     home: PathBuf,
     sources: Sources,
     layers: Layers,
+    downloads: Arc<Downloads>,
     /// Whether the kernel stacks layers on this disk; not known before a task needs it.
     stacks: OnceLock<bool>,
     spare: Spare,
@@ -103,11 +111,17 @@ impl Images {
         let home = home_in(data);
         Images {
             layers: Layers::new(&home),
+            downloads: Arc::new(Downloads::new(&home)),
             home,
             sources,
             stacks: OnceLock::new(),
             spare: Spare::default(),
         }
+    }
+
+    /// The agent's downloads.
+    pub fn downloads(&self) -> &Arc<Downloads> {
+        &self.downloads
     }
 
     /// The folder with a task's files.
@@ -324,6 +338,10 @@ impl Images {
         if gone > 0 {
             tracing::info!(layers = gone, "removed unused image layers");
         }
+        let is_cached =
+            |name: &ImageName| kept.contains(&name.to_string()) || self.record_path(name).exists();
+        self.downloads
+            .collect(age, &resolved::downloads_of(&self.downloads, is_cached));
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ pub(crate) use shoal_host::limits::RESERVE_FILE_BYTES;
 pub const IMAGE_BYTES: u64 = 64 * 1024 * 1024 * 1024;
 /// Files in one image. More: refused. Ours.
 pub const IMAGE_FILES: u64 = 2_000_000;
-/// How long the pull of one image may take. Longer: it fails. Ours.
+/// How long the pull of one image may take, without its downloads. Longer: it fails. Ours.
 pub const PULL_TIME: Duration = Duration::from_secs(3600);
 /// How long a registry may send nothing. Longer: the request fails. Source: Mesos, `fetcher_stall_timeout`.
 pub const STALL: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ pub const DOCUMENT_BYTES: u64 = 4 * 1024 * 1024;
 pub const LISTS: usize = 4;
 /// Redirects that a registry request follows. Source: Docker.
 pub const REDIRECTS: usize = 10;
-/// Attempts for one manifest or blob, with its token; then the pull fails. A broken transfer is resumed. Source: Docker.
+/// Attempts for one manifest or blob, with its token; then the pull fails. Progress resets the count. Source: Docker.
 pub const TRIES: u32 = 5;
 /// The first pause between those attempts. It doubles. Ours.
 pub const TRY_AGAIN: Duration = Duration::from_millis(500);
@@ -57,3 +57,25 @@ const _: () = assert!(SPARE_ROOT_FOR.as_secs() < PULL_TIME.as_secs());
 pub const LOADED_BLOB_GRACE: Duration = Duration::from_secs(3600);
 /// Image names in one archive for `shoal image load`. More: refused.
 pub const LOADED_NAMES: usize = 100;
+
+/// Bytes of partial and shared downloads, besides the layers of cached images. More: the oldest are removed.
+pub const DOWNLOAD_BYTES: u64 = 10 * 1024 * 1024 * 1024;
+/// The number of such downloads. More: the oldest are removed.
+pub const DOWNLOAD_FILES: usize = 1024;
+/// How long an unused download is kept even on a full disk, so that the next attempt finds it.
+pub const DOWNLOAD_GRACE: Duration = Duration::from_secs(600);
+/// How often a download is synced. A power cut loses what has arrived since.
+pub const DOWNLOAD_SYNC: Duration = Duration::from_secs(1);
+/// The least bytes in one request under a bandwidth limit. Ours: a TLS handshake adds about 5%.
+pub const LIMITED_REQUEST_BYTES: u64 = 128 * 1024;
+/// How long a download in a site may make no progress. Longer: the agent stops waiting for a neighbour, and its failed
+/// attempts count.
+pub const SITE_STALL: Duration = Duration::from_secs(900);
+/// Bytes in one response to a neighbour.
+pub const SHARED_PIECE_BYTES: u64 = 1024 * 1024;
+/// How often an agent asks the neighbour that it follows for more bytes.
+pub const SHARING_POLL: Duration = Duration::from_millis(250);
+/// How often a downloading agent asks all neighbours what they do.
+pub const SHARING_SURVEY: Duration = Duration::from_secs(1);
+/// Downloads of neighbours that an agent copies at once without needing them. More: the request is ignored.
+pub const REPLICAS: usize = 4;

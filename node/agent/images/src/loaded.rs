@@ -2,7 +2,7 @@
 //!
 //! A blob is verified and synced before it gets its name. A master copies missing blobs from other agents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::path::PathBuf;
@@ -15,6 +15,7 @@ use shoal_agent::image::{
 use shoal_host::cancel::Cancel;
 
 use crate::allowance::Allowance;
+use crate::downloads::Blob;
 use crate::layout::{self, Draft, Layout, Part, blob_name, parse};
 use crate::sum::Summed;
 use crate::{Images, layers, limits};
@@ -94,7 +95,7 @@ impl Images {
     ///
     /// # Errors
     /// It does not have the expected digest, or the disk's.
-    pub fn put_blob(
+    pub(crate) fn put_blob(
         &self,
         blob: impl Read,
         expected: Option<&Digest>,
@@ -124,11 +125,14 @@ impl Images {
         self.home.join("loaded").join(blob_name(digest))
     }
 
-    /// The blobs of an image that this agent lacks. Without the manifest, that is only the manifest.
-    pub fn missing_blobs(&self, id: &Digest) -> BTreeSet<Digest> {
+    /// The blobs of an image that this agent lacks, with their sizes. Without the manifest, that is only the manifest.
+    pub fn missing_blobs(&self, id: &Digest) -> BTreeMap<Digest, Option<u64>> {
         match self.blobs_of(id) {
-            Some(all) => all.filter(|it| !self.blob(it).exists()).collect(),
-            None => BTreeSet::from([id.clone()]),
+            Some(all) => all
+                .filter(|it| !self.blob(&it.digest).exists())
+                .map(|it| (it.digest, Some(it.size)))
+                .collect(),
+            None => BTreeMap::from([(id.clone(), None)]),
         }
     }
 
@@ -141,6 +145,7 @@ impl Images {
             .iter()
             .filter_map(|id| self.blobs_of(id))
             .flatten()
+            .map(|it| it.digest)
             .chain(ids.iter().cloned());
         let kept = BTreeSet::from_iter(kept.map(|it| it.hexadecimal().to_owned()));
         for name in layers::names(&self.blobs()).difference(&kept) {
@@ -156,14 +161,23 @@ impl Images {
         Ok(layers::names(&self.blobs()).len())
     }
 
-    /// Blocks until a master has delivered all blobs of an image.
+    /// Blocks until a master or the site has supplied all blobs of an image.
     pub(crate) fn await_loaded(
         &self,
         name: &ImageName,
         id: &Digest,
         allowance: &Allowance,
     ) -> Result<(Layout, Draft<Part>), String> {
-        while !self.missing_blobs(id).is_empty() {
+        while let Some((digest, size)) = self.missing_blobs(id).pop_first() {
+            let blob = Blob::delivered(&digest, size);
+            if self.downloads.is_active(&blob) {
+                allowance.renew();
+            } else if let Some(entry) = allowance.block_on(self.downloads.copy_from_site(&blob))? {
+                self.downloads
+                    .keep_loaded(entry)
+                    .map_err(|error| error.to_string())?;
+                continue;
+            }
             allowance
                 .take(0)
                 .map_err(|error| format!("no master has delivered this loaded image: {error}"))?;
@@ -192,11 +206,9 @@ impl Images {
         serde_json::from_reader(BufReader::new(file.take(limits::DOCUMENT_BYTES))).ok()
     }
 
-    fn blobs_of(&self, id: &Digest) -> Option<impl Iterator<Item = Digest>> {
+    fn blobs_of(&self, id: &Digest) -> Option<impl Iterator<Item = Descriptor>> {
         match self.manifest(id)?.parts().ok()? {
-            Parts::Image(config, layers) => {
-                Some(layers.into_iter().chain([config]).map(|it| it.digest))
-            }
+            Parts::Image(config, layers) => Some(layers.into_iter().chain([config])),
             Parts::List(_) => None,
         }
     }

@@ -1,17 +1,20 @@
 //! Getting an image from wherever it is.
 
-use std::io::{Seek as _, SeekFrom};
+use std::fs::File;
 use std::path::Path;
 
-use shoal_agent::image::{Config, Descriptor, Digest, ImageName};
+use shoal_agent::image::{Config, Digest, ImageName};
 use shoal_api::Image;
 
 use crate::allowance::Allowance;
+use crate::downloads::Blob;
 use crate::layers::{Pinned, chain_id, name_of, names_of};
 use crate::layout::{Draft, Layout, Part, parse, places};
-use crate::registry::Registry;
 use crate::registry::endpoint::Endpoint;
 use crate::registry::login::{self, Login};
+use crate::registry::{self, Registry};
+use crate::resolved::{self, Resolved};
+use crate::retry::{Failure, Retries};
 use crate::sources::Place;
 use crate::tree::Tree;
 use crate::unpack::{Expected, unpack};
@@ -43,7 +46,7 @@ impl Images {
             let (layout, draft) = self.await_loaded(name, id, allowance)?;
             return self.build_from(&layout, &draft, name, first, allowance);
         }
-        let mut why = Vec::new();
+        let (mut why, mut unreachable) = (Vec::new(), Vec::new());
         let mut note = |place: String, found: Result<Option<Pulled<'a>>, String>| {
             match found {
                 Ok(Some(pulled)) => return Some(pulled),
@@ -59,7 +62,7 @@ impl Images {
                 Place::Registry(uri) => match Endpoint::of_mirror(uri, name) {
                     // The registry in the name comes last.
                     Some(mirror) if own.as_ref() != Some(&mirror) => {
-                        self.ask_registry(&mirror, wanted, name, first, allowance)
+                        self.ask_registry(&mirror, wanted, name, first, allowance, &mut unreachable)
                     }
                     Some(_) | None => continue,
                 },
@@ -69,9 +72,18 @@ impl Images {
             }
         }
         if let Some(own) = own {
-            let found = self.ask_registry(&own, wanted, name, first, allowance);
+            let found = self.ask_registry(&own, wanted, name, first, allowance, &mut unreachable);
             if let Some(pulled) = note(own.host, found) {
                 return Ok(pulled);
+            }
+        }
+        for (place, key) in unreachable.iter().filter(|_| !wanted.fresh) {
+            if let Some(resolved) = allowance.block_on(Resolved::find(&self.downloads, key))? {
+                let built =
+                    self.build_resolved(Source { name, place }, resolved, None, first, allowance);
+                if let Some(pulled) = note("the site".to_owned(), built.map(Some)) {
+                    return Ok(pulled);
+                }
             }
         }
         match why.is_empty() {
@@ -123,6 +135,7 @@ impl Images {
         self.build(Source { name, place: "" }, draft, first, allowance, bring)
     }
 
+    /// A registry that does not answer is added to `unreachable`, with the key of its earlier answers.
     fn ask_registry(
         &self,
         endpoint: &Endpoint,
@@ -130,6 +143,7 @@ impl Images {
         name: &ImageName,
         first: Option<u32>,
         allowance: &Allowance,
+        unreachable: &mut Vec<(String, Blob)>,
     ) -> Result<Option<Pulled<'_>>, String> {
         let place = &endpoint.host;
         let login = match (&wanted.login, &self.sources.logins) {
@@ -137,22 +151,54 @@ impl Images {
             (None, Some(file)) => Login::find(&login::read(file)?, place)?,
             (None, None) => Login::default(),
         };
-        let found = Registry::find(endpoint, name, login, &self.sources);
-        let Some((registry, draft)) = allowance.block_on(found)? else {
-            return Ok(None);
-        };
-        let bring = |layer: &Descriptor, plain: &Digest, tree: Tree| {
-            let mut file = self.layers.scratch().map_err(|error| error.to_string())?;
-            allowance.block_on(registry.download(layer, &mut file, allowance))?;
-            let start = file.seek(SeekFrom::Start(0));
-            start.map_err(|error| error.to_string())?;
-            let packed = Some((&layer.digest, layer.size));
-            unpack(file, Expected { packed, plain }, tree, allowance)
+        let key = resolved::key(place, name, &login);
+        match allowance.block_on(Registry::find(endpoint, name, login, &self.sources))? {
+            Ok(Some((registry, draft))) => {
+                let resolved = Resolved::share(&self.downloads, &key, place, name, draft);
+                self.build_resolved(
+                    Source { name, place },
+                    resolved,
+                    Some(&registry),
+                    first,
+                    allowance,
+                )
+                .map(Some)
+            }
+            Ok(None) => Ok(None),
+            Err(Failure::Refused(why)) => Err(why),
+            Err(Failure::Unreachable(why) | Failure::Transient(why, _)) => {
+                unreachable.push((place.clone(), key));
+                Err(why)
+            }
+        }
+    }
+
+    fn build_resolved(
+        &self,
+        source: Source<'_>,
+        resolved: Resolved,
+        registry: Option<&Registry<'_>>,
+        first: Option<u32>,
+        allowance: &Allowance,
+    ) -> Result<Pulled<'_>, String> {
+        let host = source.place;
+        let bring = |layer: &(Digest, u64), plain: &Digest, tree: Tree| {
+            let (blob, mut origin) = (
+                resolved::layer(host, layer),
+                registry::Layer(registry, &layer.0),
+            );
+            let obtaining = self
+                .downloads
+                .obtain(&blob, &mut origin, Retries::default());
+            let entry = allowance
+                .block_on(obtaining)?
+                .map_err(Failure::into_message)?;
+            let packed = Some((&layer.0, layer.1));
+            File::open(entry.path())
+                .and_then(|file| unpack(file, Expected { packed, plain }, tree, allowance))
                 .map_err(|error| error.to_string())
         };
-        let source = Source { name, place };
-        self.build(source, &draft, first, allowance, bring)
-            .map(Some)
+        self.build(source, &resolved.into_draft(), first, allowance, bring)
     }
 
     /// Has all layers of an image unpacked, those that are missing by `bring`, and then believes that it is there.

@@ -9,7 +9,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use ring::digest::{Context, SHA256};
@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Budget;
+use crate::downloads::Downloads;
 use crate::fetch::limits;
 
 /// The kept files of an agent.
@@ -27,6 +28,7 @@ pub struct Cache {
     most: u64,
     /// Files that a task looks at, or fetches.
     busy: Mutex<BTreeSet<String>>,
+    downloads: Option<Arc<Downloads>>,
 }
 
 /// What is known of a file.
@@ -66,13 +68,30 @@ impl Cache {
             folder,
             most,
             busy: Mutex::default(),
+            downloads: None,
         }
+    }
+
+    /// Uses the agent's downloads. Without them, progress lasts for one fetch.
+    pub fn with_downloads(mut self, downloads: &Arc<Downloads>) -> Cache {
+        self.downloads = Some(Arc::clone(downloads));
+        self
+    }
+
+    pub(super) fn downloads(&self) -> Option<&Downloads> {
+        self.downloads.as_deref()
+    }
+
+    fn is_busy(&self, file: &Path) -> bool {
+        let busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        file.file_stem()
+            .is_some_and(|name| busy.contains(&*name.to_string_lossy()))
     }
 
     /// The place of what this user fetches from there. Waits for whoever has it.
     ///
     /// # Errors
-    /// Nobody wants the file any more, or it takes too long.
+    /// Nobody wants the file any more.
     pub(super) fn place(&self, user: u32, uri: &str, budget: &mut Budget) -> io::Result<Place<'_>> {
         let mut sum = Context::new(&SHA256);
         sum.update(format!("{user} {uri}").as_bytes());
@@ -83,6 +102,7 @@ impl Cache {
                 return Ok(Place { cache: self, name });
             }
             drop(busy);
+            budget.renew();
             budget.take(0)?;
             std::thread::sleep(limits::FETCH_LOOK);
         }
@@ -106,13 +126,10 @@ impl Cache {
             if entry.path().extension().is_none() {
                 files.push((about.modified()?, about.len(), entry.path()));
             } else if entry.path().extension().is_some_and(|it| it == PARTIAL)
-                && about
-                    .modified()?
-                    .elapsed()
-                    .is_ok_and(|age| age > limits::FETCH_TIME)
+                && !self.is_busy(&entry.path())
             {
                 // The agent stopped during this download.
-                fs::remove_file(entry.path())?;
+                let _gone = fs::remove_file(entry.path());
             }
         }
         files.sort_unstable();
@@ -227,7 +244,7 @@ fn copy(from: &mut File, mut to: Option<&mut File>, budget: &mut Budget) -> io::
     }
 }
 
-fn hexadecimal(sum: Context) -> String {
+pub fn hexadecimal(sum: Context) -> String {
     let sum = sum.finish();
     sum.as_ref()
         .iter()

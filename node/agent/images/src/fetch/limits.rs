@@ -8,9 +8,9 @@ pub(crate) use shoal_host::limits::RESERVE_FILE_BYTES;
 pub const FETCHED_BYTES: u64 = 64 * 1024 * 1024 * 1024;
 /// Files that one task may fetch, including extracted ones. More: the fetch fails. Ours.
 pub const FETCHED_FILES: u64 = 1_000_000;
-/// How long one task may take to fetch its files. Longer: the fetch fails. Ours.
+/// How long one task may take to copy and extract files after a download. Longer: the fetch fails. Ours.
 pub const FETCH_TIME: Duration = Duration::from_secs(3600);
-/// Attempts to download a file whose transfer is interrupted. Ours.
+/// Attempts to download a file whose transfer is interrupted. Progress resets the count. Ours.
 pub const FETCH_TRIES: u32 = 3;
 /// The first pause between download attempts. It doubles. Ours.
 pub const FETCH_AGAIN: Duration = Duration::from_millis(500);
@@ -25,3 +25,5 @@ pub const DECOMPRESSION_BYTES: u32 = 512 * 1024 * 1024;
 pub const DIRECTORY_TIMES_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes that are copied from the cache at a time.
 pub const PIECE_BYTES: usize = 64 * 1024;
+/// How long a run of a site job waits for a file's server before it takes the last copy. Ours.
+pub const FALLBACK_AFTER: Duration = Duration::from_secs(10);

@@ -7,9 +7,11 @@
 
 mod archive;
 mod cache;
+mod fallback;
 mod format;
 mod interruptible;
 pub mod limits;
+mod remote;
 mod source;
 mod staged;
 mod times;
@@ -31,6 +33,7 @@ use self::source::Fetched;
 use self::tree::Tree;
 
 pub use self::cache::Cache;
+pub use self::fallback::keep_copies;
 pub use self::staged::stage;
 
 /// The directory in a sandbox that the agent reserves for its own files. Nothing is fetched into it.
@@ -67,16 +70,30 @@ impl Budget {
             "cancelled because the task was killed".to_owned()
         } else if Instant::now() >= self.until {
             format!("timed out after {:?}", limits::FETCH_TIME)
-        } else if bytes > self.bytes {
-            match self.quota.map(shoal_api::size::write) {
-                Some(quota) => format!("it exceeds the task's quota ({quota}): request more disk"),
-                None => format!("it is larger than {} bytes", limits::FETCHED_BYTES),
-            }
         } else {
+            self.check_size(bytes)?;
             self.bytes -= bytes;
             return self.reserve.take(bytes);
         };
         Err(io::Error::other(why))
+    }
+
+    /// Fails if these bytes would not fit.
+    fn check_size(&self, bytes: u64) -> io::Result<()> {
+        if bytes <= self.bytes {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            match self.quota.map(shoal_api::size::write) {
+                Some(quota) => format!("it exceeds the task's quota ({quota}): request more disk"),
+                None => format!("it is larger than {} bytes", limits::FETCHED_BYTES),
+            },
+        ))
+    }
+
+    /// Restarts the time limit, which does not apply to downloads.
+    fn renew(&mut self) {
+        self.until = Instant::now() + limits::FETCH_TIME;
     }
 
     /// Empties a file that is to be written again; what was in it counts no more.
@@ -126,6 +143,8 @@ pub struct Order<'a> {
     pub quota: Option<u64>,
     /// The version of the task's service, for which files may be [staged](stage).
     pub version: Option<&'a str>,
+    /// A directory that [`keep_copies`] has filled. A file that cannot be downloaded is taken from there.
+    pub fallback: Option<&'a Path>,
 }
 
 /// Fetches one URI after the other into a folder that nobody else may write to, and gives everything
@@ -161,8 +180,7 @@ fn fetch_one(uri: &Uri, tree: &Tree<'_>, order: Order<'_>, budget: &mut Budget) 
     budget.take_file(tree)?;
     let mut file = tree.create(name, mode)?;
     let path = tree.path(name)?;
-    let (from, digest) = digest(&uri.value)?;
-    bring(from, digest.as_deref(), &mut file, &path, order, budget)?;
+    fallback::bring(&uri.value, &mut file, &path, order, budget)?;
     drop(file);
     if !uri.extract || uri.executable {
         return Ok(());
@@ -217,13 +235,20 @@ fn bring(
     let reader = order.reader.or(order.owner);
     let mut fetched = match staged::take(from, order, file, budget)? {
         Some(version) => Fetched::Whole(version),
-        None => source::copy(from, reader, known.as_ref(), file, budget)?,
+        None => source::copy(
+            (from, digest),
+            order.cache,
+            reader,
+            known.as_ref(),
+            file,
+            budget,
+        )?,
     };
     if let (Fetched::Unchanged, Some(place), Some(version)) = (&fetched, &place, &known) {
         if place.copy(version, file, budget)? {
             return check(digest, &version.sum);
         }
-        fetched = source::copy(from, reader, None, file, budget)?;
+        fetched = source::copy((from, digest), order.cache, reader, None, file, budget)?;
     }
     let Fetched::Whole(mut version) = fetched else {
         return Err(io::Error::other(

@@ -47,7 +47,14 @@ pub fn stage(cache: &Cache, version: &str, url: &str, launches: u32) -> Result<(
             return Ok(());
         }
         let partial = place.partial();
-        let fetched = source::copy(from, None, None, &mut File::create(&partial)?, budget);
+        let fetched = source::copy(
+            (from, digest.as_deref()),
+            Some(cache),
+            None,
+            None,
+            &mut File::create(&partial)?,
+            budget,
+        );
         let kept = fetched.and_then(|fetched| {
             if let Fetched::Whole(about) = fetched {
                 let sum = cache::sum(&partial, budget)?;

@@ -15,6 +15,7 @@ use super::*;
 
 /// For the agent's own user, and nothing is kept.
 const PLAIN: Order<'_> = Order {
+    fallback: None,
     reader: None,
     owner: None,
     cache: None,
@@ -449,6 +450,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
             cache: Some(&cache),
             quota: None,
             version: Some("1"),
+            fallback: None,
             kept: &[Arc::clone(&uri.value)],
         };
         fetch(&[uri], sandbox.path(), order, Cancel::default())?;
@@ -715,4 +717,25 @@ async fn a_staged_file_serves_only_the_launches_of_its_version() {
             .unwrap_err()
             .contains("not an HTTP URL")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_download_resumes_only_with_the_same_strong_validator() {
+    let start = |tag| format!("HTTP/1.1 200 OK\r\netag: {tag}\r\ncontent-length: 4\r\n\r\nab");
+    let rest = |tag, from| {
+        format!("HTTP/1.1 206 Part\r\netag: {tag}\r\ncontent-range: bytes {from}-3/4\r\n\r\ncd")
+    };
+    let whole = || "HTTP/1.1 200 OK\r\n\r\nnew".to_owned();
+    for (answers, expected) in [
+        (vec![start("1"), rest("1", 2)], Some("abcd")),
+        (vec![start("1"), whole()], Some("new")),
+        (vec![start("1"), rest("2", 2), whole()], Some("new")),
+        (vec![start("1"), rest("1", 1), whole()], Some("new")),
+        (vec![start("W/1"), rest("W/1", 2)], None),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = Arc::new(Cache::new(directory.path().to_owned(), 0));
+        let fetched = kept(&cache, format!("http://{}/f", serve(answers)), None).await;
+        assert_eq!(fetched.ok().as_deref(), expected);
+    }
 }

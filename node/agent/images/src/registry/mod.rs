@@ -5,24 +5,20 @@
 mod certificates;
 pub mod endpoint;
 pub mod login;
-mod retry;
 mod session;
 mod token;
 
-use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
-
 use http::StatusCode;
-use shoal_agent::image::{Descriptor, Document, ImageName, Parts, Version, of_platform};
+use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, Version, of_platform};
 use shoal_http::client;
 
 use self::endpoint::Endpoint;
 use self::login::Login;
-use self::retry::{Failure, Retries};
 use self::session::Session;
-use crate::allowance::Allowance;
+use crate::downloads::{Origin, Sink};
 use crate::layout::{Draft, check, parse};
 use crate::limits;
+use crate::retry::{Failure, Retries};
 use crate::sources::Sources;
 
 /// All kinds of manifests that are understood.
@@ -48,7 +44,7 @@ impl<'a> Registry<'a> {
         name: &ImageName,
         login: Login,
         sources: &'a Sources,
-    ) -> Result<Option<(Registry<'a>, Draft<Descriptor>)>, String> {
+    ) -> Result<Option<(Registry<'a>, Draft<Descriptor>)>, Failure> {
         let session = Session::new(endpoint, login, sources)?;
         let (mut registry, mut refusal) = (Registry { session }, None);
         for repository in &endpoint.repositories {
@@ -57,10 +53,12 @@ impl<'a> Registry<'a> {
                 Ok(Some(draft)) => return Ok(Some((registry, draft))),
                 Ok(None) => {}
                 Err(Failure::Refused(why)) => refusal = refusal.or(Some(why)),
-                Err(Failure::Unreachable(why) | Failure::Transient(why, _)) => return Err(why),
+                Err(failure @ (Failure::Unreachable(_) | Failure::Transient(..))) => {
+                    return Err(failure);
+                }
             }
         }
-        refusal.map_or(Ok(None), Err)
+        refusal.map_or(Ok(None), |why| Err(why.into()))
     }
 
     async fn draft(&self, name: &ImageName) -> Result<Option<Draft<Descriptor>>, Failure> {
@@ -87,64 +85,6 @@ impl<'a> Registry<'a> {
         Err("its image indexes are nested too deeply".to_owned().into())
     }
 
-    /// Writes a layer to an empty file. A broken transfer is resumed.
-    ///
-    /// # Errors
-    /// Why the last attempt failed.
-    pub async fn download(
-        &self,
-        layer: &Descriptor,
-        file: &mut File,
-        allowance: &Allowance,
-    ) -> Result<(), String> {
-        let mut retries = Retries::default();
-        while let Err(failure) = self.transfer(layer, file, allowance).await {
-            retries.wait(failure).await.map_err(Failure::into_message)?;
-        }
-        Ok(())
-    }
-
-    async fn transfer(
-        &self,
-        layer: &Descriptor,
-        file: &mut File,
-        allowance: &Allowance,
-    ) -> Result<(), Failure> {
-        let disk = |error: io::Error| Failure::Refused(error.to_string());
-        let mut length = file.stream_position().map_err(disk)?;
-        if length == layer.size {
-            return Ok(());
-        }
-        let path = format!("blobs/{}", layer.digest);
-        let mut response = self.session.get(&path, ANYTHING, length).await?;
-        match response.status() {
-            StatusCode::PARTIAL_CONTENT if length > 0 => {}
-            StatusCode::OK => {
-                // The server may ignore the range.
-                length = 0;
-                file.set_len(0).and_then(|()| file.rewind()).map_err(disk)?;
-            }
-            _ => return Err(self.session.failure(&response)),
-        }
-        while let Some(bytes) = client::chunk(&mut response).await? {
-            length += bytes.len() as u64;
-            if length > layer.size {
-                return Err(
-                    format!("{} is larger than the size in its manifest", layer.digest).into(),
-                );
-            }
-            allowance.take(bytes.len() as u64).map_err(disk)?;
-            file.write_all(&bytes).map_err(disk)?;
-        }
-        match length < layer.size {
-            true => Err(Failure::Transient(
-                format!("the transfer of {} ended early", layer.digest),
-                None,
-            )),
-            false => Ok(()),
-        }
-    }
-
     async fn verified(
         &self,
         kind: &str,
@@ -161,7 +101,7 @@ impl<'a> Registry<'a> {
     /// Reads a manifest or a configuration, with retries. `None` if it does not exist.
     async fn document(&self, path: &str, accept: &str) -> Result<Option<Vec<u8>>, Failure> {
         let attempt = || async {
-            let response = self.session.get(path, accept, 0).await?;
+            let response = self.session.get(path, accept, None).await?;
             match response.status() {
                 StatusCode::OK => Ok(Some(read(response).await?)),
                 StatusCode::NOT_FOUND => Ok(None),
@@ -175,6 +115,30 @@ impl<'a> Registry<'a> {
                 Err(failure) => retries.wait(failure).await?,
             }
         }
+    }
+}
+
+/// A layer in a registry. Without a registry, only the site can supply it.
+pub struct Layer<'a>(pub Option<&'a Registry<'a>>, pub &'a Digest);
+
+impl Origin for Layer<'_> {
+    async fn request(&mut self, sink: &mut Sink<'_, '_>) -> Result<bool, Failure> {
+        let Layer(registry, digest) = self;
+        let session = &registry
+            .ok_or_else(|| format!("no agent has the layer {digest}"))?
+            .session;
+        let (path, range) = (format!("blobs/{digest}"), sink.range());
+        let mut response = session.get(&path, ANYTHING, range.as_deref()).await?;
+        match response.status() {
+            StatusCode::PARTIAL_CONTENT if range.is_some() => {}
+            // The server may ignore the range.
+            StatusCode::OK => sink.restart(None)?,
+            _ => return Err(session.failure(&response)),
+        }
+        while let Some(bytes) = client::chunk(&mut response).await? {
+            sink.write(&bytes).await?;
+        }
+        Ok(false)
     }
 }
 

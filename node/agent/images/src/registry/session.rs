@@ -12,9 +12,9 @@ use shoal_http::client::{self, Client, ErrorKind, Options, Response, Trust, Url}
 
 use super::endpoint::{Endpoint, Repository};
 use super::login::Login;
-use super::retry::Failure;
 use super::{certificates, token};
 use crate::limits;
+use crate::retry::Failure;
 use crate::sources::Sources;
 
 /// What one pull has learned about a registry.
@@ -62,12 +62,17 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Requests a path of the repository from a byte offset, authenticates and follows redirects.
+    /// Requests a path of the repository or a range of it, authenticates and follows redirects.
     ///
     /// # Errors
     /// There is no final response.
-    pub async fn get(&self, path: &str, accept: &str, offset: u64) -> Result<Response, Failure> {
-        let mut response = self.send_first(path, accept, offset).await?;
+    pub async fn get(
+        &self,
+        path: &str,
+        accept: &str,
+        range: Option<&str>,
+    ) -> Result<Response, Failure> {
+        let mut response = self.send_first(path, accept, range).await?;
         let own = response.url().clone();
         let (mut challenged, mut redirects) = (None, 0);
         loop {
@@ -93,12 +98,17 @@ impl<'a> Session<'a> {
             } else {
                 return Ok(response);
             }
-            response = self.send(url, accept, offset).await?;
+            response = self.send(url, accept, range).await?;
         }
     }
 
     /// Sends a request to the registry itself. An insecure registry falls back to HTTP before its first response.
-    async fn send_first(&self, path: &str, accept: &str, offset: u64) -> Result<Response, Failure> {
+    async fn send_first(
+        &self,
+        path: &str,
+        accept: &str,
+        range: Option<&str>,
+    ) -> Result<Response, Failure> {
         let (host, repository) = (&self.endpoint.host, self.repository);
         let send = || async {
             let scheme = if self.uses_tls.get() { "https" } else { "http" };
@@ -106,7 +116,7 @@ impl<'a> Session<'a> {
                 "{scheme}://{host}{}/{}/{path}",
                 repository.root, repository.name
             );
-            self.send(client::url(&url)?, accept, offset).await
+            self.send(client::url(&url)?, accept, range).await
         };
         let mut sent = send().await;
         let may_fall_back =
@@ -148,14 +158,19 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn send(&self, url: Url, accept: &str, offset: u64) -> Result<Response, client::Error> {
+    async fn send(
+        &self,
+        url: Url,
+        accept: &str,
+        range: Option<&str>,
+    ) -> Result<Response, client::Error> {
         let origin = url.origin().ascii_serialization();
         let mut request = self.client.request(Method::GET, url).header(ACCEPT, accept);
         if let Some(value) = self.authorizations.borrow().get(&origin) {
             request = request.header(AUTHORIZATION, value);
         }
-        if offset > 0 {
-            request = request.header(RANGE, format!("bytes={offset}-"));
+        if let Some(range) = range {
+            request = request.header(RANGE, range);
         }
         self.client.send(request).await
     }

@@ -7,7 +7,7 @@ use shoal_http::client::{self, Client, Response, Url};
 use shoal_http::query;
 
 use super::login::Login;
-use super::retry::Failure;
+use crate::retry::Failure;
 
 /// The server and the `service` and `scope` of a challenge.
 #[derive(Debug)]

@@ -34,7 +34,7 @@ fn agents_exchange_only_missing_blobs_and_delete_only_unused_ones() {
         assert!(to.put_blob(&b"other"[..], Some(&id)).is_err());
         for expected in [1, new_blobs, 0] {
             assert_eq!(to.missing_blobs(&id).len(), expected);
-            for blob in to.missing_blobs(&id) {
+            for blob in to.missing_blobs(&id).into_keys() {
                 to.put_blob(File::open(from.blob(&blob)).unwrap(), Some(&blob))
                     .unwrap();
             }

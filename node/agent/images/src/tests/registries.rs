@@ -197,4 +197,36 @@ fn a_real_registry_takes_a_client_certificate_and_a_password() {
     assert!(why.contains("credentials were rejected"), "{why}");
     let why = pull(&sources, "web:2", &login("s3cret")).unwrap_err();
     assert!(why.contains("does not have it"), "{why}");
+    a_site_shares_only_with_the_same_credentials(&sources, server, ["s3cret", "other"].map(login));
+}
+
+fn a_site_shares_only_with_the_same_credentials(
+    sources: &Sources,
+    registry: Server,
+    [right, wrong]: [Value; 2],
+) {
+    let home = tempfile::tempdir().unwrap();
+    let [first, second] = ["a", "b"].map(|it| Images::new(&home.path().join(it), sources.clone()));
+    downloads::tests::connect(&[&first, &second].map(|it| Arc::clone(it.downloads())));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let pull = |agent: &Images, login: &Value, fresh| {
+        let login = Some(Bytes::from(login.to_string()));
+        agent.fetch(
+            &Image {
+                login,
+                fresh,
+                ..Image::named("web:1")
+            },
+            None,
+            &Cancel::default(),
+        )
+    };
+    pull(&first, &right, false).unwrap();
+    assert!(pull(&second, &wrong, false).is_err());
+    drop(registry);
+    for (login, fresh) in [(&wrong, false), (&json!({}), false), (&right, true)] {
+        assert!(pull(&second, login, fresh).is_err());
+    }
+    pull(&second, &right, false).unwrap();
 }

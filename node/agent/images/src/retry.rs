@@ -1,4 +1,4 @@
-//! Which failed requests to a registry are repeated, and after how long.
+//! Which failed requests of a download are repeated, and after how long.
 
 use std::time::{Duration, SystemTime};
 
@@ -45,6 +45,12 @@ impl From<String> for Failure {
     }
 }
 
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::Refused(error.to_string())
+    }
+}
+
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Failure {
         match error.is_transient() {
@@ -55,10 +61,38 @@ impl From<client::Error> for Failure {
 }
 
 /// Counts the retries for one manifest or blob, including those of its token.
-#[derive(Debug, Default)]
-pub struct Retries(u32);
+#[derive(Clone, Copy, Debug)]
+pub struct Retries {
+    failed: u32,
+    attempts: u32,
+    is_registry: bool,
+}
+
+/// Those for a registry.
+impl Default for Retries {
+    fn default() -> Retries {
+        Retries {
+            is_registry: true,
+            ..Retries::up_to(limits::TRIES)
+        }
+    }
+}
 
 impl Retries {
+    /// Allows this many attempts in total.
+    pub fn up_to(attempts: u32) -> Retries {
+        Retries {
+            failed: 0,
+            attempts,
+            is_registry: false,
+        }
+    }
+
+    /// Allows one more retry, if it allows any.
+    pub(crate) fn extend(&mut self) {
+        self.failed = self.failed.min(self.attempts.saturating_sub(2));
+    }
+
     /// Waits until the next attempt is due.
     ///
     /// # Errors
@@ -72,18 +106,18 @@ impl Retries {
         let Failure::Transient(error, asked) = failure else {
             return Err(failure);
         };
-        let pause = (limits::TRY_AGAIN * (1 << self.0)).max(asked.unwrap_or_default());
-        self.0 += 1;
+        let pause = (limits::TRY_AGAIN * (1 << self.failed)).max(asked.unwrap_or_default());
+        self.failed += 1;
         if pause > limits::RETRY_AFTER {
             let why = format!("{error} (Retry-After is {} s)", pause.as_secs());
             return Err(Failure::Transient(why, asked));
         }
-        if self.0 >= limits::TRIES {
-            let why = format!("{error} (after {} attempts)", self.0);
+        if self.failed >= self.attempts {
+            let why = format!("{error} (after {} attempts)", self.failed);
             return Err(Failure::Transient(why, asked));
         }
-        counter(&catalogue::AGENT_REGISTRY_RETRIES, &[]).increment(1);
-        tracing::info!(error, ?pause, "retrying a registry request");
+        counter(&catalogue::AGENT_REGISTRY_RETRIES, &[]).increment(self.is_registry.into());
+        tracing::info!(error, ?pause, "retrying a download");
         Ok(pause)
     }
 }
