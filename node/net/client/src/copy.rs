@@ -123,12 +123,10 @@ pub enum Order {
     Import(OwnedVolume),
     /// The body is an archive of images. The result lists the name, the id and the size of each.
     LoadImages,
-    /// Lists the blobs that the agent lacks of the loaded image with this id.
+    /// Lists the blobs that the agent lacks of the loaded image with this id, and their sizes.
     MissingBlobs(String),
-    /// The response is the blob with this digest.
-    GetBlob(String),
-    /// The body is the blob with this digest.
-    PutBlob(String),
+    /// The response is a range of the blob with this digest.
+    GetBlob(String, std::ops::Range<u64>),
     /// The body is a JSON list of the ids of the loaded images to keep. The result is the number of blobs left.
     RetainImages,
 }

@@ -195,7 +195,7 @@ pub const IMAGE_VERSIONS: usize = 5;
 /// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
 pub const IMAGE_COPIES: usize = 2;
 /// Deliveries of loaded images at once. More: they wait.
-pub const IMAGE_DELIVERIES: usize = 8;
+pub const IMAGE_DELIVERIES: usize = 32;
 /// How often the leader looks for agents that need a loaded image.
 pub const IMAGE_TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed delivery of an image.

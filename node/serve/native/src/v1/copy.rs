@@ -2,13 +2,15 @@
 //!
 //! Nothing here retries. Dropping a future cancels its order, and a later pass resumes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
+use shoal_agent::image::Digest;
 use shoal_api::AgentId;
 use shoal_api::trash::OwnedVolume;
 use shoal_client::copy::{
@@ -19,6 +21,8 @@ use shoal_client::trash::Installed;
 use shoal_host::{clock, entropy};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::{RequestBody, Tunnels};
+use shoal_serve_core::blobs::{self, Offer};
+use shoal_serve_core::limits::{BLOB_PIECE_BYTES, BLOB_PIECE_WAIT};
 use tokio::time::timeout;
 
 use super::inside::question;
@@ -149,15 +153,18 @@ impl Copier {
     ) -> Result<(), CopyError> {
         // The first round may bring only the manifest, which lists the other blobs.
         for _ in 0..2 {
-            for blob in self
-                .run::<Vec<String>>(to, Order::MissingBlobs(id.to_owned()))
+            for (blob, size) in self
+                .run::<BTreeMap<Digest, Option<u64>>>(to, Order::MissingBlobs(id.to_owned()))
                 .await?
             {
                 let mut copied = Err(Failure::Unavailable
                     .error("no connected agent has the image")
                     .into());
                 for from in sources.iter().filter(|it| **it != to) {
-                    copied = self.copy_blob(&blob, *from, to).await;
+                    copied = self
+                        .copy_blob(&blob, size, *from, to)
+                        .await
+                        .map_err(|why| CopyError::from(Failure::Unavailable.error(why)));
                     if copied.is_ok() {
                         break;
                     }
@@ -168,12 +175,36 @@ impl Copier {
         Ok(())
     }
 
-    async fn copy_blob(&self, blob: &str, from: AgentId, to: AgentId) -> Result<u64, CopyError> {
-        let contents = self
-            .ask(from, Order::GetBlob(blob.to_owned()), Empty::<Bytes>::new())
-            .await?;
-        self.send(to, Order::PutBlob(blob.to_owned()), contents.into_body())
-            .await
+    async fn copy_blob(
+        &self,
+        blob: &Digest,
+        size: Option<u64>,
+        from: AgentId,
+        to: AgentId,
+    ) -> Result<(), String> {
+        let read = |offset: u64, length: u64| async move {
+            let order = Order::GetBlob(blob.to_string(), offset..offset.saturating_add(length));
+            let response = self
+                .ask(from, order, Empty::<Bytes>::new())
+                .await
+                .map_err(|it| it.message)?;
+            let piece = Limited::new(response.into_body(), length as usize).collect();
+            match timeout(BLOB_PIECE_WAIT, piece).await {
+                Ok(Ok(piece)) => Ok(piece.to_bytes()),
+                Ok(Err(_)) | Err(_) => Err(interrupted(from).message),
+            }
+        };
+        let size = match size {
+            Some(size) => size,
+            // A manifest fits in one piece.
+            None => read(0, BLOB_PIECE_BYTES).await?.len() as u64,
+        };
+        let offer = Offer {
+            digest: blob.clone(),
+            size,
+            is_image: true,
+        };
+        blobs::deliver(&self.tunnels, &self.master, to, &offer, read).await
     }
 
     /// Executes an order that has a body, and returns its result.
