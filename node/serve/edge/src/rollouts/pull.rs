@@ -1,4 +1,4 @@
-//! Has agents download what a rollout needs, with retries and a time limit.
+//! Has agents download what a rollout needs, with retries.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::downloads::{self, DownloadError};
 use shoal_serve_core::state::Api;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::limits::{PULL_ATTEMPTS, PULL_RETRY, PULL_TIME};
+use crate::limits::{PULL_ATTEMPTS, PULL_REACHED, PULL_RETRY, PULL_TIME};
 
 /// Returns when all agents of a site have the image, or one has failed.
 ///
@@ -43,6 +43,7 @@ pub(super) async fn ask(
 ) -> Option<Result<(), String>> {
     let mut attempts = 0;
     loop {
+        let start = Instant::now();
         let error = match timeout(
             PULL_TIME,
             downloads::request(api, master, agent, wanted, instances),
@@ -51,9 +52,13 @@ pub(super) async fn ask(
         {
             Ok(Err(error @ DownloadError::Unreachable(_))) => error,
             Ok(answer) => return Some(answer.map_err(|error| error.to_string())),
-            Err(_) => return Some(Err("the download timed out".to_owned())),
+            Err(_) => continue,
         };
-        attempts += 1;
+        attempts = if start.elapsed() < PULL_REACHED {
+            attempts + 1
+        } else {
+            0
+        };
         sleep(PULL_RETRY).await;
         if let Ok(state) = shoal_master_shell::records::read(master).await
             && !state
