@@ -58,7 +58,9 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["chaos", "reports"],
         &["shoal chaos reports", "shoal chaos reports 3"],
     ),
+    (&["site", "clear"], &["shoal site clear till/shop-17"]),
     (&["site", "list"], &["shoal site list"]),
+    (&["site", "set"], &["shoal site set shop --bandwidth 1MiB"]),
     (
         &["site", "status"],
         &[
@@ -564,6 +566,9 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal quorum recover /var/lib/shoal"],
     ),
     (&["backup"], &["shoal backup /backups/shoal-1"]),
+    (&["upgrade", "apply"], &["shoal upgrade apply shoal --wait"]),
+    (&["upgrade", "wait"], &["shoal upgrade wait --timeout 1h"]),
+    (&["upgrade", "cancel"], &["shoal upgrade cancel"]),
     (&["upgrade", "status"], &["shoal upgrade status"]),
     (
         &["upgrade", "finalize"],

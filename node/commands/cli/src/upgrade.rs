@@ -1,4 +1,6 @@
-//! `shoal upgrade`: shows the progress of an upgrade, and finalizes it.
+//! `shoal upgrade`: starts an upgrade, shows its progress, and finalizes it.
+
+mod apply;
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +20,16 @@ use crate::response::{read, to_json};
 /// `shoal upgrade`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UpgradeCommand {
+    /// Roll out a signed binary: masters one at a time, then canaries, then waves. Tasks keep running.
+    Apply(apply::ApplyFlags),
+    /// Wait until every node that can be upgraded now is. Exits with 1 if the upgrade halts.
+    Wait {
+        /// Stop waiting after this time, such as 30m.
+        #[arg(long, value_name = "DURATION", value_parser = crate::flags::ago)]
+        timeout: Option<std::time::Duration>,
+    },
+    /// Upgrade no further nodes.
+    Cancel,
     /// Show the cluster's format level, each node's version, and the next step.
     Status,
     /// Take a backup, then raise the format level. Masters cannot return to the old version afterwards.
@@ -50,43 +62,44 @@ const COLUMNS: [ColumnOf<NodeVersion>; 5] = [
 /// # Errors
 /// The API refuses, a master blocks finalizing, or the backup cannot be written.
 pub fn run(client: &Client, form: OutputForm, command: &UpgradeCommand) -> Result<(), Failure> {
-    let status = status(client)?;
     match command {
-        UpgradeCommand::Status => confirm(form, &to_json(&status), &describe(&status)),
-        UpgradeCommand::Finalize { .. } if status.is_finalized() => {
-            let line = format!("the cluster is already at format level {}\n", status.level);
-            confirm(
-                form,
-                &to_json(&Finalized {
-                    status,
-                    backup: None,
-                }),
-                &line,
-            )
+        UpgradeCommand::Apply(flags) => apply::apply(client, form, flags),
+        UpgradeCommand::Wait { timeout } => apply::wait(client, form, *timeout),
+        UpgradeCommand::Cancel => apply::cancel(client, form),
+        UpgradeCommand::Status => {
+            status(client).and_then(|it| confirm(form, &to_json(&it), &describe(&it)))
         }
-        UpgradeCommand::Finalize { backup } => {
-            let file = backup.clone().unwrap_or_else(|| backup_name(&status));
-            back_up(client, &status, &file)?;
-            let file = std::path::absolute(&file)
-                .unwrap_or(file)
-                .display()
-                .to_string();
-            match form {
-                OutputForm::Table => print_text(&format!("backup written to {file}\n"))?,
-                OutputForm::Json => say(format_args!("backup written to {file}")),
-            }
-            let status = finalize(client)?;
-            let line = format!("the cluster is now at format level {}\n", status.level);
-            confirm(
-                form,
-                &to_json(&Finalized {
-                    status,
-                    backup: Some(file),
-                }),
-                &line,
-            )
-        }
+        UpgradeCommand::Finalize { backup } => run_finalize(client, form, backup.clone()),
     }
+}
+
+fn run_finalize(client: &Client, form: OutputForm, backup: Option<PathBuf>) -> Result<(), Failure> {
+    let status = status(client)?;
+    if status.is_finalized() {
+        let line = format!("the cluster is already at format level {}\n", status.level);
+        let backup = None;
+        return confirm(form, &to_json(&Finalized { status, backup }), &line);
+    }
+    let file = backup.unwrap_or_else(|| backup_name(&status));
+    back_up(client, &status, &file)?;
+    let file = std::path::absolute(&file)
+        .unwrap_or(file)
+        .display()
+        .to_string();
+    match form {
+        OutputForm::Table => print_text(&format!("backup written to {file}\n"))?,
+        OutputForm::Json => say(format_args!("backup written to {file}")),
+    }
+    let status = finalize(client)?;
+    let line = format!("the cluster is now at format level {}\n", status.level);
+    confirm(
+        form,
+        &to_json(&Finalized {
+            status,
+            backup: Some(file),
+        }),
+        &line,
+    )
 }
 
 /// Fetches the status.
@@ -160,6 +173,7 @@ fn describe(status: &UpgradeStatus) -> String {
     let rows = [&status.masters[..], &status.agents].concat();
     text += &table(&rows, &COLUMNS);
     text.push('\n');
+    text.extend(status.rollout.as_ref().map(apply::describe));
     for blocker in &status.blockers {
         text += &format!("blocked: {}\n", printable(blocker));
     }

@@ -24,6 +24,9 @@ pub struct UpgradeStatus {
     pub agents: Vec<NodeVersion>,
     /// One sentence for each master that prevents finalizing.
     pub blockers: Vec<String>,
+    /// The latest `shoal upgrade apply`.
+    #[serde(default)]
+    pub rollout: Option<crate::upgrade_rollout::UpgradeRollout>,
 }
 
 /// The software on one node.
@@ -60,12 +63,19 @@ impl UpgradeStatus {
             let mut levels = nodes.iter().filter_map(|node| node.supported_level);
             levels.any(|level| level < self.target_level)
         };
-        if !self.blockers.is_empty() {
+        let rollout = self.rollout.as_ref().map(|it| it.state.as_str());
+        if rollout == Some("halted") {
+            Some("run `shoal upgrade apply` with a working binary, or `shoal upgrade cancel`")
+        } else if rollout == Some("running") {
+            Some("run `shoal upgrade wait`")
+        } else if !self.blockers.is_empty() {
             Some("upgrade or start each blocking master, or remove it with `shoal quorum remove`")
         } else if !self.is_finalized() {
             Some("run `shoal upgrade finalize`; after that no master can return to the old version")
         } else if any_old(&self.masters) {
             Some("upgrade the remaining masters; they cannot join the quorum until then")
+        } else if rollout == Some("catching_up") {
+            Some("nothing; the deferred nodes catch up automatically")
         } else if any_old(&self.agents) {
             Some("upgrade the remaining agents; they keep working until then")
         } else {

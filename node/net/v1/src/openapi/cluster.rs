@@ -4,9 +4,10 @@ use super::Operation;
 use crate::backups::ScheduledBackups;
 use crate::maintenance::{MaintenanceChanged, MaintenanceList, NewMaintenanceWindow};
 use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
-use crate::responses::Empty;
+use crate::responses::{Empty, SlowResult};
 use crate::roles::{NewQuota, NewWeight, RoleList};
 use crate::upgrade::UpgradeStatus;
+use crate::upgrade_rollout::{AcceptedUpgrade, UpgradeRequest, UploadedBinary};
 
 pub(super) fn operations() -> Vec<Operation> {
     let change = |route, summary| {
@@ -40,6 +41,13 @@ pub(super) fn operations() -> Vec<Operation> {
         maintain("maintenance/{machine}/down", "Start maintenance"),
         maintain("maintenance/{machine}/up", "End maintenance"),
         Operation::get("upgrade", "Get the progress of an upgrade").returns::<UpgradeStatus>(),
+        Operation::new("PUT", "upgrade/binary", "Upload a binary to this master")
+            .takes_raw("application/octet-stream")
+            .returns::<SlowResult<UploadedBinary>>(),
+        Operation::post("upgrade/apply", "Roll out uploaded binaries")
+            .takes::<UpgradeRequest>()
+            .returns::<SlowResult<AcceptedUpgrade>>(),
+        Operation::post("upgrade/cancel", "Cancel the rollout of a binary").returns::<Empty>(),
         Operation::post("upgrade/finalize", "Raise the format level").returns::<UpgradeStatus>(),
         Operation::get("backup", "Download a backup of the ledger")
             .responds_raw(200, "application/octet-stream"),

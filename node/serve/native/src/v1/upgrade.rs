@@ -111,6 +111,7 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
         masters,
         agents,
         blockers,
+        rollout: super::upgrade_rollout::describe(view),
     }
 }
 

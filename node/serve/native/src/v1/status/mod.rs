@@ -2,6 +2,8 @@
 
 mod checks;
 mod cluster;
+mod floating;
+mod forwarding;
 mod images;
 mod ingress;
 mod jobs;
@@ -13,6 +15,7 @@ mod plan;
 mod services;
 mod sites;
 mod summary;
+mod upgrade;
 mod volumes;
 pub mod watch;
 
@@ -141,7 +144,13 @@ impl<'a> Inspector<'a> {
             overview.nodes = Some(nodes::describe(self.view, &masters, &mut overview.problems));
             overview.problems.extend(self.expiring_credentials(api));
             overview.problems.extend(self.unmanaged_tasks());
+            overview.problems.extend(self.upgrade_problem());
             overview.problems.extend(self.network_problems(api));
+            overview.problems.extend(self.forwarding_problems(api));
+            floating::describe(
+                crate::floating::Reported::of(api, &self.view.state),
+                &mut overview,
+            );
         }
         overview.problems.extend(self.full_store(api));
         overview.problems.extend(self.taken_ports(api));
@@ -149,6 +158,7 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.image_problems());
         overview.problems.extend(self.dark_sites());
+        overview.problems.extend(self.site_faults(&api.routes));
         overview.services = self.services(&mut overview.problems);
         overview.jobs = self.jobs(&mut overview.problems);
         overview.problems.sort_by_key(|problem| problem.severity);

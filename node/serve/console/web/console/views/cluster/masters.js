@@ -8,6 +8,7 @@ import { Action } from "../../ui/actions.js";
 import { Card, Loaded, Notice, Page } from "../../ui/layout.js";
 import { Table } from "../../ui/table.js";
 import { Badge, Facts, None, Time } from "../../ui/values.js";
+import { Upgrade } from "./upgrade.js";
 
 const SLOW = { every: 30_000 };
 
@@ -55,6 +56,7 @@ export function Masters() {
       <${Loaded} resource=${quorum}>${(/** @type {Api<"Quorum">} */ data) => html`
         <${Tolerance} ...${data} />
         <${Card} flush><${Table} label="Masters" columns=${[...COLUMNS, ...actions]} rows=${data.masters.toSorted(byName)} rowKey=${(/** @type {Api<"QuorumMaster">} */ row) => row.raft_id} /><//>
+        <${Upgrade} />
         <div class="halves">
           <${Ledger} ...${data} />
           ${can("GET backups") && html`<${Backups} />`}
