@@ -32,19 +32,19 @@ impl Control {
         let wanted = serde_json::from_slice::<RestoreLocally>(&self.body);
         let mut wanted =
             wanted.map_err(|error| problem(StatusCode::BAD_REQUEST, reply::excerpt(&error), ""))?;
-        wanted.name = self.volume_name(&wanted.name);
+        let all = self.site_volumes().await?;
+        wanted.name = self.volume_name(&all, &wanted.name);
         self.audited(
             "volumes restore",
             &wanted.name,
-            self.restore_volumes(&wanted).await,
+            self.restore_volumes(&all, &wanted).await,
         )
         .await
     }
 
-    async fn restore_volumes(&self, wanted: &RestoreLocally) -> Outcome {
+    async fn restore_volumes(&self, all: &LocalVolumes, wanted: &RestoreLocally) -> Outcome {
         allowed(self.caller.may_change(&wanted.name))?;
-        let all = self.site_volumes().await?;
-        let mounts = select_mounts(&all, wanted)?;
+        let mounts = select_mounts(all, wanted)?;
         let agent = mounts[0].agent.clone();
         if agent != self.name() {
             return match self.is_direct() {
@@ -58,7 +58,7 @@ impl Control {
                 )),
             };
         }
-        let LocalSnapshot { labels, snapshot } = select_snapshot(&all, &mounts, wanted)?;
+        let LocalSnapshot { labels, snapshot } = select_snapshot(all, &mounts, wanted)?;
         // A snapshot captures all volumes that share a user at one instant, so they return together.
         let mut own = self.own_mounts(&self.view().await?);
         own.retain(|(it, _)| labels.contains(&it.label));

@@ -35,9 +35,15 @@ pub(super) async fn on_disk<T: Send + 'static>(
     done.map_err(|error| conflict(CopyError::from(error).message, "no volume was changed"))
 }
 
-/// The volumes of a site service's task. Masters label a volume `HOME:PATH`, and a named one `NAME:.`.
-fn mounts_of(task: &Assignment, agent: &str) -> Vec<(LocalMount, OwnedVolume)> {
-    let mounts = task.spec.volume_terms().filter_map(|terms| {
+/// The volumes of a site service's task and of its pod. Masters label a volume `HOME:PATH`, and a named one `NAME:.`.
+fn mounts_of(view: &AgentView, task: &Assignment, agent: &str) -> Vec<(LocalMount, OwnedVolume)> {
+    let host = task.host();
+    let pod = view
+        .tasks
+        .iter()
+        .filter(|it| Some(&it.assignment.key) == host.as_ref());
+    let of_pod = pod.flat_map(|it| it.assignment.spec.volume_terms());
+    let mounts = task.spec.volume_terms().chain(of_pod).filter_map(|terms| {
         let (service, volume) = (task.spec.site_task()?.service.to_string(), terms.volume()?);
         let (subject, name, index) = match task
             .spec
@@ -75,14 +81,21 @@ fn mounts_of(task: &Assignment, agent: &str) -> Vec<(LocalMount, OwnedVolume)> {
 impl Control {
     pub(super) fn own_mounts(&self, view: &AgentView) -> Vec<(LocalMount, OwnedVolume)> {
         let live = view.tasks.iter().filter(|it| !it.state.is_terminal());
-        live.flat_map(|it| mounts_of(&it.assignment, &self.name()))
+        live.flat_map(|it| mounts_of(view, &it.assignment, &self.name()))
             .collect()
     }
 
-    /// The full name of a service, or else of a named volume.
-    pub(super) fn volume_name(&self, name: &str) -> String {
-        self.find(Kind::Service, name)
-            .unwrap_or_else(|_| format!("/{}", name.trim_matches('/')))
+    /// The full name of a service, or else of a named volume. Each site has its own volume of a definition for many sites.
+    pub(super) fn volume_name(&self, all: &LocalVolumes, name: &str) -> String {
+        let full = format!("/{}", name.trim_matches('/'));
+        let own = format!("{full}/{}", self.site.plan.site.to_ascii_lowercase());
+        let exists = |name: &str| all.mounts.iter().any(|it| it.volume.name == name);
+        let volume = if exists(&own) && !exists(&full) {
+            own
+        } else {
+            full
+        };
+        self.find(Kind::Service, name).unwrap_or(volume)
     }
 
     pub(super) async fn list_volumes(&self) -> Outcome {
@@ -90,7 +103,9 @@ impl Control {
             true => self.site_volumes().await?,
             false => self.own_volumes().await?,
         };
-        if let Some(name) = query(self.parts.uri.query(), "name").map(|it| self.volume_name(&it)) {
+        if let Some(name) =
+            query(self.parts.uri.query(), "name").map(|it| self.volume_name(&all, &it))
+        {
             all.mounts
                 .retain(|it| it.service == name || it.volume.name == name);
             all.snapshots.retain(|it| {
