@@ -495,7 +495,7 @@ fn failed_checks_start_each_standby_once_unless_the_service_has_local_data() {
     net.step(2, Input::Plan(net.plan(3, 1)));
     net.expect_after(AFTER, &["start standby-a"]);
     fail(&mut net, 0, "standby-a");
-    net.expect_after(AFTER, &["start standby-b"]);
+    net.expect(AFTER + 4, &["start standby-b"]);
     fail(&mut net, 1, "standby-b");
     net.expect(20 * AFTER, &[]);
 }

@@ -27,6 +27,27 @@ pub struct SitePicture {
     pub connected: Instant,
     /// Whether a member's clock is wrong at any time of the run.
     pub has_wrong_clocks: bool,
+    /// Its lasting faults, and the means against them.
+    pub healing: HealingPicture,
+}
+
+/// What decides whether a site can heal around failing and dead members.
+#[derive(Clone, Debug, Default)]
+pub struct HealingPicture {
+    /// The members on which the first service keeps failing.
+    pub sick: Vec<usize>,
+    /// Whether any member has room for all instances, for each service.
+    pub fits_anywhere: Vec<bool>,
+    /// Whether each member has a session with masters that have a leader.
+    pub sessions: Vec<bool>,
+    /// Whether masters have allowed each member to take over without half of the site.
+    pub may_start_alone: Vec<bool>,
+    /// The takeovers of all running agents.
+    pub takeovers: u64,
+    /// The tasks that have failed repeatedly and are not stable yet, as their agents report.
+    pub unstable: Vec<String>,
+    /// The task ids of the serving standbys of all services.
+    pub standbys: Vec<String>,
 }
 
 /// One agent of a site. Its lists have one entry for each member.

@@ -1,5 +1,5 @@
 //! Source: docs/internals/sites.md. A standby starts only if its agent has run for `takeover_after`, hears half of the
-//! site, and has been unable to see the wanted number of processes for that long.
+//! site or has the permission of masters, and has been unable to see the wanted number of processes for that long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +23,17 @@ impl StandbysStartWhenNeeded {
                 // After a restart, gossip accepts a neighbour's notes only once that has answered a challenge.
                 let is_linked = |other: usize| site.reaches(other, at) && site.reaches(at, other);
                 let seen = healthy.filter(|task| is_linked(task.member));
+                let stable = seen.clone().filter(|task| {
+                    !site
+                        .healing
+                        .unstable
+                        .iter()
+                        .any(|it| it == task.key.task.as_str())
+                });
+                if stable.count() < service.wanted_max {
+                    let times = self.lacked_stable.entry((member.node, service.id.clone()));
+                    times.or_default().insert(site.now);
+                }
                 if seen.count() < service.wanted_max {
                     let times = self.lacked.entry((member.node, service.id.clone()));
                     times.or_default().insert(site.now);
@@ -40,17 +51,21 @@ impl StandbysStartWhenNeeded {
         }
         let notes = member.last_note.iter().enumerate();
         let heard = notes.filter(|(other, last)| *other == at || now.since(**last) <= 3 * after);
-        if heard.count() < site.needs() {
+        if heard.count() < site.needs() && !site.healing.may_start_alone[at] {
             return Some("its agent hears less than half of the site".to_owned());
         }
-        let times = self.lacked.get(&(member.node, service.id.clone()));
-        let lacked = |from: Instant, to: Instant| {
+        let key = (member.node, service.id.clone());
+        let lacked = |times: Option<&BTreeSet<Instant>>, from: Instant, to: Instant| {
             times.is_some_and(|times| times.range(from..=to).next().is_some())
         };
-        if !lacked(now - NOTE_LAG, now) {
+        if !lacked(self.lacked.get(&key), now - NOTE_LAG, now) {
             return Some("no process is missing".to_owned());
         }
-        let is_early = !lacked(now - after - NOTE_LAG, now - after + NOTE_AGE);
+        let is_early = !lacked(
+            self.lacked_stable.get(&key),
+            now - after - NOTE_LAG,
+            now - after + NOTE_AGE,
+        );
         is_early.then(|| format!("no process was missing {after:?} ago"))
     }
 }
@@ -61,6 +76,8 @@ pub(super) struct StandbysStartWhenNeeded {
     lacked: BTreeMap<(NodeId, ServiceId), BTreeSet<Instant>>,
     /// Standbys whose process was started and not stopped. Their agent may restart it like that of any instance.
     serving: BTreeSet<TaskKey>,
+    /// The same for processes that are healthy and stable.
+    lacked_stable: BTreeMap<(NodeId, ServiceId), BTreeSet<Instant>>,
 }
 
 impl Invariant for StandbysStartWhenNeeded {

@@ -303,10 +303,10 @@ fn the_last_agent_gets_a_temporary_standby_unless_a_duplicate_could_do_harm() {
     exclusive
         .demands
         .push(shoal_api::supervision::Rule::Exclusive.into());
+    assert!(till(1).may_start_on_minority() && !exclusive.may_start_on_minority());
     for (spec, may_start) in [
         (with_host_volume(true), true),
         (with_host_volume(false), false),
-        (exclusive, false),
     ] {
         let mut shop = deployed(spec);
         let hosts = shop.hosts();
