@@ -114,7 +114,11 @@ async fn a_damaged_copy_is_passed_over() {
     for damaged in ["", "012", "012345678x", "0123456789x"] {
         let (_home, all) = agents();
         connect(&all);
-        all[0].share(&blob(), damaged.as_bytes()).unwrap();
+        let any_size = Blob {
+            size: None,
+            ..blob()
+        };
+        all[0].share(&any_size, damaged.as_bytes()).unwrap();
         all[1].share(&blob(), CONTENT).unwrap();
         assert_eq!(cost(&all[2], 0).await, Some(0));
         assert_eq!(cost(&all[0], 0).await, Some(0));

@@ -43,7 +43,8 @@ impl<'a> Transfer<'a> {
         retries: Retries,
     ) -> Result<Entry<'a>, Failure> {
         loop {
-            let is_resumed = self.entry.length() > 0;
+            let is_truncated = self.entry.is_whole() && self.entry.room() > 0;
+            let is_resumed = self.entry.length() > 0 || is_truncated;
             self.fill(origin.as_deref_mut(), retries).await?;
             let Some(expected) = self.entry.blob.digest.clone() else {
                 return Ok(self.entry);
