@@ -41,6 +41,7 @@ pub struct PublishedPort {
     pub instances: u32,
     /// `HOST:PORT` of the connected agents that publish it, ordered by agent name. Large clusters list a sample.
     /// For a site service, its site's disconnected agents follow. With UDP, each ends in `/udp` or `/tcp+udp`.
+    /// The holder of a floating address comes first, with that address.
     pub addresses: Vec<String>,
     /// How many agents publish it, including those that `addresses` omits.
     pub agents: u32,

@@ -1,11 +1,12 @@
 //! `GET /shoal/v1/published`: the published ports, where they are reachable, and where they are taken.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use shoal_api::{AgentInfo, FormatLevel, HostPort};
+use shoal_api::{AgentInfo, FormatLevel, HostPort, NodeId};
 use shoal_auth::authorize::Sight;
-use shoal_master::State;
+use shoal_master::{State, site_settings};
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::hub::Hub;
 use shoal_proxy::protocol::Listener;
@@ -57,7 +58,14 @@ pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> b
 /// Adds to each endpoint the agents that publish it.
 pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Vec<PublishedPort> {
     let mut agents: Vec<_> = state.offers.agents().map(|(_, row)| row).collect();
-    agents.sort_by_key(|row| (!row.is_connected(), row.info.name.as_str()));
+    let floating = floating_addresses(state, hub);
+    agents.sort_by_key(|row| {
+        (
+            !floating.contains_key(&row.info.node),
+            !row.is_connected(),
+            row.info.name.as_str(),
+        )
+    });
     let reports = hub.failures();
     let ports = endpoints.into_iter().filter_map(|endpoint| {
         let mut port = PublishedPort {
@@ -94,7 +102,9 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
             }
             port.agents += 1;
             if port.addresses.len() < PUBLISHED_ADDRESSES {
-                port.addresses.push(address(agent, port.port, listener)); port.addresses.dedup();
+                let floating = floating.get(&agent.node).copied();
+                port.addresses.push(address(agent, floating, port.port, listener));
+                port.addresses.dedup();
             }
         }
         Some(port)
@@ -102,10 +112,31 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
     ports.collect()
 }
 
+/// The floating addresses by holder. In a site without a connected agent, the first agent stands in for the holder.
+fn floating_addresses(state: &State, hub: &Hub) -> BTreeMap<NodeId, IpAddr> {
+    let reported = hub.floating.reports(state).into_iter();
+    let held =
+        reported.filter_map(|(_, it)| Some((it.holder?.into(), Ipv4Addr::from(it.address).into())));
+    let cut_off = state
+        .sites()
+        .into_iter()
+        .filter(|(_, site)| site.connected() == 0);
+    let presumed = cut_off.filter_map(|(name, site)| {
+        let address = site_settings::of(&state.records, &name).floating_address;
+        Some((site.members.first()?.1.info.node, address.parse().ok()?))
+    });
+    held.chain(presumed).collect()
+}
+
 /// Where an agent listens for a published port.
-fn address(agent: &AgentInfo, port: u16, listener: Option<&Listener>) -> String {
+fn address(
+    agent: &AgentInfo,
+    floating: Option<IpAddr>,
+    port: u16,
+    listener: Option<&Listener>,
+) -> String {
     let ip = listener.and_then(|it| it.address_on(agent.http.ip().as_slice()));
-    let ip = ip.filter(|ip| !ip.is_unspecified());
+    let ip = ip.filter(|ip| !ip.is_unspecified()).or(floating);
     let host = ip.map_or_else(|| agent.http.host.to_string(), |ip| ip.to_string());
     let protocols = match listener {
         Some(it) if it.omits_tcp => "/udp",
