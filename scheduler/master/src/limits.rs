@@ -66,6 +66,9 @@ pub const SITE_MEMBERS: usize = 32;
 pub const SITE_PLAN_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the services of a site stay paused after half of its agents have reconnected, unless all of them have.
 pub const SITE_RECOVERY: Duration = Duration::from_secs(30);
+/// How long a dark site must keep a connected agent before that gets temporary standbys. In a cut, the sessions of a
+/// site end within one ping interval.
+pub const SITE_RESCUE_AFTER: Duration = Duration::from_secs(12);
 /// How long an instance waits for room before an idle standby of its service is killed for it.
 pub const STANDBY_YIELD: Duration = Duration::from_secs(3);
 /// The first wait before a standby or the pin of a lane is launched again on the same agent. It then doubles.

@@ -265,6 +265,20 @@ impl Agent {
         }
     }
 
+    /// Whether a process has had its time to pass its checks.
+    pub(crate) fn is_past_grace(&self, task: &TaskKey) -> bool {
+        let is_over = |watch: &Watch| {
+            let (began, ran) = watch.began;
+            ran + self.now.since(began) >= limits::READY_WITHIN
+                && watch
+                    .health
+                    .iter()
+                    .all(|look| look.good.is_some() && look.grace <= self.now)
+        };
+        self.findings(task).healthy == Some(false)
+            || self.runtime[task].watch.as_ref().is_some_and(is_over)
+    }
+
     /// By all health checks; `None` before each has said something that counts.
     fn healthy(&self, task: &TaskKey) -> Option<bool> {
         let watch = self

@@ -216,7 +216,7 @@ impl Agent {
         let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
         self.admission() == Room::Free
             && !self.is_stopping()
-            && !self.paused.contains_key(pin)
+            && !self.paused.contains(pin)
             && self.runtime.get(pin).is_some_and(runs)
             && standing.is_some_and(is_wanted)
     }

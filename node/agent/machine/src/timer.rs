@@ -36,6 +36,10 @@ pub(crate) enum Timer {
     Site,
     /// A phase of the machine's shutdown takes too long.
     Shutdown,
+    /// The lease machine is due.
+    Leases,
+    /// The downloads of a site job are tried again, by its pin.
+    JobDownload(TaskKey),
 }
 
 /// Deadlines by what they are for, and in order.

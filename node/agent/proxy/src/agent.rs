@@ -11,8 +11,10 @@ use shoal_peer::Identity;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use crate::floating::Serving;
 use crate::listeners::{Config, Status};
 use crate::protocol::{Failure, Routes};
+use crate::site::Entrances;
 use crate::{follow, limits};
 
 /// The last routes, in the agent's directory.
@@ -27,10 +29,14 @@ pub struct Settings {
     pub info: AgentInfo,
     /// The addresses on which it listens.
     pub addresses: Vec<IpAddr>,
+    /// The channels of the floating address.
+    pub floating: crate::floating::Channels,
     /// The agent's directory.
     pub directory: PathBuf,
     /// The routes of the services of its site. They come from its neighbours and are not saved.
     pub site_routes: watch::Receiver<Routes>,
+    /// The faults of those routes, and the faults to report to masters.
+    pub site_faults: crate::site::FaultChannels,
     /// The channels of the ingress.
     pub ingress: crate::ingress::Channels,
     /// Whether the routes name this agent as a peer of private networks.
@@ -47,10 +53,15 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
     let file = settings.directory.join(FILE);
     let (received, routes) = watch::channel(load(&file));
     let (failed, failures) = watch::channel(Vec::new());
+    let recipients = match settings.info.is_confined() {
+        true => settings.ingress.masters.clone(),
+        false => masters.clone(),
+    };
     let ingress = settings.ingress.run(
         &settings.identity,
         &settings.directory,
         &settings.addresses,
+        settings.floating.address.clone(),
         settings.site_routes.clone(),
         routes.clone(),
     );
@@ -59,7 +70,7 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
         () = ingress => {}
         () = save(file, routes) => {}
         () = follow::follow(settings.identity.clone(), masters.clone(), received) => {}
-        () = follow::report(settings.identity.clone(), masters, failures) => {}
+        () = follow::report(settings.identity.clone(), recipients, failures, settings.site_faults.1.clone()) => {}
         () = stop.wanted() => {}
     }
 }
@@ -72,7 +83,7 @@ async fn listen(
     let (mut site_routes, mut status) = (settings.site_routes.clone(), settings.ports.1.clone());
     let mut ingress = settings.ingress.dataplane.1.clone();
     let mut ingress_config = settings.ingress.dataplane.0.subscribe();
-    let mut awaited_until = None;
+    let (mut awaited_until, mut floating) = (None, settings.floating.address.clone());
     loop {
         let all = merge(
             &site_routes.borrow_and_update(),
@@ -84,10 +95,13 @@ async fn listen(
             .contains(&settings.info.node.into());
         settings.is_listed.send_replace(is_listed);
         let config = Config::of(&settings.info, &settings.addresses, &all);
+        let mut config = config.with_floating(*floating.borrow_and_update());
         let reported = status.borrow_and_update().clone();
         let lacks_ingress = ingress.borrow().is_none();
         let wants_ingress =
             (ingress_config.borrow_and_update().as_ref()).is_some_and(|it| it.encoded_len() > 0);
+        let entrances = Entrances::of(&site_routes.borrow(), &config, wants_ingress);
+        config.probed = entrances.probed();
         let unserved = config
             .routes
             .iter()
@@ -97,33 +111,67 @@ async fn listen(
             .chain((wants_ingress && lacks_ingress).then_some((crate::ingress::SERVICE, 0)));
         let mut failures = overdue(&Vec::from_iter(unserved), &mut awaited_until);
         let deadline = awaited_until.filter(|_| failures.is_empty());
-        failures.extend(reported.unwrap_or_default().failures);
+        let reported = reported.unwrap_or_default();
+        failures.extend(reported.failures);
         failures.extend(crate::ingress::failures(
             ingress.borrow_and_update().as_ref(),
         ));
+        settings
+            .floating
+            .serving
+            .send_replace(serving(settings, &config, &all));
         (settings.ports.0).send_if_modified(|sent| sent.replace(config) != *sent);
-        for Failure {
-            service,
-            port,
-            error,
-        } in &failures
-        {
-            let known = failed.borrow();
-            if !known
-                .iter()
-                .any(|it| it.port == *port && it.error == *error)
-            {
-                tracing::warn!(service, port, error, "cannot publish a port; retrying");
-            }
-        }
+        log_new(&failures, &failed.borrow());
+        let faults = entrances.faults(&failures, &reported.unreachable);
+        settings
+            .site_faults
+            .0
+            .send_if_modified(|known| std::mem::replace(known, faults) != *known);
         failed.send_if_modified(|known| std::mem::replace(known, failures) != *known);
         tokio::select! {
             changed = routes.changed() => if changed.is_err() { return },
             Ok(()) = site_routes.changed() => {}
             Ok(()) = status.changed() => {}
+            Ok(()) = floating.changed() => {}
             Ok(()) = ingress.changed() => {}
             Ok(()) = ingress_config.changed() => {}
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
+        }
+    }
+}
+
+fn serving(settings: &Settings, config: &Config, all: &Routes) -> Serving {
+    let failed = settings
+        .ports
+        .1
+        .borrow()
+        .as_ref()
+        .map(|it| it.failures.len());
+    let published = failed.map_or(0, |failed| config.routes.len().saturating_sub(failed));
+    let ingress = settings.ingress.dataplane.1.borrow();
+    let has_ingress = ingress
+        .as_ref()
+        .is_some_and(|it| it.problems.iter().all(|it| it.port == 0));
+    Serving {
+        ports: (published + usize::from(has_ingress))
+            .try_into()
+            .unwrap_or(u16::MAX),
+        is_drained: all.drained.contains(&settings.info.node.into()),
+    }
+}
+
+fn log_new(failures: &[Failure], known: &[Failure]) {
+    for Failure {
+        service,
+        port,
+        error,
+    } in failures
+    {
+        if !known
+            .iter()
+            .any(|it| it.port == *port && it.error == *error)
+        {
+            tracing::warn!(service, port, error, "cannot publish a port; retrying");
         }
     }
 }
@@ -151,6 +199,7 @@ fn merge(site: &Routes, cluster: &Routes) -> Routes {
     let others = (cluster.routes.iter()).filter(|route| !is_in_site(&route.service));
     Routes {
         routes: site.routes.iter().chain(others).cloned().collect(),
+        drained: [&site.drained[..], &cluster.drained].concat(),
         ..Routes::default()
     }
 }

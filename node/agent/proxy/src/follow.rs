@@ -69,20 +69,25 @@ pub async fn report(
     me: Identity,
     mut masters: Masters,
     mut failures: watch::Receiver<Vec<Failure>>,
+    mut faults: watch::Receiver<Vec<shoal_site::fault::Fault>>,
 ) {
     loop {
         let greeting = Greeting {
             follows: false,
             failures: failures.borrow_and_update().clone(),
+            faults: faults.borrow_and_update().clone(),
             network: None,
+            forwarding: None,
+            floating: None,
         };
         let all = masters.borrow_and_update().clone();
         let mut reports = JoinSet::new();
-        for master in all.into_iter().filter(|_| !greeting.failures.is_empty()) {
+        for master in all.into_iter().filter(|_| greeting != Greeting::default()) {
             reports.spawn(hold_report(me.clone(), master, greeting.clone()));
         }
         let changed = tokio::select! {
             changed = failures.changed() => changed,
+            Ok(()) = faults.changed() => Ok(()),
             changed = masters.changed() => changed,
         };
         if changed.is_err() {

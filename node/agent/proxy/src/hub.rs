@@ -8,6 +8,7 @@ use prost::Message;
 use shoal_api::NodeId;
 use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_peer::Connection;
+use shoal_site::fault::Fault;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -15,7 +16,7 @@ use crate::limits;
 use crate::protocol::{Failure, Greeting, Routes};
 
 /// The newest report of each agent. The connection that brought a report removes it.
-type Reports = BTreeMap<NodeId, Arc<[Failure]>>;
+type Reports = BTreeMap<NodeId, (Arc<[Failure]>, Vec<Fault>)>;
 
 /// The routes that one master offers, and the failures that agents have reported to it.
 #[derive(Debug, Default)]
@@ -25,6 +26,10 @@ pub struct Hub {
     reports: Mutex<Reports>,
     /// The same for private networks.
     pub networks: crate::networks::Hub,
+    /// The problems of agents with forwarding logs and metrics.
+    pub forwarding: crate::forwarding::Reports,
+    /// The holders of floating addresses.
+    pub floating: crate::floating::Hub,
 }
 
 impl Hub {
@@ -49,7 +54,18 @@ impl Hub {
 
     /// The ports that agents cannot publish, by node.
     pub fn failures(&self) -> BTreeMap<NodeId, Arc<[Failure]>> {
-        self.reports().clone()
+        self.reports()
+            .iter()
+            .map(|(node, it)| (*node, Arc::clone(&it.0)))
+            .collect()
+    }
+
+    /// The faults that a member of a site has reported.
+    pub fn site_faults(&self, node: NodeId) -> Vec<Fault> {
+        self.reports()
+            .get(&node)
+            .map(|it| it.1.clone())
+            .unwrap_or_default()
     }
 
     fn reports(&self) -> MutexGuard<'_, Reports> {
@@ -62,6 +78,9 @@ impl Hub {
         let Ok(Ok(greeting)) = timeout(shoal_peer::limits::PEER_HANDSHAKE, greeting).await else {
             return;
         };
+        if let Some(report) = greeting.forwarding {
+            return self.forwarding.hold(connection, report).await;
+        }
         let certificate = connection.peer.certificate.as_ref();
         if certificate.is_some_and(|it| it.identity.site.is_some()) && !is_open_to_sites(&greeting)
         {
@@ -71,7 +90,13 @@ impl Hub {
         open.increment(1.0);
         match (greeting.follows, greeting.network) {
             (true, None) => self.send_routes(connection).await,
-            (false, None) => self.hold_report(connection, greeting.failures).await,
+            (false, None) => match greeting.floating {
+                Some(report) => self.floating.hold_report(connection, report).await,
+                None => {
+                    self.hold_report(connection, greeting.failures, greeting.faults)
+                        .await
+                }
+            },
             (true, Some(_)) => self.networks.send_table(connection).await,
             (false, Some(report)) => self.networks.hold_report(connection, report).await,
         }
@@ -94,17 +119,26 @@ impl Hub {
         }
     }
 
-    async fn hold_report(&self, mut connection: Connection, mut failures: Vec<Failure>) {
+    async fn hold_report(
+        &self,
+        mut connection: Connection,
+        mut failures: Vec<Failure>,
+        faults: Vec<Fault>,
+    ) {
+        let faults = faults.into_iter().take(shoal_site::limits::FAULTS);
+        let faults = faults
+            .map(|it| Fault::new(it.kind(), &it.subject, it.port, &it.error))
+            .collect();
         failures.truncate(limits::ROUTES_FAILURES);
         for failure in &mut failures {
             let printable = failure.error.chars().filter(|c| !c.is_control());
             failure.error = printable.take(limits::ROUTES_FAILURE_CHARS).collect();
         }
         let (node, report) = (connection.peer.node, Arc::<[Failure]>::from(failures));
-        self.reports().insert(node, Arc::clone(&report));
+        self.reports().insert(node, (Arc::clone(&report), faults));
         drop(connection.reader.next().await);
         let mut reports = self.reports();
-        if (reports.get(&node)).is_some_and(|newest| Arc::ptr_eq(newest, &report)) {
+        if (reports.get(&node)).is_some_and(|newest| Arc::ptr_eq(&newest.0, &report)) {
             reports.remove(&node);
         }
     }
@@ -112,7 +146,7 @@ impl Hub {
 
 /// The routes and the table list the instances of the whole cluster, which an agent of a remote site must not learn.
 fn is_open_to_sites(greeting: &Greeting) -> bool {
-    !greeting.follows && greeting.network.is_some()
+    !greeting.follows
 }
 
 #[cfg(test)]
@@ -120,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_of_a_remote_site_may_only_report_its_tunnel() {
+    fn an_agent_of_a_remote_site_may_report_but_not_follow() {
         let is_open = |(follows, is_network): (bool, bool)| {
             is_open_to_sites(&Greeting {
                 follows,
@@ -129,6 +163,6 @@ mod tests {
             })
         };
         let greetings = [(false, true), (true, true), (true, false), (false, false)];
-        assert_eq!(greetings.map(is_open), [true, false, false, false]);
+        assert_eq!(greetings.map(is_open), [true, false, false, true]);
     }
 }

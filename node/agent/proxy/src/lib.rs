@@ -10,7 +10,9 @@
 pub mod agent;
 pub mod conflict;
 pub mod exposure;
+pub mod floating;
 mod follow;
+pub mod forwarding;
 pub mod http;
 pub mod hub;
 pub mod ingress;
@@ -19,10 +21,12 @@ pub mod listeners;
 mod metrics;
 pub mod networks;
 mod pool;
+mod probes;
 pub mod protocol;
 mod proxy_header;
 mod relay;
 pub mod setup;
+pub mod site;
 pub mod table;
 #[cfg(test)]
 mod tests;

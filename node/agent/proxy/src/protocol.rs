@@ -20,6 +20,9 @@ pub struct Routes {
     /// Whether agents should ask for a [`crate::setup::Setup`].
     #[prost(bool, tag = "40")]
     pub ingress_enabled: bool,
+    /// The agents that are drained or being drained. They hand over a floating address.
+    #[prost(message, repeated, tag = "55")]
+    pub drained: Vec<shoal_site::plan::Node>,
 }
 
 /// One published port.
@@ -90,6 +93,26 @@ pub struct Greeting {
     /// Present if this connection is about private networks.
     #[prost(message, optional, tag = "10")]
     pub network: Option<shoal_site::network::Report>,
+    /// Present if this connection reports problems with forwarding logs and metrics.
+    #[prost(message, optional, tag = "90")]
+    pub forwarding: Option<Forwarding>,
+    /// Present if it is about a floating address.
+    #[prost(message, optional, tag = "55")]
+    pub floating: Option<crate::floating::Report>,
+    /// Its faults as a member of a site. They count for as long, too.
+    #[prost(message, repeated, tag = "50")]
+    pub faults: Vec<shoal_site::fault::Fault>,
+}
+
+/// An agent's problems with forwarding logs and metrics. An empty message means none.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Forwarding {
+    /// Why a destination accepts nothing.
+    #[prost(string, tag = "1")]
+    pub failing: String,
+    /// Why data was dropped recently.
+    #[prost(string, tag = "2")]
+    pub dropping: String,
 }
 
 /// A port that an agent cannot publish.
