@@ -23,6 +23,8 @@ pub struct HostState {
     pub disk_broken: bool,
     /// Nanoseconds by which its calendar was set ahead; that outlives its process.
     pub ahead: i64,
+    /// By how many thousandths its monotonic clock runs fast.
+    pub drift: i64,
     /// When the sync that began last ends.
     sync_end: Instant,
     /// When the sync after it ends, once something waits for that.
@@ -54,6 +56,7 @@ impl Hosts {
             disk_full: false,
             disk_broken: false,
             ahead: 0,
+            drift: 0,
             sync_end: Instant::ZERO,
             next_end: None,
             clock: Duration::ZERO,
@@ -112,7 +115,9 @@ impl Hosts {
 
     /// What the host's monotonic clock says.
     pub fn clock(&self, host: Host, now: Instant) -> Instant {
-        now + self.hosts[host.0].clock
+        let host = &self.hosts[host.0];
+        let nanos = u128::from(now.as_nanos()) * (1_000 + host.drift) as u128 / 1_000;
+        Instant::from_nanos(nanos as u64) + host.clock
     }
 
     /// When the host's clock will say that.
@@ -120,7 +125,9 @@ impl Hosts {
         if at == Instant::NEVER {
             return at;
         }
-        at - self.hosts[host.0].clock
+        let host = &self.hosts[host.0];
+        let nanos = u128::from((at - host.clock).as_nanos()) * 1_000;
+        Instant::from_nanos(nanos.div_ceil((1_000 + host.drift) as u128) as u64)
     }
 
     /// What the host's calendar says.

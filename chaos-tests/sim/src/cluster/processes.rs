@@ -89,6 +89,8 @@ pub struct Keeper {
     pub boot: BootId,
     /// The life of the agent that it talks to.
     pub listener: Option<u64>,
+    /// When it kills each task that has a lease, in virtual time.
+    pub leases: BTreeMap<TaskKey, Instant>,
     known: BTreeMap<TaskKey, Process>,
 }
 
@@ -98,6 +100,7 @@ impl Keeper {
         Keeper {
             boot,
             listener: None,
+            leases: BTreeMap::new(),
             known: BTreeMap::new(),
         }
     }
@@ -174,6 +177,7 @@ impl Keeper {
     pub fn forget(&mut self, task: &TaskKey) {
         if self.known.get(task).is_some_and(|process| !process.runs()) {
             self.known.remove(task);
+            self.leases.remove(task);
         }
     }
 
@@ -185,6 +189,7 @@ impl Keeper {
     /// The machine dies: so does all that runs. Returns what did.
     pub fn power_off(&mut self, boot: BootId, at: Timestamp) -> Vec<TaskKey> {
         self.boot = boot;
+        self.leases.clear();
         self.listener = None;
         let mut ended = Vec::new();
         for (task, process) in &mut self.known {

@@ -39,3 +39,12 @@ fn idle_sites_behind_slow_uplinks_are_stable_and_cheap() {
     let bytes = count(&report, "bytes per site and day");
     assert!((1_000_000..20_000_000).contains(&bytes), "{bytes}");
 }
+
+#[test]
+fn exclusive_services_move_and_never_run_twice() {
+    let reports = [1, 2, 3].map(|seed| World::Exclusive.run(seed, FAULTY, None));
+    for report in &reports {
+        assert_eq!(report.violation, None, "seed {}", report.seed);
+    }
+    assert!(reports.iter().any(|it| count(it, "takeovers") > 0));
+}

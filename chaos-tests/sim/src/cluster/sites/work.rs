@@ -16,6 +16,7 @@ use shoal_api::standing::Offline;
 use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, Resources, Role, ServiceSpec, Timestamp};
 use shoal_builtin::jobs::{JobWrite, JobsCommand, Past, WriteMode};
+use shoal_builtin::services::Wanted;
 use shoal_lanes::LaneRecord;
 
 use super::SECOND;
@@ -34,12 +35,23 @@ pub(super) enum Shape {
     FixedPort,
     /// At most one per agent, because of a constraint.
     UniqueHostname,
+    /// On a free port, and only under the lease of its site.
+    Exclusive,
 }
 
 impl Shape {
+    /// The request for a definition of this shape.
+    pub(super) fn wanted(self, mut spec: ServiceSpec) -> Wanted {
+        if self == Shape::Exclusive {
+            super::exclusive::make_exclusive(&mut spec);
+        }
+        Wanted::Spec(Box::new(spec))
+    }
+
     /// Random numbers of instances and standbys that fit a site of that size.
     pub(super) fn counts(self, dice: &mut Dice, members: usize) -> (u32, u32) {
         let (instances, standby) = match self {
+            Shape::Exclusive => (1, dice.below(4).min(2)),
             Shape::Worker | Shape::DynamicPort => (1 + dice.below(3), dice.below(3)),
             Shape::FixedPort | Shape::UniqueHostname => {
                 let instances = 1 + dice.below(members as u64 - 1);
