@@ -417,7 +417,13 @@ impl Agent {
             return;
         }
         waiting.reason.clone_from(&reason);
-        let state = self.book.tasks[task].state();
+        // The ledger keeps no message of a STAGING update.
+        let has_run = self.book.tasks[task].state() == TaskState::Running;
+        let state = if has_run {
+            TaskState::Running
+        } else {
+            TaskState::Starting
+        };
         self.mint(
             task,
             Minted::of(state, Source::Executor, self.timestamp()).saying(&reason),
