@@ -485,11 +485,6 @@ impl Agent {
         self.timers.set(Timer::Kill(task.clone()), again);
     }
 
-    /// Whether the machine has started anew, and the agent has not looked at its tasks since.
-    pub(crate) fn is_rebooted(&self) -> bool {
-        self.book.boot.is_some_and(|boot| boot != self.config.boot)
-    }
-
     /// Compares what the keeper has with what should be.
     pub(crate) fn listed(&mut self, tasks: Vec<KeeperTask>) {
         let rebooted = self.is_rebooted();

@@ -33,6 +33,11 @@ pub(crate) enum Shutdown {
 }
 
 impl Agent {
+    /// Whether the machine has rebooted, and the agent has not looked at its tasks since.
+    pub(crate) fn is_rebooted(&self) -> bool {
+        self.book.boot.is_some_and(|boot| boot != self.config.boot)
+    }
+
     /// Whether [`crate::Input::MachineShutdown`] has arrived.
     pub fn is_shutting_down(&self) -> bool {
         self.shutdown.is_some()
