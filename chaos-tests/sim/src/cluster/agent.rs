@@ -115,6 +115,9 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::SitePlan { .. }
         | Record::SiteMark { .. }
         | Record::DoubtedMark { .. }
+        | Record::Override(_)
+        | Record::Followed(..)
+        | Record::Lease { .. }
         | Record::Time(_) => None,
     }
 }
@@ -372,6 +375,7 @@ impl Cluster {
             | AgentMessage::Room { .. }
             | AgentMessage::Lends { .. }
             | AgentMessage::VolumeTrashed(_)
+            | AgentMessage::Override(_)
             | AgentMessage::Words(_)
             | AgentMessage::FilePiece { .. } => return,
         };
@@ -508,6 +512,7 @@ impl Cluster {
                 let (task, result) = (spawn.assignment.key.clone(), Ok(()));
                 self.step_agent(host, Input::Prepared { task, result });
             }
+            Output::Override(output) => self.override_output(host, output),
             Output::Note { to, bytes } => {
                 self.step_gossip(host, shoal_membership::Input::Direct { to, bytes });
             }
@@ -516,6 +521,7 @@ impl Cluster {
             | Output::ToExecutor { .. }
             | Output::HangUp { .. }
             | Output::Hold { .. } => {}
+            Output::Lease { task, kill_at } => self.renew_lease(host, task, kill_at),
             Output::Forget { task } => self.ask_keeper(host, Deed::Forget(task)),
             Output::ReadFile { .. } | Output::Session(_) | Output::Stopped => {}
             Output::Fatal(refusal) => {
@@ -578,6 +584,10 @@ impl Cluster {
         self.sync_soon(host, last);
     }
 
+    fn renew_lease(&mut self, host: Host, task: TaskKey, kill_at: shoal_api::Instant) {
+        self.ask_keeper(host, Deed::Lease(task, self.hosts.when(host, kill_at)));
+    }
+
     fn ask_keeper(&mut self, host: Host, deed: Deed) {
         self.queue
             .push(self.queue.now() + PIPE, Event::Keeper { host, deed });
@@ -598,6 +608,11 @@ impl Cluster {
                 let event = KeeperEvent::Listed(keeper.list());
                 self.queue
                     .push(now + PIPE, Event::KeeperSays { host, life, event });
+            }
+            Deed::Lease(task, kill_at) => self.set_lease(host, task, kill_at),
+            Deed::CheckLease(task) => self.check_lease(host, task),
+            Deed::Spawn(task) if self.has_lease_expired(host, &task.key) => {
+                self.refuse_spawn(host, task.key.clone());
             }
             Deed::Spawn(assignment) => {
                 let key = assignment.key.clone();

@@ -87,6 +87,8 @@ enum Deed {
     Spawn(Arc<Assignment>),
     Signal(TaskKey, Signal),
     Forget(TaskKey),
+    Lease(TaskKey, Instant),
+    CheckLease(TaskKey),
     Exit {
         task: TaskKey,
         run: u64,

@@ -65,6 +65,7 @@ impl Agent {
         }
         match self.runtime[task].stage {
             Stage::Down => self.return_to_idle(task, STOOD_DOWN),
+            Stage::Asked if self.awaits_lease(task) => self.return_to_idle(task, STOOD_DOWN),
             Stage::Running => {
                 self.release(task);
                 self.end_watch(task);

@@ -3,9 +3,13 @@
 //! Sites lose their uplink, their machines and their power while an operator deploys and scales. After the faults
 //! everything must converge to its definition. Then all of it is removed.
 
+mod exclusive;
 mod faults;
+mod manual;
 mod observe;
 mod operate;
+mod overrides;
+mod sickness;
 pub mod uplink;
 mod work;
 
@@ -54,7 +58,10 @@ pub(super) struct Sites {
     /// The tasks that masters have killed.
     killed: BTreeSet<TaskKey>,
     takeovers: u64,
+    /// The acknowledged local commands.
+    overrides: u64,
     has_lanes: bool,
+    sickness: Option<sickness::Sickness>,
     log: Vec<(Instant, String)>,
     /// Present in the model of slow uplinks, which injects no faults.
     uplink: Option<uplink::Uplinks>,
@@ -72,6 +79,7 @@ struct Site {
     /// The period of its job.
     period: Duration,
     picture: SitePicture,
+    issued: Option<overrides::Issued>,
 }
 
 #[derive(Debug)]
@@ -108,7 +116,9 @@ impl Sites {
             started: BTreeMap::new(),
             killed: BTreeSet::new(),
             takeovers: 0,
+            overrides: 0,
             has_lanes: true,
+            sickness: None,
             log: Vec::new(),
             uplink: None,
         }
@@ -132,7 +142,14 @@ impl Sites {
             site.is_remote = dice.chance(500);
             site.period = any(dice, [25, 30, 45]) * SECOND;
             let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
-            let shapes = [("till", any(dice, shapes)), ("sync", Shape::Worker)];
+            let shapes = [
+                ("till", any(dice, shapes)),
+                ("sync", Shape::Worker),
+                (
+                    overrides::SERVICE,
+                    any(dice, [Shape::Worker, Shape::DynamicPort]),
+                ),
+            ];
             for (name, shape) in shapes {
                 let counts = shape.counts(dice, site.hosts.len());
                 site.add_service(dice, name, shape, counts);
@@ -158,7 +175,10 @@ impl Sites {
 
     /// What the report counts.
     pub(super) fn counts(&self) -> Vec<(&'static str, u64)> {
-        let mut counts = vec![("takeovers", self.takeovers)];
+        let mut counts = vec![
+            ("takeovers", self.takeovers),
+            ("local commands", self.overrides),
+        ];
         counts.extend(self.uplink.iter().flat_map(|uplink| uplink.results.clone()));
         counts
     }
@@ -203,7 +223,8 @@ impl Cluster {
         let mut sites = Sites::new(dice.child("operator"), sizes);
         sites.phase = any(&mut dice, [Phase::Operating, Phase::Watching]);
         sites.add_work(&mut dice);
-        let plan = sites.faults(&mut dice.child("faults"), FIRST + faulty);
+        let mut plan = sites.faults(&mut dice.child("faults"), FIRST + faulty);
+        sites.add_lasting_fault(&mut dice.child("lasting"), &mut plan);
         let mut world = Cluster::with_sites(seed, plan, plant, sites);
         world.watch = Watch::of_sites();
         world
@@ -269,6 +290,7 @@ impl Cluster {
             return self.measure_uplinks(calm.since(Instant::ZERO));
         }
         let ends = self.plan.iter().map(|planned| planned.at + planned.lasts);
+        let ends = ends.chain(self.sites.as_ref().and_then(Sites::cured));
         self.run_until(ends.fold(calm, Instant::max));
         self.enter_phase(Phase::Watching);
         self.expect_within(CONVERGES_WITHIN, Cluster::unconverged_sites);

@@ -47,7 +47,7 @@ impl Cluster {
 
     fn is_healthy(&self, task: &TaskKey) -> bool {
         let started = (self.sites.as_ref()).and_then(|sites| sites.started.get(task));
-        started.is_some_and(|started| *started + WARM_UP <= self.queue.now())
+        started.is_some_and(|started| *started + WARM_UP <= self.queue.now()) && !self.is_hung(task)
     }
 
     /// An agent stores a record.
@@ -71,8 +71,12 @@ impl Cluster {
             return;
         };
         sites.started.insert(task.key.clone(), self.queue.now());
+        if let Some(sickness) = &mut sites.sickness {
+            sickness.hung.remove(&task.key);
+        }
         sites.takeovers += u64::from(task.spec.is_standby() && !task.is_sidecar());
         self.log(&format!("host {} starts {}", host.0, task.key.task));
+        self.check_exclusive(task);
         self.check_site(site, SiteEvent::Starts(member, task));
     }
 
@@ -90,7 +94,9 @@ impl Cluster {
             false => SiteEvent::Stops(&task),
         };
         self.log(&format!("host {} stops {}", host.0, key.task));
-        self.check_site(site, event);
+        if !self.is_hung(key) {
+            self.check_site(site, event);
+        }
         if let Some(sites) = &mut self.sites {
             sites.started.remove(key);
         }
@@ -115,7 +121,11 @@ impl Cluster {
         };
         let mut site = std::mem::take(&mut sites.all[number]);
         self.picture_members(&mut site);
-        let services = site.services.iter();
+        self.picture_healing(&mut site);
+        let services = site
+            .services
+            .iter()
+            .filter(|it| !it.is_controlled_locally());
         let services = services.map(|service| self.picture_service(&site, service));
         site.picture.services = services.collect();
         site.picture.jobs = self.picture_job(&site).into_iter().collect();
@@ -206,7 +216,7 @@ impl Cluster {
     }
 
     /// The prepared and unfinished tasks of a running agent.
-    fn held_on(&self, host: Host) -> impl Iterator<Item = &Assignment> {
+    pub(super) fn held_on(&self, host: Host) -> impl Iterator<Item = &Assignment> {
         let machine = self.agents[host.0 - MASTERS].machine.iter();
         machine.flat_map(|machine| {
             let tasks = machine.tasks();

@@ -358,6 +358,7 @@ fn by_ledger(refusal: &ServiceRefusal) -> Reply {
         | ServiceRefusal::Clash(_)
         | ServiceRefusal::OtherKind(_)
         | ServiceRefusal::Resident(_)
+        | ServiceRefusal::Exclusive(_)
         | ServiceRefusal::Volume(_) => told(StatusCode::UNPROCESSABLE_ENTITY, &refusal.to_string()),
         ServiceRefusal::TooMany { .. } => told(StatusCode::FORBIDDEN, &refusal.to_string()),
         ServiceRefusal::Locked(deployments) => {
