@@ -94,7 +94,7 @@ pub enum Plant {
     ForgetPromises,
     /// The holder of a lease relies on it for as long as the voters keep their promises.
     IgnoreClockDrift,
-    /// An agent neither stores nor promptly reports the local overrides of its site.
+    /// An agent follows local overrides only until its uplink returns.
     ForgetOverrides,
     /// The takeover rule counts a process that keeps failing.
     CountFailingProcesses,

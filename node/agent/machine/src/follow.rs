@@ -10,7 +10,7 @@ use std::time::Duration;
 use shoal_api::check::{Findings, Found};
 use shoal_api::overrides::{Fallback, Override};
 use shoal_api::task::Assignment;
-use shoal_api::{Instant, Source, TaskKey, TaskSpec, TaskState};
+use shoal_api::{Instant, Plant, Source, TaskKey, TaskSpec, TaskState};
 use shoal_site::overrides::Followed;
 
 use crate::book::{Book, Standing};
@@ -402,6 +402,9 @@ impl Agent {
 
     /// The last local decision about a task's service.
     pub(crate) fn override_for(&self, task: &TaskKey) -> Option<&Override> {
+        if self.config.plants.has(Plant::ForgetOverrides) && self.is_connected() {
+            return None;
+        }
         self.site
             .overrides()
             .get(&self.followers.get(task)?.service)

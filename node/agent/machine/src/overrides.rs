@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shoal_api::overrides::{Command, Override, Refusal};
 use shoal_api::session::AgentMessage;
-use shoal_api::{FormatLevel, Plant, Room, TaskKey};
+use shoal_api::{FormatLevel, Room, TaskKey};
 
 use crate::book::Book;
 use crate::limits;
@@ -115,10 +115,7 @@ impl Agent {
         let all = self.site.overrides().iter();
         let changed = all.filter(|it| self.book.overrides.get(&it.service) != Some(it));
         let changed = Vec::from_iter(changed.map(Override::to_bytes));
-        if changed.is_empty()
-            || self.may_be_downgraded()
-            || self.config.plants.has(Plant::ForgetOverrides)
-        {
+        if changed.is_empty() || self.may_be_downgraded() {
             return;
         }
         for bytes in changed {

@@ -74,7 +74,7 @@ impl Site {
         }
         service.is_changing = true;
         let line = service.describe(&spec);
-        let command = change(&service.id, Some(row), Wanted::Spec(Box::new(spec)));
+        let command = change(&service.id, Some(row), service.shape.wanted(spec));
         Some((Request::ChangeServices(command), line))
     }
 }
@@ -95,13 +95,16 @@ impl Cluster {
         let now = self.queue.now();
         self.queue.push(now + SECOND, Event::Operate(Driver::Sites));
         let count = self.sites.as_ref().map_or(0, |sites| sites.all.len());
+        self.spread_sickness();
         for site in 0..count {
             self.check_site(site, SiteEvent::Tick);
             self.crash_a_process(site);
+            self.run_job_manually(site);
+            let local = self.control_locally(site);
             let Some(leader) = self.leader() else {
                 continue;
             };
-            for request in self.requests_for(site) {
+            for request in self.requests_for(site).into_iter().chain(local) {
                 self.last_ask += 1;
                 let ask = Ask(self.last_ask);
                 self.step_master(leader, Input::Request { ask, request });
@@ -130,7 +133,7 @@ impl Cluster {
                 if site.toggles_sidecars && state.level() >= FormatLevel(3) {
                     spec = toggle_sidecar(spec);
                 }
-                let wanted = Wanted::Spec(Box::new(spec));
+                let wanted = service.shape.wanted(spec);
                 requests.push(Request::ChangeServices(change(&service.id, None, wanted)));
                 sites.log.push((now, service.describe(&service.spec)));
             }
@@ -182,6 +185,7 @@ impl Cluster {
         for site in &self.sites.as_ref()?.all {
             let mut services = site.services.iter();
             let open = services.find_map(|service| self.unconverged_service(site, service));
+            let open = open.or_else(|| self.uncleared_override());
             if let Some(what) = open.or_else(|| self.misplaced_pins(site)) {
                 return Some(what);
             }
