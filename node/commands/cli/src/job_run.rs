@@ -50,7 +50,14 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunJobFlags) -> Result<u8,
     crate::local::either(
         client,
         || at_master(client, form, flags),
-        || crate::local::run_job(client, form, flags),
+        || {
+            if !flags.parameters.is_empty() || !flags.arguments.is_empty() {
+                return Err(crate::local::needs_master(
+                    "a run with parameters or arguments",
+                ));
+            }
+            crate::local::run_job(client, form, &flags.job, flags.wait)
+        },
     )
 }
 

@@ -46,6 +46,7 @@ pub mod names;
 pub mod networks;
 pub mod offline;
 pub mod output;
+mod page;
 mod placement;
 pub mod port_forward;
 pub mod quorum;

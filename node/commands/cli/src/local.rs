@@ -1,6 +1,6 @@
 //! The commands that an agent of a site carries out without a master.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use shoal_api::overrides::Action;
 use shoal_client::client::Client;
@@ -10,12 +10,10 @@ use shoal_v1::local::{LocalAction, LocalRestore, LocalRun, LocalVolumes, Restore
 use shoal_v1::sites::{OWN_PATH, SiteStatus};
 use shoal_v1::volumes::VolumeSnapshotList;
 
-use crate::job_run::RunJobFlags;
 use crate::list::confirm;
 use crate::output::{OutputForm, print_json, printable, say};
+use crate::page::span;
 use crate::response::{parse, parse_slow, to_json};
-use crate::services::{ChangeFlags, ServicesCommand};
-use crate::status::span;
 use crate::tasks::{Log, Piece};
 use crate::{ask, limits, names};
 
@@ -59,51 +57,6 @@ pub(crate) fn needs_master(what: &str) -> Failure {
     )
 }
 
-/// A command for services.
-pub(crate) fn service(
-    client: &Client,
-    form: OutputForm,
-    command: &ServicesCommand,
-) -> Result<(), Failure> {
-    use ServicesCommand as C;
-    match command {
-        C::Restart(flags) => act(
-            client,
-            form,
-            Action::Restart,
-            &flags.service,
-            Some(flags.change),
-        ),
-        C::Suspend(flags) => act(
-            client,
-            form,
-            Action::Suspend,
-            &flags.service,
-            Some(flags.change),
-        ),
-        C::Rollback(flags) if flags.earlier.is_some() => {
-            Err(needs_master("a rollback to a named version"))
-        }
-        C::Rollback(flags) => act(
-            client,
-            form,
-            Action::Rollback,
-            &flags.service,
-            Some(flags.change),
-        ),
-        C::Resume(flags) => act(client, form, Action::Resume, &flags.name, None),
-        C::Apply(_)
-        | C::Plan(_)
-        | C::Services
-        | C::Scale(_)
-        | C::Stop(_)
-        | C::History(_)
-        | C::Diff(_)
-        | C::Deployments(_)
-        | C::Pause(_) => Err(needs_master("this command")),
-    }
-}
-
 /// `shoal site clear`.
 pub(crate) fn clear(client: &Client, form: OutputForm, name: &str) -> Result<(), Failure> {
     let at_master = || {
@@ -123,12 +76,13 @@ pub(crate) fn clear(client: &Client, form: OutputForm, name: &str) -> Result<(),
     })
 }
 
-fn act(
+/// Starts an action. With a `limit`, waits that long for it to complete.
+pub(crate) fn act(
     client: &Client,
     form: OutputForm,
     action: Action,
     name: &str,
-    change: Option<ChangeFlags>,
+    limit: Option<Duration>,
 ) -> Result<(), Failure> {
     let (path, verb) = (
         format!("{OWN_PATH}/services/{}", encode(name)),
@@ -136,10 +90,7 @@ fn act(
     );
     let mut state: LocalAction =
         parse_slow(client.send("POST", &format!("{path}/{verb}"), None)?)?;
-    let (start, limit) = (
-        Instant::now(),
-        change.filter(|it| it.wait).map(|it| it.timeout),
-    );
+    let start = Instant::now();
     while let Some(limit) = limit.filter(|_| !state.complete) {
         if start.elapsed() > limit {
             let why = format!(
@@ -203,18 +154,16 @@ pub(crate) fn status(client: &Client, name: Option<&str>) -> Result<SiteStatus, 
 pub(crate) fn run_job(
     client: &Client,
     form: OutputForm,
-    flags: &RunJobFlags,
+    job: &str,
+    waits: bool,
 ) -> Result<u8, Failure> {
-    if !flags.parameters.is_empty() || !flags.arguments.is_empty() {
-        return Err(needs_master("a run with parameters or arguments"));
-    }
     let mut run: LocalRun = parse_slow(client.send(
         "POST",
-        &format!("{OWN_PATH}/jobs/{}/run", encode(&flags.job)),
+        &format!("{OWN_PATH}/jobs/{}/run", encode(job)),
         None,
     )?)?;
-    let line = format!("job {} started on {}", flags.job, run.agent);
-    if !flags.wait {
+    let line = format!("job {job} started on {}", run.agent);
+    if !waits {
         return confirm(form, &to_json(&run), &format!("{line}\n")).map(|()| 0);
     }
     say(line);
@@ -241,12 +190,11 @@ pub(crate) fn run_job(
         print_json(&to_json(&run))?;
     }
     if run.state == "succeeded" {
-        say(format!("job {} succeeded", flags.job));
+        say(format!("job {job} succeeded"));
         return Ok(0);
     }
     say(format!(
-        "job {} {}: {}",
-        flags.job,
+        "job {job} {}: {}",
         run.state,
         printable(&run.message)
     ));

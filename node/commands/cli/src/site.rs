@@ -9,8 +9,8 @@ use shoal_http::query::encode;
 use shoal_v1::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 
 use crate::output::{OutputForm, print_json, print_text, printable};
+use crate::page::{Page, span};
 use crate::response::{parse, to_json};
-use crate::status::{Page, span};
 use crate::style::Style;
 
 /// `shoal site`.

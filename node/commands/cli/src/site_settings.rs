@@ -8,8 +8,8 @@ use shoal_v1::sites::{PATH, SiteSettings};
 
 use crate::list::confirm;
 use crate::output::OutputForm;
+use crate::page::Page;
 use crate::response::{read, to_json};
-use crate::status::Page;
 use crate::style::Style;
 
 /// `shoal site set`.

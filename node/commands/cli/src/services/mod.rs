@@ -2,6 +2,7 @@
 
 mod addresses;
 mod apply;
+mod at_agent;
 mod crash_loop;
 pub mod dependencies;
 mod depends_on;
@@ -82,9 +83,7 @@ pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Resu
         }
         result => result,
     };
-    crate::local::either(client, at_master, || {
-        crate::local::service(client, form, command)
-    })
+    crate::local::either(client, at_master, || at_agent::run(client, form, command))
 }
 
 fn run_ordinary(

@@ -4,8 +4,8 @@ use shoal_v1::placement::Placement;
 use shoal_v1::published::Published;
 use shoal_v1::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
 
-use super::text::{Page, rollout, span};
 use crate::output::printable;
+use crate::page::{Page, rollout, span};
 use crate::placement;
 
 pub(super) fn write(page: &mut Page, detail: &Detail, published: &Published) {

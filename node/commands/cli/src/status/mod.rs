@@ -2,7 +2,6 @@
 
 mod detail;
 mod overview;
-mod text;
 
 use clap::Args;
 use serde::Serialize;
@@ -17,12 +16,11 @@ use shoal_v1::status::{Detail, Overview, PATH, Problem};
 use crate::group::{self, Group};
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
+pub use crate::page::Page;
 use crate::response::parse;
 use crate::site_rollouts;
 use crate::style::Style;
 pub use detail::job;
-pub use text::Page;
-pub(crate) use text::span;
 
 /// `shoal status`.
 #[derive(Args, Clone, Debug)]

@@ -4,8 +4,8 @@ use shoal_client::lanes::{LaneRow, Lanes};
 use shoal_v1::published::Published;
 use shoal_v1::status::{JobSummary, Overview, ServiceSummary};
 
-use super::text::{Page, rollout};
 use crate::limits::STATUS_ROWS;
+use crate::page::{Page, rollout};
 
 pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published, lanes: &Lanes) {
     let problems = &overview.problems;

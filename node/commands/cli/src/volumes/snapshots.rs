@@ -9,8 +9,8 @@ use shoal_v1::volumes::{VolumeSnapshot, VolumeSnapshotList};
 use super::{NameFilter, Selection, bytes, route};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows};
+use crate::page::span;
 use crate::response::{parse, parse_slow, to_json};
-use crate::status::span;
 
 /// `shoal volumes delete-snapshot`.
 #[derive(Clone, Debug, Args)]

@@ -15,8 +15,8 @@ use super::{NameFilter, Selection, bytes, route};
 use crate::limits::{TRANSFER_OUTAGE, TRANSFER_POLL};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say};
+use crate::page::span;
 use crate::response::{parse, to_json};
-use crate::status::span;
 use crate::{ask, local};
 
 /// `shoal volumes move`.

@@ -10,7 +10,7 @@ use crate::style::{Style, Tone};
 pub struct Page {
     style: Style,
     /// Seconds since 1970.
-    pub(super) now: f64,
+    pub(crate) now: f64,
     text: String,
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn span(seconds: f64) -> String {
 }
 
 /// The state of a rollout, with its progress while old instances remain.
-pub(super) fn rollout(rollout: &RolloutStatus, wanted: u32) -> String {
+pub(crate) fn rollout(rollout: &RolloutStatus, wanted: u32) -> String {
     let awaited = rollout
         .reason
         .clone()
