@@ -97,7 +97,7 @@ pub struct LocalRun {
 /// The due time of a run that an operator starts at an agent: one nanosecond after a whole millisecond. The stored
 /// types have no field for the cause, and retries keep this time.
 pub fn manual_due(now: Timestamp) -> Timestamp {
-    Timestamp::from_nanos(now.as_nanos() / 1_000_000 * 1_000_000 + 1)
+    Timestamp::from_nanos(now.as_nanos().saturating_sub(1) / 1_000_000 * 1_000_000 + 1)
 }
 
 /// Whether a time is a [`manual_due`].
