@@ -168,7 +168,12 @@ impl Layers {
                 problems.push(Problem {
                     origin: self.origin(name),
                     key: Some(key.name),
-                    error: match T::SECRET {
+                    // A URL may hold a password.
+                    error: match T::SECRET
+                        || texts
+                            .iter()
+                            .any(|it| it.contains("://") && it.contains('@'))
+                    {
                         true => format!("invalid value for {name}: {why}"),
                         false => format!("{name} cannot be '{}': {why}", texts.join(",")),
                     },
