@@ -16,6 +16,7 @@ pub mod doctor;
 mod duplicate;
 pub mod facts;
 mod forwarding;
+mod isolation;
 pub mod limits;
 mod listeners;
 mod local_control;

@@ -45,6 +45,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::discovery::{discover, discover_neighbours, whom_to_join};
+use crate::isolation::isolation;
 use crate::listeners::{Listeners, bind, cannot_listen};
 use crate::standing::gossip_over;
 use crate::{duplicate, facts, limits, publish, security, uplink};
@@ -139,43 +140,6 @@ fn new_api(
     Arc::new(api)
 }
 
-/// By what an agent holds its tasks.
-fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> {
-    if !config.roles.agent {
-        return Ok(Arc::default());
-    }
-    let told = &config.isolation;
-    let isolation = Isolation::of(told.isolators.as_deref()).map(|isolation| {
-        let isolation = match told.ignores_users {
-            true => isolation.ignoring_users(),
-            false => isolation,
-        };
-        let isolation = isolation.granting(told.capabilities);
-        let isolation = isolation.with_sandbox_access(told.sandbox_access);
-        let isolation = isolation.dumping(told.core_bytes);
-        let isolation = isolation.allowing(told.host_paths.clone());
-        let isolation = isolation.with_host_access(told.host_access.clone());
-        let isolation = isolation.knowing(told.secrets.clone());
-        let isolation = isolation.with_seccomp_profiles(told.seccomp_profiles.clone());
-        let isolation = isolation.joining(told.networks.clone());
-        let isolation = isolation.delegating(told.daemon.clone());
-        isolation.providing(told.images.clone())
-    });
-    let isolation = isolation.map_err(|why| {
-        let hint =
-            "remove it from isolation, or unset isolation to use the isolators that are available";
-        Failure::new(Exit::Failed, why, hint)
-    })?;
-    let isolation = isolation.with_default_user(told.default_user.as_ref());
-    let hint = "run the agent as root, or remove default_user";
-    let isolation = isolation.map_err(|why| Failure::new(Exit::Failed, why, hint))?;
-    let equipped = isolation.equipping(&told.gpus).map(Arc::new);
-    equipped.map_err(|why| {
-        let hint = "list only devices that this machine has; see docs/how-to/gpus.md";
-        Failure::new(Exit::Failed, why, hint)
-    })
-}
-
 /// Opens the data directory, through which the users of tasks must be able to pass.
 fn open_data(config: &NodeConfig) -> Result<DataDirectory, Failure> {
     if config.roles.agent && rustix::process::getuid().is_root() {
@@ -233,8 +197,7 @@ impl Node {
         shoal_auth::audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
         let found = found.keep(&config.data)?;
         introduce_metrics(&config);
-        let seed = entropy::draw().map_err(|error| refused(&error))?;
-        let dice = Dice::new((seed >> 64) as u64 ^ seed as u64);
+        let dice = seeded_rng()?;
         let me = introduce(&config, &data, trust)?;
         let socket = gossip::bind(config.gossip);
         let socket = socket.map_err(|error| cannot_listen("--gossip", config.gossip, &error))?;
@@ -422,13 +385,8 @@ impl Node {
         shoal_serve_native::ingress::start(&self.api, &running.mailbox, for_ingress, &stop);
         shoal_serve_kv::zookeeper::start(self.zookeeper.take(), &self.api, &running.mailbox, &stop)
             .map_err(|error| refused(&error))?;
-        security::start_master(
-            &self.api,
-            self.local.as_ref(),
-            &running.mailbox,
-            for_security,
-            &stop,
-        );
+        let local = self.local.as_ref();
+        security::start_master(&self.api, local, &running.mailbox, for_security, &stop);
         let (advertised, started) = (self.config.advertised(), self.api.board.started());
         let tags = tags::of(&advertised, self.me.raft, Some(cluster), started);
         let tags = tags.map_err(|error| refused(&error))?;
@@ -546,33 +504,7 @@ impl Node {
             publish::supervise(&self.config, self.data.agent(), lifeline.as_ref(), &stopped)
                 .map_err(|error| refused(&error))?;
         let (networks, channels) = shoal_proxy::networks::Client::open(&self.data.agent());
-        let attributes = self.config.agent_attributes();
-        let known = self.config.credentials.as_ref();
-        let mut config = ExecutorConfig {
-            data: self.data.agent(),
-            info: AgentInfo {
-                node: self.me.node,
-                name: self.config.name.clone(),
-                http: self.config.agent_http.advertise.clone(),
-                resources: self.config.resources.clone(),
-                attributes,
-                version: Arc::from(shoal_host::trial::version()),
-            },
-            lends: self.config.oversubscribe,
-            generation: self.me.generation,
-            seed: self.dice.child("agent").next_u64(),
-            identity: self.me.clone(),
-            keeper: KeeperProgram {
-                program: program::path(),
-                arguments: vec!["keeper".into()],
-                lifeline,
-            },
-            isolation: Arc::clone(&self.isolation),
-            asks_executors: known.is_some_and(|known| known.asks_for(Realm::Executors)),
-            ends: self.config.ends,
-            storage: self.config.storage.clone(),
-            output_observer: None,
-        };
+        let mut config = self.runtime_config(lifeline);
         crate::forwarding::start(
             &self.config,
             &mut config,
@@ -615,6 +547,36 @@ impl Node {
         }
         self.agent = Some((agent, stopper));
         Ok(())
+    }
+
+    fn runtime_config(&self, lifeline: Option<OwnedFd>) -> ExecutorConfig {
+        let attributes = self.config.agent_attributes();
+        let known = self.config.credentials.as_ref();
+        ExecutorConfig {
+            data: self.data.agent(),
+            info: AgentInfo {
+                node: self.me.node,
+                name: self.config.name.clone(),
+                http: self.config.agent_http.advertise.clone(),
+                resources: self.config.resources.clone(),
+                attributes,
+                version: Arc::from(shoal_host::trial::version()),
+            },
+            lends: self.config.oversubscribe,
+            generation: self.me.generation,
+            seed: self.dice.child("agent").next_u64(),
+            identity: self.me.clone(),
+            keeper: KeeperProgram {
+                program: program::path(),
+                arguments: vec!["keeper".into()],
+                lifeline,
+            },
+            isolation: Arc::clone(&self.isolation),
+            asks_executors: known.is_some_and(|known| known.asks_for(Realm::Executors)),
+            ends: self.config.ends,
+            storage: self.config.storage.clone(),
+            output_observer: None,
+        }
     }
 
     /// Leaves the gossip, then closes the listeners.
@@ -665,6 +627,11 @@ async fn ended(
 
 /// What to do with an agent that is gone.
 pub const GONE: &str = "to reuse the machine as a new agent, move the directory `agent` out of its data directory and restart the node";
+
+fn seeded_rng() -> Result<Dice, Failure> {
+    let seed = entropy::draw().map_err(|error| refused(&error))?;
+    Ok(Dice::new((seed >> 64) as u64 ^ seed as u64))
+}
 
 fn introduce_metrics(config: &NodeConfig) {
     shoal_host::telemetry::metrics::introduce(shoal_host::telemetry::metrics::About {

@@ -266,11 +266,11 @@ impl NodeConfig {
     /// # Errors
     /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
-        let data = data_directory(&settings)?;
-        let (isolation, backups) = (holding(&settings), backups::schedule(&settings, &data));
-        let https_certificate = crate::https::read_certificate(&settings)?.into();
-        let resources = offered(&settings, &data, &isolation)?;
+        let (data, isolation) = (data_directory(&settings)?, holding(&settings));
         Ok(NodeConfig {
+            https_certificate: crate::https::read_certificate(&settings)?.into(),
+            resources: offered(&settings, &data, &isolation)?,
+            backups: backups::schedule(&settings, &data),
             kv: KvSettings::of(&settings),
             chaos: Chaos::of(&settings),
             roles: NodeRoles::of(&settings.roles),
@@ -297,7 +297,6 @@ impl NodeConfig {
             other_http: settings.http.others,
             plain_http: settings.plain_http,
             dev_secrets_key_file: settings.dev_secrets_key_file,
-            https_certificate,
             require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
             publish_extra_address: settings.publish_extra_address,
@@ -313,12 +312,10 @@ impl NodeConfig {
             offer_timeout: settings.offer_timeout.map(|seconds| seconds.duration()),
             unshared: settings.fair_sharing_excluded_resource_names.0,
             removal_rate: settings.agent_removal_rate_limit.map(|limit| limit.rate),
-            backups,
             acls: settings.acls.map(|source| read_acls(&source)).transpose()?,
             notify: read_channels(settings.notify)?,
             prometheus: settings.prometheus.map(|server| server.0),
             rate_limits: settings.rate_limits.map(read_limits).transpose()?,
-            resources,
             isolation,
             oversubscribe: settings.oversubscribe.map(|percent| percent.0),
             attributes: settings.attributes.map_or(vec![], |it| it.list().to_vec()),

@@ -55,6 +55,7 @@ mod replicate;
 mod requests;
 mod required_level;
 mod sessions;
+pub mod site_settings;
 mod snapshot;
 pub mod state;
 mod streams;

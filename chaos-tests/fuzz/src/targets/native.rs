@@ -139,8 +139,11 @@ fn route_messages() -> Vec<Vec<u8>> {
         }],
     };
     let greeting = Greeting {
+        faults: vec![Default::default()],
         follows: true,
         network: Some(Default::default()),
+        forwarding: Some(Default::default()),
+        floating: Some(Default::default()),
         failures: vec![Failure {
             service: route.service.clone(),
             port: route.port,

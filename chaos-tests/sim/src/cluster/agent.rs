@@ -460,8 +460,7 @@ impl Cluster {
     }
 
     fn agent_wants(&mut self, host: Host, output: Output) {
-        let now = self.queue.now();
-        let life = self.hosts.get(host).life;
+        let (now, life) = (self.queue.now(), self.hosts.get(host).life);
         match output {
             Output::Dial { connection, to } => self.agent_dials(host, connection, &to),
             Output::Close { connection } => {

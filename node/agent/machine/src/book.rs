@@ -214,9 +214,7 @@ impl Book {
                 }
             }
             Record::Updated(update) => {
-                if let Some(standing) = self.tasks.get_mut(&update.task) {
-                    standing.update(update);
-                }
+                self.change(&update.task, |task| task.update(update));
                 // What its pin says of a run takes the place of it.
                 if let Source::Ran(report) = &update.source
                     && let Some(run) = &report.run

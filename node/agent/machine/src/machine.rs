@@ -255,6 +255,11 @@ impl Agent {
             Input::MachineShutdown => self.begin_shutdown(),
             Input::Shutdown { restarting } => self.shut_down(restarting),
         }
+        self.finish_step();
+    }
+
+    /// Advances everything that any input may have unblocked.
+    fn finish_step(&mut self) {
         self.leave_if_evicted();
         self.advance_shutdown();
         self.advance_pause();

@@ -9,6 +9,7 @@ use shoal_peer::{Connection, Identity};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use crate::protocol::FloatingReport as Report;
 use crate::protocol::Greeting;
 use crate::{follow, limits};
 
@@ -37,20 +38,6 @@ pub(crate) fn listen_on(own: &[IpAddr], floating: Option<Ipv4Addr>) -> Vec<IpAdd
         .copied()
         .chain(floating.map(IpAddr::V4).filter(is_extra))
         .collect()
-}
-
-/// What one agent knows about its floating address.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Report {
-    /// The address.
-    #[prost(fixed32, tag = "1")]
-    pub address: u32,
-    /// The agent that holds it. Masters believe only an agent that names itself.
-    #[prost(message, optional, tag = "2")]
-    pub holder: Option<shoal_site::plan::Node>,
-    /// Why this agent cannot hold it.
-    #[prost(string, optional, tag = "3")]
-    pub problem: Option<String>,
 }
 
 /// Keeps every master informed until it is dropped. It dials none unless the agent is the holder or has a problem.

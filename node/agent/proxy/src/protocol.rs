@@ -98,7 +98,7 @@ pub struct Greeting {
     pub forwarding: Option<Forwarding>,
     /// Present if it is about a floating address.
     #[prost(message, optional, tag = "55")]
-    pub floating: Option<crate::floating::Report>,
+    pub floating: Option<FloatingReport>,
     /// Its faults as a member of a site. They count for as long, too.
     #[prost(message, repeated, tag = "50")]
     pub faults: Vec<shoal_site::fault::Fault>,
@@ -135,4 +135,18 @@ pub struct Networks {
     /// Absent if the agent takes no part.
     #[prost(message, optional, tag = "10")]
     pub table: Option<shoal_site::network::Table>,
+}
+
+/// What one agent knows about its floating address.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FloatingReport {
+    /// The address.
+    #[prost(fixed32, tag = "1")]
+    pub address: u32,
+    /// The agent that holds it. Masters believe only an agent that names itself.
+    #[prost(message, optional, tag = "2")]
+    pub holder: Option<shoal_site::plan::Node>,
+    /// Why this agent cannot hold it.
+    #[prost(string, optional, tag = "3")]
+    pub problem: Option<String>,
 }

@@ -46,3 +46,6 @@ pub const PEER_REMOTE_KEEPALIVE: Duration = Duration::from_secs(60);
 const _: () = assert!(PEER_FRAME_BYTES > shoal_api::limits::SESSION_MESSAGE_BYTES);
 const _: () = assert!(PEER_FRAME_BYTES >= shoal_quorum::limits::ENTRY_BYTES + (512 << 10));
 const _: () = assert!(PEER_HANDSHAKE_BYTES < PEER_FRAME_BYTES);
+
+/// The status line and headers of a proxy's response. More: the connection fails. Ours.
+pub const PROXY_RESPONSE_BYTES: usize = 8 << 10;

@@ -90,8 +90,7 @@ impl Services {
             (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
         });
         let before: Vec<_> = before.collect();
-        let were = changes.iter();
-        let were = were.map(|change| (change.service.clone(), change.known));
+        let were = changes.iter().map(|it| (it.service.clone(), it.known));
         let were: Vec<_> = were.collect();
         let actions = self.write_changes(version, changes, &layers, now, out);
         self.limit_updates(&before, &reach, undoes.is_some());

@@ -75,10 +75,9 @@ pub fn place<'a>(
         }
         let (mut filter, closed) = (services.filter(row, spec, now), kept.closed_to(spec));
         let offered = open.iter().filter(|it| it.is_open_to(&spec.holding.role));
-        let offered = offered
-            .map(|it| &it.target)
-            .filter(|it| !closed.contains(&it.agent));
-        let avoided = services.avoided_agents((row, definition), &filter, offered, now);
+        let offered = offered.filter(|it| !closed.contains(&it.target.agent));
+        let targets = offered.map(|it| &it.target);
+        let avoided = services.avoided_agents((row, definition), &filter, targets, now);
         let mut awaited = services.awaited_agents(row, spec, now);
         awaited.retain(|it| !avoided.contains(&it.agent));
         for (instance, definition) in services.pending(row, definition) {
@@ -87,13 +86,11 @@ pub fn place<'a>(
                 break;
             }
             let found = search.find(&open, &mut filter, instance, |filter, one| {
-                let is_better = |other: &Target<'_>| {
-                    filter.load(other.agent) < filter.load(one.target.agent)
-                        && filter.fit(instance, other).is_some()
-                };
-                let is_avoided =
-                    avoided.contains(&one.target.agent) && !filter.is_assigned(instance);
-                !is_avoided && !closed.contains(&one.target.agent) && !awaited.iter().any(is_better)
+                let agent = one.target.agent;
+                let is_emptier = |it: &Target<'_>| filter.load(it.agent) < filter.load(agent);
+                let is_better = |it| is_emptier(it) && filter.fit(instance, it).is_some();
+                let is_avoided = avoided.contains(&agent) && !filter.is_assigned(instance);
+                !is_avoided && !closed.contains(&agent) && !awaited.iter().any(is_better)
             });
             let Some((at, fit)) = found else {
                 plan.unplaced += 1;

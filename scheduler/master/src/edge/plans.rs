@@ -36,7 +36,9 @@ impl State {
             incarnation: self.incarnation().0,
             index: 0,
             members: self.plan_members(site),
-            services: services.map(|(id, row)| service(site, self, id, row)).collect(),
+            services: services
+                .map(|(id, row)| service(site, self, id, row))
+                .collect(),
             jobs: self.plan_jobs(site),
             drained: self.drained_nodes(site.members.iter().copied()),
             images: self.plan_images(site),

@@ -179,15 +179,12 @@ fn service(
         tasks.add(assignment.agent, task(own, true, word), ports);
     }
     (tasks.listed).sort_by(|a, b| (a.standby, &a.agent).cmp(&(b.standby, &b.agent)));
-    let policy = row.goal.spec.site();
+    let (policy, overridden) = (row.goal.spec.site(), state.services.override_of(id));
     let exposed = exposures(&row.spec).into_values();
     let service = SiteService {
         service: id.to_string(),
         instances: tasks.placement.wanted,
-        overridden: super::from_agent::describe_override(
-            state.services.override_of(id),
-            &mut tasks.listed,
-        ),
+        overridden: super::from_agent::describe_override(overridden, &mut tasks.listed),
         standby: policy.map_or(0, |policy| policy.standby),
         takeover_after_seconds: policy.map_or(0.0, |policy| policy.takeover_after.as_secs_f64()),
         published: exposed.filter_map(|port| port.publish).collect(),

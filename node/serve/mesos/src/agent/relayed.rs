@@ -100,6 +100,9 @@ impl Relayed {
             "/usage" => self.usage().await,
             "/metrics" => basics::node_metrics(&self.api, request.headers()).await,
             "/pull" => self.pull(query(asked, "secret"), request).await,
+            shoal_serve_core::blobs::PATH => {
+                shoal_serve_core::blobs::receive(&self.window, request)
+            }
             "/prefetch" => self.prefetch(request).await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,

@@ -195,13 +195,7 @@ impl Call<'_> {
             Ours::Traefik => self.traefik().await,
             Ours::RoleWeight(role) => self.set_weight(&role).await,
             Ours::RoleQuota(role) => self.set_quota(&role).await,
-            Ours::Deployments(Deployments::List) => self.deployments().await,
-            Ours::Deployments(Deployments::One(id)) => self.deployment(&id).await,
-            Ours::Deployments(Deployments::Scaling) => self.scaling().await,
-            Ours::Deployments(Deployments::Rollouts) => self.rollouts().await,
-            Ours::Deployments(Deployments::History(service)) => self.history(&service).await,
-            Ours::Deployments(Deployments::Definition(service)) => self.definition(&service).await,
-            Ours::Deployments(Deployments::Steer(how, id)) => self.steer(&id, how).await,
+            Ours::Deployments(route) => self.serve_deployments(route).await,
             Ours::Why(name) => self.why(&name).await,
             Ours::Status(route) => self.status(route).await,
             Ours::Images(route) => self.images(route).await,
@@ -218,6 +212,18 @@ impl Call<'_> {
             Ours::UpgradeUpload => unreachable!("its body is streamed"),
             Ours::UpgradeApply => self.apply_upgrade().await,
             Ours::UpgradeCancel => self.cancel_upgrade().await,
+        }
+    }
+
+    async fn serve_deployments(&self, route: Deployments) -> Outcome {
+        match route {
+            Deployments::List => self.deployments().await,
+            Deployments::One(id) => self.deployment(&id).await,
+            Deployments::Scaling => self.scaling().await,
+            Deployments::Rollouts => self.rollouts().await,
+            Deployments::History(service) => self.history(&service).await,
+            Deployments::Definition(service) => self.definition(&service).await,
+            Deployments::Steer(how, id) => self.steer(&id, how).await,
         }
     }
 

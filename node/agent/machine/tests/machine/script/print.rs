@@ -21,13 +21,10 @@ pub fn output(output: &Output) -> String {
             shoal_agent::Start::First => format!("spawn {}", key(&spawn.task)),
             shoal_agent::Start::Again => format!("spawn {} again", key(&spawn.task)),
         },
-        Output::Signal { task, signal } => {
-            let signal = match signal {
-                Signal::Term => "TERM",
-                Signal::Kill => "KILL",
-            };
-            format!("signal {} {signal}", key(task))
-        }
+        Output::Signal { task, signal } => match signal {
+            Signal::Term => format!("signal {} TERM", key(task)),
+            Signal::Kill => format!("signal {} KILL", key(task)),
+        },
         Output::Answer { number, answer } => format!("answer {} {answer:?}", number.0),
         Output::ToExecutor { stream, event } => format!("tell {} {}", stream.0, told(event)),
         Output::HangUp { stream } => format!("hang up {}", stream.0),
