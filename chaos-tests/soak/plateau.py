@@ -1,0 +1,63 @@
+"""Shows that a master's memory levels off once its bounded buffers are full, which takes the soak's load 14 hours.
+
+Usage: chaos-tests/soak/run --plateau SHOAL
+"""
+
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import host
+from growth import ALLOWED_MIB
+from testbed import check, start_dev
+
+# The first half of the rounds passes the limits of 10,000 completed tasks, 40,000 Raft entries and 16 MiB of events.
+ROUNDS = 16
+TASKS = 2000
+WRITES = 5000
+
+
+def load(shoal: Path) -> None:
+    command = f"run --count {TASKS} --cpus 0.1 --mem 8 -- true".split()
+    subprocess.run([shoal, *command], check=True, capture_output=True, timeout=600)
+    connection = http.client.HTTPConnection("127.0.0.1", 5050, timeout=60)
+    for number in range(WRITES):
+        body = json.dumps({"value": f"{number:08}"})
+        connection.request("POST", f"/shoal/v1/secrets/s{number % 64}/set", body, {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        check(response.status == 200, response.read().decode())
+
+
+def mebibytes(pid: int) -> float:
+    return int(re.findall(r"RssAnon:\s*(\d+)", host.read(pid, "status"))[0]) / 1024
+
+
+def main(shoal: Path, directory: Path) -> None:
+    os.environ.update(XDG_CONFIG_HOME=str(directory), XDG_CACHE_HOME=str(directory))
+    log, flags = directory / "dev.log", f"--masters 3 --agents 1 --resources cpus:8;mem:4096 --data {directory}/data"
+    dev = start_dev(shoal, flags.split(), log, os.environ)
+    try:
+        pids = [int(pid) for pid in re.findall(r"^node master\d pid (\d+)", log.read_text(), re.MULTILINE)]
+        check(len(pids) == 3, f"{log} does not name three masters")
+        samples = []
+        for number in range(1, ROUNDS + 1):
+            load(shoal)
+            samples.append([mebibytes(pid) for pid in pids])
+            print(f"{number * TASKS:6} tasks {number * WRITES:6} writes  MiB", *(f"{it:6.1f}" for it in samples[-1]))
+    finally:
+        dev.terminate()
+        dev.wait()
+    # Snapshots make the curve a sawtooth, so peaks are compared.
+    for curve in zip(*samples, strict=True):
+        earlier, last = max(curve[: -ROUNDS // 4]), max(curve[-ROUNDS // 4 :])
+        check(last - earlier <= ALLOWED_MIB, f"a master's peak grew from {earlier:.1f} to {last:.1f} MiB in the last quarter")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as scratch:
+        main(Path(sys.argv[1]), Path(scratch))
