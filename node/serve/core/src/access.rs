@@ -102,6 +102,8 @@ mod tests {
                 Endpoint::Health
                     | Endpoint::Version
                     | Endpoint::Redirect
+                    // Its handler requires a signature with the gossip key.
+                    | Endpoint::Sharing
                     | Endpoint::Chaos(crate::route::chaos::ChaosRoute::Guard)
                     | Endpoint::Own(Own::Executor)
             );

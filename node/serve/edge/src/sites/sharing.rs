@@ -146,7 +146,7 @@ fn verify(keys: &[hmac::Key], body: &[u8]) -> Option<Query> {
 pub async fn answer(api: &Api, request: Request<Incoming>) -> Reply {
     let Some(window) = api.agent.get().filter(|it| it.info.site().is_some()) else {
         return reply::problem(
-            StatusCode::NOT_FOUND,
+            StatusCode::FORBIDDEN,
             "this node is not an agent of a site",
             "",
             "",
