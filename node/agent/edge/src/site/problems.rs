@@ -201,7 +201,7 @@ mod tests {
         };
         let problems = |kinds: [Option<Kind>; 3]| {
             let faults =
-                kinds.map(|it| Vec::from_iter(it.map(|kind| Fault::new(kind, "/till", 80, "why"))));
+                kinds.map(|it| Vec::from_iter(it.map(|kind| Fault::new(kind, "/till", 80, ""))));
             let all = Reports(
                 ["a", "b", "c"]
                     .map(String::from)

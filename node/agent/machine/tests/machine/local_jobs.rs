@@ -642,7 +642,8 @@ fn a_manual_run_neither_overlaps_nor_takes_a_scheduled_time() {
     world.crash();
     world.end(DONE);
     world.pass(5);
-    assert_eq!(world.begun, [(3, 0), (10, 0)]);
+    // A manual run is due in the millisecond before its start.
+    assert_eq!(world.begun, [(2, 0), (10, 0)]);
     world.connect();
-    assert_eq!(world.hear(), [(3, LocalResult::Succeeded)]);
+    assert_eq!(world.hear(), [(2, LocalResult::Succeeded)]);
 }
