@@ -1,6 +1,6 @@
 """Shows that a master's memory levels off once its bounded buffers are full, which takes the soak's load 14 hours.
 
-Usage: chaos-tests/soak/run --plateau SHOAL
+Usage: chaos-tests/soak/run --plateau SHOAL [MASTERS]
 """
 
 import http.client
@@ -37,13 +37,14 @@ def mebibytes(pid: int) -> float:
     return int(re.findall(r"RssAnon:\s*(\d+)", host.read(pid, "status"))[0]) / 1024
 
 
-def main(shoal: Path, directory: Path) -> None:
+def main(shoal: Path, directory: Path, masters: int) -> None:
     os.environ.update(XDG_CONFIG_HOME=str(directory), XDG_CACHE_HOME=str(directory))
-    log, flags = directory / "dev.log", f"--masters 3 --agents 1 --resources cpus:8;mem:4096 --data {directory}/data"
+    log = directory / "dev.log"
+    flags = f"--masters {masters} --agents 2 --resources cpus:4;mem:4096 --data {directory}/data"
     dev = start_dev(shoal, flags.split(), log, os.environ)
     try:
         pids = [int(pid) for pid in re.findall(r"^node master\d pid (\d+)", log.read_text(), re.MULTILINE)]
-        check(len(pids) == 3, f"{log} does not name three masters")
+        check(len(pids) == masters, f"{log} does not name every master")
         samples = []
         for number in range(1, ROUNDS + 1):
             load(shoal)
@@ -60,4 +61,4 @@ def main(shoal: Path, directory: Path) -> None:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
-        main(Path(sys.argv[1]), Path(scratch))
+        main(Path(sys.argv[1]), Path(scratch), int([*sys.argv, "3"][2]))
