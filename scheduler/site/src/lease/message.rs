@@ -91,7 +91,7 @@ impl Message {
         let message = fits.then(|| Message::decode(bytes).ok())??;
         let request = message.request.as_ref()?;
         let is_valid = request.service.len() + request.task.len() <= limits::LEASE_NAME_BYTES
-            && request.duration() <= limits::LEASE_MAX;
+            && (limits::TAKEOVER_MIN..=limits::LEASE_MAX).contains(&request.duration());
         is_valid.then_some(message)
     }
 }
