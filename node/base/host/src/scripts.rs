@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
 /// Environment variables that hold secrets of the node. A test of the configuration keeps the list complete.
-pub const SECRET_VARIABLES: &[&str] = &["SHOAL_GOSSIP_KEY"];
+pub const SECRET_VARIABLES: &[&str] = &["SHOAL_UPLINK_PROXY", "SHOAL_GOSSIP_KEY"];
 
 /// A line for the shell, in a process group of its own, with the node's environment less the secrets that may stand
 /// there: a script is an operator's, and what it starts need not be.
