@@ -81,24 +81,24 @@ fn deliver(
             Err(StoreError::NoVersion { .. }) => store::get(records, key, secret, None),
             found => found,
         };
-    for name in names.iter().chain(spare.difference(&names)).cloned() {
-        if !names.contains(&name) {
+    for name in names.iter().chain(spare.difference(&names)) {
+        if !names.contains(name) {
             required.get_or_insert_with(|| values.clone());
         }
-        match &name {
+        match name {
             Name::Secret(secret) => match get(secret) {
-                Ok(revealed) => values.insert(&name, revealed.value.expose()),
+                Ok(revealed) => values.insert(name, revealed.value.expose()),
                 // The agent may have it in `secrets_dir`.
                 Err(StoreError::NotFound(_)) => {}
                 Err(error) => return Outcome::Unavailable(error.to_string()),
             },
             Name::Kv(path) => {
                 if let Ok(node) = kv.readable(&anyone(), path) {
-                    values.insert(&name, node.data.as_deref().unwrap_or_default());
+                    values.insert(name, node.data.as_deref().unwrap_or_default());
                 }
             }
         }
-        bytes += values.expose(&name).map_or(0, <[u8]>::len);
+        bytes += values.expose(name).map_or(0, <[u8]>::len);
         if bytes > TASK_BYTES {
             if let Some(values) = required {
                 return Outcome::Delivered(values);
