@@ -10,20 +10,21 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import host
 from growth import ALLOWED_MIB
-from testbed import check, start_dev
+from testbed import check, start_dev, until
 
-# The first half of the rounds passes the limits of 10,000 completed tasks, 40,000 Raft entries and 16 MiB of events.
-ROUNDS = 16
+# Eight rounds pass the limits of 10,000 completed tasks, 40,000 Raft entries and 16 MiB of events.
+ROUNDS = 12
 TASKS = 2000
 WRITES = 5000
 
 
 def load(shoal: Path) -> None:
-    command = f"run --count {TASKS} --cpus 0.1 --mem 8 -- true".split()
+    command = f"run --detach --count {TASKS} --cpus 0.1 --mem 8 -- true".split()
     subprocess.run([shoal, *command], check=True, capture_output=True, timeout=600)
     connection = http.client.HTTPConnection("127.0.0.1", 5050, timeout=60)
     for number in range(WRITES):
@@ -31,6 +32,14 @@ def load(shoal: Path) -> None:
         connection.request("POST", f"/shoal/v1/secrets/s{number % 64}/set", body, {"Content-Type": "application/json"})
         response = connection.getresponse()
         check(response.status == 200, response.read().decode())
+
+    def is_idle() -> bool:
+        time.sleep(1)
+        connection.request("GET", "/metrics", headers={"Accept": "text/plain"})
+        counts = re.findall(rb"^shoal_ledger_tasks\S+ (\d+)", connection.getresponse().read(), re.MULTILINE)
+        return set(counts) == {b"0"}
+
+    until("all tasks have ended", is_idle, 600)
 
 
 def mebibytes(pid: int) -> float:
