@@ -146,7 +146,9 @@ impl Fleet {
                 http: info.http.clone(),
                 is_voter: quorum.votes(info.raft),
                 is_leader: view.leader == Some(info.raft),
-                is_alive: gossip.contains_key(&info.node) && !is_suspect(info.node),
+                is_alive: gossip
+                    .get(&info.node)
+                    .is_some_and(|it| is_serving(info, it)),
             });
             fleet.ports.insert(info.peer.port);
         }
@@ -209,6 +211,12 @@ impl Service {
             instances: instances.collect(),
         })
     }
+}
+
+/// Whether a master takes part in the quorum. After a restart it gossips while it replays its log, and only then
+/// registers its new generation.
+pub(crate) fn is_serving(master: &MasterInfo, member: &Member) -> bool {
+    member.status == MemberStatus::Alive && member.generation <= master.generation
 }
 
 /// The id of the service with this name.

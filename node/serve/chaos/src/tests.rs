@@ -290,3 +290,34 @@ fn health_does_not_wait_for_the_ledger_to_notice_a_fault() {
         (2, 1)
     );
 }
+
+#[test]
+fn a_restarted_master_is_down_until_it_has_registered() {
+    use shoal_api::member::{Member, MemberStatus};
+    use shoal_api::{Generation, Name, NodeId, RaftId};
+
+    let registered = shoal_master::MasterInfo {
+        raft: RaftId(1),
+        node: NodeId(1),
+        generation: Generation(5),
+        name: Name::new("m").unwrap(),
+        http: HostPort::new("m", 1),
+        peer: HostPort::new("m", 2),
+        pid: 1,
+        version: "0.3.0".into(),
+    };
+    let is_serving = |generation, status| {
+        let member = Member {
+            id: NodeId(1),
+            generation: Generation(generation),
+            name: None,
+            gossip: "127.0.0.1:7946".parse().unwrap(),
+            status,
+            tags: [].into(),
+        };
+        crate::fleet::is_serving(&registered, &member)
+    };
+    assert!(is_serving(5, MemberStatus::Alive));
+    assert!(!is_serving(6, MemberStatus::Alive));
+    assert!(!is_serving(5, MemberStatus::Suspect));
+}
