@@ -53,11 +53,14 @@ fn events_are_the_same_at_every_master_and_go_on_from_any() {
         })
         .collect();
     assert_eq!(story.first(), Some(&"task_launched"), "{story:?}");
-    assert_eq!(
-        story[story.len() - 2..],
-        ["TASK_FAILED", "task_acknowledged"]
-    );
-    let failed = &told[0][story.len() - 2];
+    // An agent does not wait for the framework, which may acknowledge TASK_RUNNING after the last update.
+    let last_update = story
+        .iter()
+        .rposition(|it| *it != "task_acknowledged")
+        .unwrap();
+    assert_eq!(story[last_update], "TASK_FAILED");
+    assert_eq!(story.last(), Some(&"task_acknowledged"));
+    let failed = &told[0][last_update];
     assert_eq!(failed["exit"]["code"], 1);
     assert_eq!(failed["source"], "SOURCE_EXECUTOR");
 
