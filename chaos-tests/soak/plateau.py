@@ -11,21 +11,35 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 import host
 from growth import ALLOWED_MIB
 from testbed import check, start_dev, until
 
-# Eight rounds pass the limits of 10,000 completed tasks, 40,000 Raft entries and 16 MiB of events.
-ROUNDS = 12
+# Five rounds reach the limits of 10,000 completed tasks, 1,000 finished runs and 16 MiB of events. The Raft log then grows
+# to twice the size of a snapshot before it is compacted, so the curve is a sawtooth. A period is longer than one tooth.
+PERIOD = 7
+ROUNDS = 3 * PERIOD
+RUNS = 200
 TASKS = 2000
 WRITES = 5000
 
 
+def metric(name: str) -> int:
+    """The sum of its series on the first master."""
+    request = urllib.request.Request("http://127.0.0.1:5050/metrics", headers={"Accept": "text/plain"})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        values = re.findall(rf"^{name}\b\S* (\d+)", response.read().decode(), re.MULTILINE)
+    check(bool(values), f"the metric {name} is missing")
+    return sum(map(int, values))
+
+
 def load(shoal: Path) -> None:
-    command = f"run --detach --count {TASKS} --cpus 0.1 --mem 8 -- true".split()
-    subprocess.run([shoal, *command], check=True, capture_output=True, timeout=600)
+    command = f"run --detach --count {TASKS // RUNS} --cpus 0.1 --mem 8 -- true".split()
+    for _ in range(RUNS):
+        subprocess.run([shoal, *command], check=True, capture_output=True, timeout=600)
     connection = http.client.HTTPConnection("127.0.0.1", 5050, timeout=60)
     for number in range(WRITES):
         body = json.dumps({"value": f"{number:08}"})
@@ -35,9 +49,7 @@ def load(shoal: Path) -> None:
 
     def is_idle() -> bool:
         time.sleep(1)
-        connection.request("GET", "/metrics", headers={"Accept": "text/plain"})
-        counts = re.findall(rb"^shoal_ledger_tasks\S+ (\d+)", connection.getresponse().read(), re.MULTILINE)
-        return set(counts) == {b"0"}
+        return metric("shoal_ledger_tasks") == 0
 
     until("all tasks have ended", is_idle, 600)
 
@@ -58,14 +70,14 @@ def main(shoal: Path, directory: Path, masters: int) -> None:
         for number in range(1, ROUNDS + 1):
             load(shoal)
             samples.append([mebibytes(pid) for pid in pids])
-            print(f"{number * TASKS:6} tasks {number * WRITES:6} writes  MiB", *(f"{it:6.1f}" for it in samples[-1]))
+            done = f"{number * TASKS:6} tasks {number * WRITES:6} writes {metric('shoal_ledger_snapshots_total'):3} snapshots"
+            print(done, " MiB", *(f"{it:6.1f}" for it in samples[-1]))
     finally:
         dev.terminate()
         dev.wait()
-    # Snapshots make the curve a sawtooth, so peaks are compared.
     for curve in zip(*samples, strict=True):
-        earlier, last = max(curve[: -ROUNDS // 4]), max(curve[-ROUNDS // 4 :])
-        check(last - earlier <= ALLOWED_MIB, f"a master's peak grew from {earlier:.1f} to {last:.1f} MiB in the last quarter")
+        earlier, last = max(curve[:-PERIOD]), max(curve[-PERIOD:])
+        check(last - earlier <= ALLOWED_MIB, f"a master's peak grew from {earlier:.1f} to {last:.1f} MiB in the last period")
 
 
 if __name__ == "__main__":
