@@ -110,8 +110,9 @@ impl Cluster {
         draw_faults(&mut dice, &hosts, end, &mut plan);
         sites.add_lasting_fault(&mut dice.child("lasting"), &mut plan);
         let mut world = Cluster::with_sites(seed, plan, plant, sites);
+        // The worst case is a slow holder among fast voters.
         for host in hosts {
-            world.hosts.get_mut(host).drift = any(&mut dice, [-DRIFT, 0, DRIFT]);
+            world.hosts.get_mut(host).drift = any(&mut dice, [-DRIFT, DRIFT, DRIFT]);
         }
         world.watch = Watch::of_exclusive();
         world
