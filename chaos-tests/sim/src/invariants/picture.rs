@@ -57,7 +57,7 @@ pub struct MemberPicture {
     pub node: NodeId,
     /// When its agent started, if that is running.
     pub up_since: Option<Instant>,
-    /// Whether the network delivers that member's datagrams to it.
+    /// Whether the network delivers that member's datagrams to it, and neither of them is frozen.
     pub hears: Vec<bool>,
     /// When it last received a note from that member.
     pub last_note: Vec<Instant>,

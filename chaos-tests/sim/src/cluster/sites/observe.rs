@@ -142,7 +142,10 @@ impl Cluster {
             let (agent, member) = (&self.agents[host.0 - MASTERS], &mut picture.members[at]);
             let up_since = agent.machine.as_ref().map(|_| agent.started);
             let hosts = site.hosts.iter();
-            let hears = hosts.clone().map(|other| self.network.hears(*other, host));
+            let runs = |it| self.hosts.get(it).paused_until <= now;
+            let hears = hosts.clone().map(|other| {
+                self.network.hears(*other, host) && (*other == host || (runs(host) && runs(*other)))
+            });
             let hears: Vec<bool> = hears.collect();
             if hears != member.hears || (up_since.is_some() && up_since != member.up_since) {
                 picture.disturbed = now;
