@@ -402,9 +402,6 @@ impl Agent {
 
     /// The last local decision about a task's service.
     pub(crate) fn override_for(&self, task: &TaskKey) -> Option<&Override> {
-        if self.config.plants.has(Plant::ForgetOverrides) && self.is_connected() {
-            return None;
-        }
         self.site
             .overrides()
             .get(&self.followers.get(task)?.service)
@@ -412,6 +409,9 @@ impl Agent {
 
     /// The instances of the suspended release stay stopped while a new release replaces them.
     fn is_suspended(&self, task: &TaskKey) -> bool {
+        if self.config.plants.has(Plant::ForgetOverrides) && self.is_connected() {
+            return false;
+        }
         self.override_for(task).is_some_and(|known| {
             let release = self.followers[task].fallback.release;
             let is_current = || {
