@@ -7,7 +7,7 @@ use shoal_api::{Incarnation, Timestamp};
 use crate::operations::Editor;
 use crate::{
     Acl, Action, Attach, Caller, Error, Expire, Kind, Kv, Node, Open, Outcome, Permission, Session,
-    Stat, Transaction, Verdict, Write, limits, path,
+    Stat, Transaction, Verdict, Write, level2, limits, path,
 };
 
 /// The zxids of an incarnation start at its number shifted by this. They stay below 2^53, so JSON holds them.
@@ -129,15 +129,18 @@ impl Kv {
         if open.seen > self.zxid() {
             return Err(Error::ClientAhead);
         }
-        if self.session_count() >= limits::SESSIONS
-            || self.sessions_of(&open.address) >= limits::SESSIONS_PER_ADDRESS
-        {
+        let is_full = self.session_count() >= limits::SESSIONS
+            || self.sessions_of(&open.address) >= limits::SESSIONS_PER_ADDRESS;
+        if is_full && !open.is_internal {
             return Err(Error::QuotaExceeded);
         }
         let [shortest, longest] =
             [limits::TIMEOUT_MIN, limits::TIMEOUT_MAX].map(|it| it.as_millis() as u32);
         let session = Session {
-            timeout_ms: open.timeout_ms.clamp(shortest, longest),
+            timeout_ms: open
+                .timeout_ms
+                .min(open.max_timeout_ms.unwrap_or(longest))
+                .max(shortest),
             password: open.password,
             address: open.address,
             epoch: 0,
@@ -194,6 +197,7 @@ impl Kv {
             session: 0,
             quota: 0,
             shares: &[],
+            level: 0,
         };
         paths.iter().for_each(|path| editor.unlink(path));
     }
@@ -235,21 +239,24 @@ impl Kv {
             .shares
             .iter()
             .for_each(|share| self.track(&share.path));
+        let mut room = level2::result_bytes(write.level);
         let verdicts = write
             .transactions
             .iter()
-            .map(|it| self.transact(write, it, wall, changes));
+            .map(|it| self.transact(write, it, wall, &mut room, changes));
         Ok(Outcome {
             verdicts: verdicts.collect(),
             ..Outcome::default()
         })
     }
 
+    /// `room` is the number of bytes that are left for results.
     fn transact(
         &mut self,
         write: &Write,
         transaction: &Transaction,
         wall: Timestamp,
+        room: &mut usize,
         changes: &mut Vec<Change>,
     ) -> Verdict {
         let operations = transaction.operations.as_slice();
@@ -266,14 +273,18 @@ impl Kv {
             session: write.session,
             quota: write.quota,
             shares: &write.shares,
+            level: write.level,
         };
         let mut done = Vec::new();
-        let result = match operations.len() > limits::OPERATIONS {
-            true => Err(Error::BadArguments),
-            false => operations
-                .iter()
-                .try_for_each(|it| editor.apply(it).map(|it| done.push(it))),
-        };
+        let result = operations.iter().try_for_each(|operation| {
+            if *room == 0 || operations.len() > level2::operations(write.level) {
+                return Err(Error::BadArguments);
+            }
+            let result = editor.apply(operation)?;
+            *room = room.saturating_sub(prost::encoding::message::encoded_len(3, &result));
+            done.push(result);
+            Ok(())
+        });
         match (result, before) {
             (Ok(()), _) => self.set_zxid(zxid),
             (Err(_), Some(before)) => {

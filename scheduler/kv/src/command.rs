@@ -55,6 +55,12 @@ pub struct Open {
     /// The highest zxid that the client has seen.
     #[prost(int64, tag = "4")]
     pub seen: i64,
+    /// Replaces [`limits::TIMEOUT_MAX`], from format level 3.
+    #[prost(uint32, optional, tag = "20")]
+    pub max_timeout_ms: Option<u32>,
+    /// Whether it is a master's own, and so exempt from the limits on sessions. From format level 3.
+    #[prost(bool, tag = "21")]
+    pub is_internal: bool,
 }
 
 /// Raises the epoch of a session, so that the writes of its earlier connections fail.
@@ -117,6 +123,9 @@ pub struct Write {
     /// The size limits of the subtrees that it changes, from format level 3. The proposing master sets them too.
     #[prost(message, repeated, tag = "7")]
     pub shares: Vec<Share>,
+    /// The format level whose rules apply, or 0 below level 3. The proposing master sets it.
+    #[prost(uint32, tag = "20")]
+    pub level: u32,
 }
 
 /// The size limit of a subtree.

@@ -39,7 +39,7 @@ pub enum Error {
     /// The store is full, or has too many sessions.
     #[error("the store has reached `kv_quota`, or its limit of sessions")]
     QuotaExceeded = -125,
-    /// This master has accepted too many writes. ZooKeeper clients see [`Error::QuotaExceeded`].
+    /// This master has accepted too many writes over HTTP, or too many sessions.
     #[error("this master has reached `kv_write_rate`")]
     RateExceeded = -1_001,
     /// The client has seen a later state than this cluster has.

@@ -8,6 +8,7 @@ mod apply;
 mod command;
 mod error;
 mod expiry;
+mod level2;
 pub mod limits;
 mod operations;
 pub mod path;

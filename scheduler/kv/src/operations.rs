@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     Audience, Caller, Change, Done, Error, Kind, Kv, Mode, Node, NodeEvent, Operation, Permission,
-    Stat, limits, path,
+    Stat, level2, path,
 };
 
 /// The longest TTL. Source: ZooKeeper, `EphemeralType`.
@@ -23,6 +23,7 @@ pub(crate) struct Editor<'a> {
     pub session: i64,
     pub quota: u64,
     pub shares: &'a [crate::Share],
+    pub level: u32,
 }
 
 fn require(holds: bool, error: Error) -> Result<(), Error> {
@@ -44,7 +45,10 @@ fn value(operation: &Operation) -> Option<Bytes> {
 impl Editor<'_> {
     pub fn apply(&mut self, operation: &Operation) -> Result<Done, Error> {
         let length = operation.data.as_ref().map_or(0, Bytes::len);
-        require(length <= limits::VALUE_BYTES, Error::BadArguments)?;
+        require(
+            length <= level2::value_bytes(self.level),
+            Error::BadArguments,
+        )?;
         let stat = match Kind::try_from(operation.kind).map_err(|_| Error::BadArguments)? {
             Kind::Put if self.kv.node(&operation.path).is_none() => return self.create(operation),
             Kind::Create => return self.create(operation),
@@ -102,7 +106,7 @@ impl Editor<'_> {
         )?;
         let parent = path::parent(&operation.path).ok_or(Error::BadArguments)?;
         let acl = (!operation.inherits_acl)
-            .then(|| self.caller.resolve(&operation.acl))
+            .then(|| self.caller.resolve(&operation.acl, self.level))
             .transpose()?;
         let parent = self.kv.node(parent);
         let suffix = match (is_sequential, parent) {
@@ -231,7 +235,7 @@ impl Editor<'_> {
     fn set_acl(&mut self, operation: &Operation) -> Result<Stat, Error> {
         let path = operation.path.as_str();
         require(path::is_valid(path), Error::BadArguments)?;
-        let acl = self.caller.resolve(&operation.acl)?;
+        let acl = self.caller.resolve(&operation.acl, self.level)?;
         let node = self.writable(path, Permission::Admin)?;
         check_version(operation, node.stat.aversion)?;
         let mut changed = Node {
@@ -280,7 +284,7 @@ impl Editor<'_> {
             .filter(|it| path::is_valid(path) && it.mzxid.max(it.pzxid) < self.zxid);
         let source = *source.ok_or(Error::BadArguments)?;
         let sequence = ((i64::from(source.cversion) + i64::from(source.children)) / 2) as i32;
-        let acl = self.caller.resolve(&operation.acl)?;
+        let acl = self.caller.resolve(&operation.acl, self.level)?;
         match self.kv.node(path) {
             Some(own) if path == path::ROOT || (own.data == operation.data && own.acl == acl) => {}
             Some(_) => return Err(Error::NodeExists),

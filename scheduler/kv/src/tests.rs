@@ -265,3 +265,43 @@ fn a_share_limits_only_its_subtree() {
     }
     assert_eq!(kv.subtree_bytes("/shop"), quota);
 }
+
+#[test]
+fn from_level_3_only_bytes_limit_a_transaction() {
+    let mut kv = Kv::default();
+    write(&mut kv, admin(vec![create("/a", Mode::Persistent)])).unwrap();
+    let mut checks = |level, count| {
+        let operations = vec![Operation::new(Kind::Check, "/a"); count];
+        let outcome = apply(
+            &mut kv,
+            Action::Write(Write {
+                level,
+                ..admin(operations)
+            }),
+        );
+        assert!(prost::Message::encoded_len(&outcome) < shoal_ledger::limits::OUTCOME_BYTES);
+        outcome.verdicts[0].failure()
+    };
+    assert_eq!(checks(0, 5_000), Some(Error::BadArguments));
+    assert_eq!(checks(3, 60_000), None);
+    assert_eq!(checks(3, 400_000), Some(Error::BadArguments));
+}
+
+#[test]
+fn a_master_opens_its_session_beyond_the_limit() {
+    let mut kv = Kv::default();
+    let mut open = |is_internal| {
+        let open = Open {
+            is_internal,
+            ..Open::default()
+        };
+        kv.apply(
+            Action::Open(open),
+            (Incarnation(1), at(100)),
+            &mut Vec::new(),
+        )
+        .refusal()
+    };
+    assert!((0..=limits::SESSIONS_PER_ADDRESS).any(|_| open(false).is_some()));
+    assert_eq!(open(true), None);
+}

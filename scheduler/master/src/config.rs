@@ -69,7 +69,7 @@ pub struct Tuning {
     /// Names of resources that do not count for the shares of roles and frameworks. Default: none. Source:
     /// Mesos `--fair_sharing_excluded_resource_names`.
     pub unshared: Vec<Arc<str>>,
-    /// The size limit of the coordination store, in bytes. Default 64 MiB.
+    /// The size limit of the coordination store, in bytes. Default 512 MiB.
     pub kv_quota: u64,
     /// Writes per second that this master accepts for that store. Default 50,000.
     pub kv_write_rate: u32,
@@ -92,7 +92,7 @@ impl Default for Tuning {
             replace_dead: Duration::from_secs(600),
             raft_tick: Duration::from_millis(50),
             unshared: Vec::new(),
-            kv_quota: 64 << 20,
+            kv_quota: 512 << 20,
             kv_write_rate: 50_000,
         }
     }

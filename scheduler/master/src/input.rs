@@ -205,6 +205,10 @@ pub enum Request {
 pub enum KvRequest {
     /// Commit a change.
     Change(shoal_kv::Action),
+    /// Commit a write that its sender has already held to the write rate.
+    Paced(shoal_kv::Write),
+    /// Commit a change of Shoal's own entries. No quota or rate applies, so that clients cannot block it.
+    Internal(shoal_kv::Action),
     /// The store's zxid, by a linearizable read.
     Sync,
     /// Restart the timeouts of these sessions at the leader. The outcome lists those that are still open.

@@ -36,19 +36,18 @@ impl Master {
         if self.state.charter.identity().is_none() {
             return self.kv_answer(ask, Err(Refused::Unavailable));
         }
-        let mut action = match request {
+        let action = match request {
             KvRequest::Sync => return self.when_certain(Then::KvSync(ask)),
             KvRequest::Touch(sessions) => return self.send_touch(ask, sessions),
+            KvRequest::Paced(write) => return self.submit_kv(ask, Action::Write(write), false),
+            KvRequest::Internal(action) => return self.submit_kv(ask, action, true),
             KvRequest::Change(action) => action,
         };
         let (kv, tuning) = (&mut self.kv, &self.config.tuning);
-        let is_admitted = match &mut action {
-            Action::Write(write) => {
-                write.quota = tuning.kv_quota;
-                write.shares = crate::teams::shares(&self.state.records, write);
-                kv.writes
-                    .admit(self.now, write.cost(), tuning.kv_write_rate)
-            }
+        let is_admitted = match &action {
+            Action::Write(write) => kv
+                .writes
+                .admit(self.now, write.cost(), tuning.kv_write_rate),
             Action::Open(_) | Action::Attach(_) => {
                 kv.sessions
                     .admit(self.now, 1, shoal_kv::limits::SESSION_RATE)
@@ -56,7 +55,7 @@ impl Master {
             Action::Close(_) | Action::Expire(_) => true,
         };
         if is_admitted {
-            return self.submit(LedgerCommand::Kv(action), Waiter::Kv(ask));
+            return self.submit_kv(ask, action, false);
         }
         let error = Some(Error::RateExceeded.into());
         self.kv_answer(
@@ -66,6 +65,30 @@ impl Master {
                 ..Outcome::default()
             }),
         );
+    }
+
+    /// Puts the limits into a command, because apply reads no configuration.
+    fn submit_kv(&mut self, ask: Ask, mut action: Action, is_internal: bool) {
+        // A master of level 2 would ignore the newer fields, and its state would diverge.
+        let level = Some(u32::from(self.state.level().0)).filter(|level| *level >= 3);
+        match &mut action {
+            Action::Write(write) => {
+                write.level = level.unwrap_or_default();
+                (write.quota, write.shares) = match is_internal {
+                    true => (u64::MAX, Vec::new()),
+                    false => (
+                        self.config.tuning.kv_quota,
+                        crate::teams::shares(&self.state.records, write),
+                    ),
+                };
+            }
+            Action::Open(open) => {
+                open.is_internal = is_internal && level.is_some();
+                open.max_timeout_ms = level.and(open.max_timeout_ms);
+            }
+            Action::Attach(_) | Action::Close(_) | Action::Expire(_) => {}
+        }
+        self.submit(LedgerCommand::Kv(action), Waiter::Kv(ask));
     }
 
     pub(crate) fn kv_answer(&mut self, ask: Ask, answer: Result<Outcome, Refused>) {

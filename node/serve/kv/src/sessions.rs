@@ -31,7 +31,7 @@ pub(crate) async fn open(master: &Mailbox, caller: Caller, open: KvOpen) -> Serv
         timeout_ms,
         password: password.into(),
         address,
-        seen: 0,
+        ..Open::default()
     });
     let outcome = store::ask(master, "open a session", KvRequest::Change(action)).await?;
     let id = *outcome.sessions.first().ok_or_else(expired)?;

@@ -33,7 +33,7 @@ async fn hold(api: &Api, master: &Mailbox) -> Option<()> {
         ..Open::default()
     };
     let session = *master
-        .kv(KvRequest::Change(Action::Open(open)))
+        .kv(KvRequest::Internal(Action::Open(open)))
         .await
         .ok()?
         .sessions
@@ -58,7 +58,7 @@ async fn hold(api: &Api, master: &Mailbox) -> Option<()> {
         if !is_registered {
             // A write with an unknown outcome is not repeated: its session expires, and takes the node with it.
             let Ok(outcome) = master
-                .kv(KvRequest::Change(Action::Write(write.clone())))
+                .kv(KvRequest::Internal(Action::Write(write.clone())))
                 .await
             else {
                 return Some(());
@@ -72,7 +72,7 @@ async fn hold(api: &Api, master: &Mailbox) -> Option<()> {
         if timeout(limits::REGISTRATION_RENEWAL, dropped).await.is_ok() {
             // A v0 driver subscribes again only when the lowest node has another number.
             let close = Action::Close(Close { session, epoch: 0 });
-            let _expires_otherwise = master.kv(KvRequest::Change(close)).await;
+            let _expires_otherwise = master.kv(KvRequest::Internal(close)).await;
             return Some(());
         }
         if master

@@ -77,7 +77,7 @@ async fn commit(master: &Mailbox, transactions: Vec<Transaction>) -> bool {
         transactions,
         ..Write::default()
     };
-    let Ok(outcome) = master.kv(KvRequest::Change(Action::Write(write))).await else {
+    let Ok(outcome) = master.kv(KvRequest::Internal(Action::Write(write))).await else {
         return false;
     };
     if let Some(error) = outcome.verdicts.iter().find_map(|it| it.failure()) {
