@@ -1,9 +1,12 @@
 """Checks limits, partitions, expiry and four-letter words."""
 
+import os
 import re
 import socket
+import ssl
 import threading
 import time
+import tomllib
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -151,12 +154,61 @@ def test_sessions_are_limited() -> None:
 
 
 @needs_shoal
-@pytest.mark.parametrize(("key", "value", "size"), [("kv_quota", "1MB", 50_000), ("kv_write_rate", "5", 1)])
-def test_writes_are_limited(key: str, value: str, size: int) -> None:
-    with Shoal(1, "--http", f"{SPARE_HOST}:5050", **{key: value}), Connection(f"{SPARE_HOST}:2181") as client:
+def test_the_size_of_the_store_is_limited() -> None:
+    size = 50_000
+    with Shoal(1, "--http", f"{SPARE_HOST}:5050", kv_quota="1MB"), Connection(f"{SPARE_HOST}:2181") as client:
         errors = [client.create(f"/n{number}", bytes(size)) for number in range(200)]
         assert set(errors) == {0, QUOTA_EXCEEDED}
         assert errors.count(0) * size <= 2**20
         assert client.call(Op.GET_DATA, "/n0", False).error == 0
         until("a deletion", lambda: client.call(Op.DELETE, "/n0", -1).error == 0, 10)
         until("a write", lambda: client.create("/again", bytes(size // 2)) == 0, 10)
+
+
+@needs_shoal
+def test_a_fast_writer_is_slowed_down_and_blocks_no_other() -> None:
+    address = f"{SPARE_HOST}:2181"
+    with Shoal(1, "--http", f"{SPARE_HOST}:5050", kv_write_rate="200") as cluster, Connection(address) as flood:
+        assert flood.create("/count") == 0
+        for _ in range(3000):
+            flood.send(Op.SET_DATA, "/count", b"flood", -1)
+        cluster.run("kv", "put", "/count", "http", "--addr", f"{SPARE_HOST}:5050")
+        with Connection(address) as other:
+            assert other.call(Op.SET_DATA, "/count", b"other", -1).error == 0
+        assert [reply[0] for reply in flood.receive()] == [0] * 3000
+        assert flood.call(Op.GET_DATA, "/count", False).body[0] == b"flood"
+
+
+def test_only_its_bytes_limit_a_transaction(servers: Servers) -> None:
+    with Connection(servers.addresses[0]) as client:
+        assert client.create("/m", flags=EPHEMERAL) == 0
+        reply = client.call(Op.MULTI, *[(Op.SET_DATA, False, -1, "/m", b"", -1)] * 10_000, (-1, True, -1))
+        assert [error for _, error, _ in reply.body] == [0] * 10_000
+
+
+@needs_shoal
+def test_the_frame_and_the_longest_session_are_configurable() -> None:
+    settings = {"zookeeper_max_frame": "8MB", "zookeeper_max_session_timeout": "10mins"}
+    with Shoal(3, "--http", f"{SPARE_HOST}:5050", **settings), Connection(f"{SPARE_HOST}:2181", 10**7) as client:
+        assert client.timeout == 600_000
+        value = os.urandom(8_300_000)
+        assert client.create("/large", value) == 0
+        with Connection("127.0.5.2:2181") as reader:
+            assert reader.call(Op.GET_DATA, "/large", False).body[0] == value
+
+
+@needs_shoal
+def test_a_master_registers_in_a_full_store() -> None:
+    with Shoal(1, "--http", f"{SPARE_HOST}:5050", kv_quota="1KB"), Connection(f"{SPARE_HOST}:2181") as client:
+        assert client.create("/probe") == QUOTA_EXCEEDED
+        until("the master's node", lambda: client.call(Op.GET_CHILDREN, "/mesos", False).body, 20)
+
+
+@needs_shoal
+def test_plain_and_tls_ports_share_their_sessions() -> None:
+    settings = {"zookeeper_tls_address": f"{SPARE_HOST}:2281", "zookeeper_anonymous": "write:/app"}
+    with Shoal(1, "--tls", "--http", f"{SPARE_HOST}:5050", **settings) as cluster, Connection(f"{SPARE_HOST}:2181") as plain:
+        assert plain.create("/app", b"1", EPHEMERAL) == 0
+        context = ssl.create_default_context(cadata=tomllib.loads((cluster.data / "admin.toml").read_text())["ca"])
+        with Connection(context.wrap_socket(dial(f"{SPARE_HOST}:2281"), server_hostname=SPARE_HOST), previous=plain) as secure:
+            assert secure.call(Op.GET_EPHEMERALS, "/").body == ["/app"]

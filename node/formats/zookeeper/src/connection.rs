@@ -11,7 +11,7 @@ use shoal_master::{Conn, KvRequest};
 use crate::limits;
 use crate::reads::Reads;
 use crate::reply::{self, Written, code};
-use crate::request::{Call, Request};
+use crate::request::{Call, Request, opcode};
 use crate::watches::Watches;
 
 /// The one request of a connection that is at the master.
@@ -55,6 +55,8 @@ pub(crate) struct Connection {
     pub outcome: Option<Outcome>,
     /// Whether it closes once the outbox is sent.
     pub is_closing: bool,
+    /// Whether it waits for its turn to write.
+    pub is_throttled: bool,
     queue: VecDeque<Request>,
     queued_bytes: usize,
     heard: Instant,
@@ -74,6 +76,7 @@ impl Connection {
             pending: Some(Pending::Connect { knows_read_only }),
             outcome: None,
             is_closing: false,
+            is_throttled: false,
             queue: VecDeque::new(),
             queued_bytes: 0,
             heard: now,
@@ -89,6 +92,47 @@ impl Connection {
         self.heard = now;
         self.queued_bytes += request.bytes;
         self.queue.push_back(request);
+    }
+
+    /// The requests that have no reply yet.
+    pub fn outstanding(&self) -> usize {
+        self.queue.len()
+            + match &self.pending {
+                Some(Pending::Writes(writes)) => writes.len(),
+                Some(Pending::Connect { .. } | Pending::Sync(..) | Pending::Close(_)) => 1,
+                None => 0,
+            }
+    }
+
+    /// Whether its next step is to send writes.
+    pub fn wants_to_write(&self) -> bool {
+        self.can_advance()
+            && self
+                .queue
+                .front()
+                .is_some_and(|it| matches!(it.call, Call::Write(..)))
+    }
+
+    fn can_advance(&self) -> bool {
+        self.lease.is_some()
+            && self.pending.is_none()
+            && !self.is_closing
+            && self.outbox.len() < limits::OUTBOX_PAUSE_BYTES
+    }
+
+    /// Keeps the session of a throttled client alive. Its pings overtake its writes, and it does not count as silent
+    /// while this master does not read from it.
+    pub fn keep_alive(&mut self, now: Instant, zxid: i64) {
+        if !self.has_room() {
+            self.heard = now;
+        }
+        let is_ping = |it: &Request| it.opcode == opcode::PING;
+        if let Some(at) = self.queue.iter().position(is_ping)
+            && let Some(ping) = self.queue.remove(at)
+        {
+            self.queued_bytes -= ping.bytes;
+            reply::header(&mut self.outbox, ping.xid, zxid, code::OK);
+        }
     }
 
     /// Whether the outbox may be sent now.
@@ -153,11 +197,6 @@ impl Connection {
                 let both = writes.iter().zip(&outcome.verdicts);
                 both.for_each(|(written, verdict)| reply::write(out, written, verdict));
             }
-            (Pending::Writes(writes), Some(error @ Error::RateExceeded)) => {
-                for written in writes {
-                    reply::header(out, written.xid, kv.zxid(), reply::code_of(error));
-                }
-            }
             (Pending::Sync(xid, path), None) => {
                 _ = reply::header(out, xid, kv.zxid(), code::OK).string(&path)
             }
@@ -170,15 +209,18 @@ impl Connection {
         Ok(())
     }
 
-    /// Answers queued requests, up to one that needs the master.
-    pub fn advance(&mut self, conn: Conn, kv: &Kv, watches: &mut Watches) -> Option<KvRequest> {
+    /// Answers queued requests, up to one that needs the master. `allowance` limits the cost of writes.
+    pub fn advance(
+        &mut self,
+        conn: Conn,
+        kv: &Kv,
+        watches: &mut Watches,
+        allowance: usize,
+    ) -> Option<KvRequest> {
         let Lease { session, epoch, .. } = self.lease?;
-        while self.pending.is_none()
-            && !self.is_closing
-            && self.outbox.len() < limits::OUTBOX_PAUSE_BYTES
-        {
-            if matches!(self.queue.front()?.call, Call::Write(..)) {
-                return Some(self.batch(session, epoch));
+        while self.can_advance() {
+            if self.wants_to_write() {
+                return (allowance > 0).then(|| self.batch(session, epoch, allowance));
             }
             let Request {
                 xid,
@@ -220,9 +262,9 @@ impl Connection {
     }
 
     /// Makes one command of the writes at the front of the queue.
-    fn batch(&mut self, session: i64, epoch: u64) -> KvRequest {
+    fn batch(&mut self, session: i64, epoch: u64, allowance: usize) -> KvRequest {
         let (mut transactions, mut writes, mut count) = (Vec::new(), Vec::new(), 0);
-        while count < limits::BATCH_OPERATIONS
+        while count < allowance
             && let Some(Request {
                 xid,
                 opcode,
@@ -233,7 +275,7 @@ impl Connection {
                 .pop_front_if(|it| matches!(it.call, Call::Write(..)))
         {
             self.queued_bytes -= bytes;
-            count += operations.len().max(1);
+            count += operations.len().max(1) + bytes / shoal_kv::limits::BYTES_PER_WRITE;
             let paths = operations.iter().map(|it| it.path.clone()).collect();
             writes.push(Written {
                 xid,
@@ -245,12 +287,12 @@ impl Connection {
         }
         self.pending = Some(Pending::Writes(writes));
         let caller = self.caller.clone();
-        KvRequest::Change(Action::Write(Write {
+        KvRequest::Paced(Write {
             session,
             epoch,
             caller,
             transactions,
             ..Write::default()
-        }))
+        })
     }
 }

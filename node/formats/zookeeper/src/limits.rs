@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Bytes of a request. More: the connection is closed. Source: ZooKeeper's `jute.maxbuffer`.
+/// Bytes of a request, by default. More: the connection is closed. Source: ZooKeeper's `jute.maxbuffer`.
 pub const FRAME_BYTES: usize = (1 << 20) - 1;
 /// Bytes of a connection's first request. More: the connection is closed. Ours.
 pub const HANDSHAKE_BYTES: usize = 1 << 10;
@@ -13,7 +13,7 @@ pub const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
 pub const QUEUED_REQUESTS: usize = 1_000;
 /// Bytes of a connection's unanswered requests. More: the master stops reading from it. Ours.
 pub const QUEUED_BYTES: usize = 1 << 20;
-/// Operations of a connection that share one ledger command. The rest follows in the next. Ours.
+/// The cost, as in `kv_write_rate`, of the writes of a connection that share one ledger command. The rest follows in the next. Ours.
 pub const BATCH_OPERATIONS: usize = 4_096;
 /// Bytes of unread replies at which the requests of a connection wait. Ours.
 pub const OUTBOX_PAUSE_BYTES: usize = 256 << 10;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::Instant;
@@ -9,6 +10,7 @@ use shoal_kv::{Action, Applied, Attach, Caller, Change, Kv, Open, Outcome, Permi
 use shoal_master::{Ask, Conn, KvRequest};
 
 use crate::connection::{Connection, Pending};
+use crate::pacer::Pacer;
 use crate::request::{Connect, Request};
 use crate::watches::{CHILDREN_CHANGED, Watches};
 use crate::{limits, reply};
@@ -76,6 +78,8 @@ pub struct Server {
     kv: Kv,
     connections: BTreeMap<Conn, Connection>,
     watches: Watches,
+    pacer: Pacer,
+    max_timeout_ms: Option<u32>,
     /// One for each connection, and a few for each of its renewals.
     asks: BTreeMap<Ask, Asker>,
     last_ask: u64,
@@ -89,6 +93,16 @@ pub struct Server {
 }
 
 impl Server {
+    /// A server with these limits. The default one has no write rate.
+    pub fn new(write_rate: u32, max_session_timeout: Duration) -> Server {
+        let mut server = Server {
+            max_timeout_ms: max_session_timeout.as_millis().try_into().ok(),
+            ..Server::default()
+        };
+        server.pacer.per_second = Some(write_rate);
+        server
+    }
+
     /// Takes one input.
     pub fn step(&mut self, now: Instant, input: Input) {
         self.now = now;
@@ -111,6 +125,8 @@ impl Server {
                         password: password.into(),
                         address,
                         seen,
+                        max_timeout_ms: self.max_timeout_ms,
+                        is_internal: false,
                     }),
                     _ => Action::Attach(Attach {
                         session,
@@ -135,7 +151,7 @@ impl Server {
     /// The next thing to do. Call it until there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
         let mut renewed = (Vec::new(), Vec::new());
-        while let Some(conn) = self.dirty.pop_first() {
+        while let Some((conn, has_turn)) = self.next_with_work() {
             let Some(connection) = self.connections.get_mut(&conn) else {
                 continue;
             };
@@ -146,7 +162,16 @@ impl Server {
             if connection.outcome.is_some() {
                 self.ahead.insert(conn);
             }
-            let request = connection.advance(conn, &self.kv, &mut self.watches);
+            connection.is_throttled &= !has_turn;
+            let allowance = self.pacer.allowance(self.now, has_turn);
+            let request = connection.advance(conn, &self.kv, &mut self.watches, allowance);
+            if let Some(KvRequest::Paced(write)) = &request {
+                self.pacer.charge(self.now, write.cost());
+            } else if connection.wants_to_write()
+                && !std::mem::replace(&mut connection.is_throttled, true)
+            {
+                self.pacer.waiting.push_back(conn);
+            }
             if connection.wants_renewal(self.now)
                 && let Some(lease) = &mut connection.lease
             {
@@ -201,6 +226,26 @@ impl Server {
         self.watches.count()
     }
 
+    /// The requests of a connection that have no reply yet.
+    pub fn outstanding(&self, conn: Conn) -> usize {
+        self.connections
+            .get(&conn)
+            .map_or(0, Connection::outstanding)
+    }
+
+    /// The number of connections that wait for the write rate.
+    pub fn throttled_count(&self) -> usize {
+        self.pacer.waiting.len()
+    }
+
+    /// A connection to advance, and whether its turn to write has come.
+    fn next_with_work(&mut self) -> Option<(Conn, bool)> {
+        match self.pacer.next_turn(self.now) {
+            Some(conn) => Some((conn, true)),
+            None => Some((self.dirty.pop_first()?, false)),
+        }
+    }
+
     fn ask(&mut self, asker: Asker, request: KvRequest) {
         self.last_ask += 1;
         self.asks.insert(Ask(self.last_ask), asker);
@@ -211,6 +256,7 @@ impl Server {
     fn close(&mut self, conn: Conn) {
         if self.connections.remove(&conn).is_some() {
             self.watches.remove_all(conn);
+            self.pacer.waiting.retain(|it| *it != conn);
             self.outputs.push_back(Output::Changed(conn));
         }
     }
@@ -225,6 +271,14 @@ impl Server {
     fn tick(&mut self) {
         let now = self.now;
         self.next_tick = now + limits::TICK;
+        for (conn, connection) in self
+            .connections
+            .iter_mut()
+            .filter(|(_, it)| it.is_throttled)
+        {
+            connection.keep_alive(now, self.kv.zxid());
+            self.dirty.insert(*conn);
+        }
         self.close_where(|it| it.is_overdue(now));
         let wanting = self
             .connections

@@ -24,6 +24,10 @@ struct Bench {
 
 impl Bench {
     fn connected() -> Bench {
+        Bench::with(Server::default())
+    }
+
+    fn with(server: Server) -> Bench {
         let connect = Connect {
             seen: 0,
             timeout_ms: 4_000,
@@ -31,7 +35,10 @@ impl Bench {
             password: vec![],
             knows_read_only: true,
         };
-        let mut bench = Bench::default();
+        let mut bench = Bench {
+            server,
+            ..Bench::default()
+        };
         bench.step(Input::Connect {
             conn: CONN,
             connect,
@@ -53,14 +60,16 @@ impl Bench {
                 continue;
             };
             let mut changes = Vec::new();
+            let mut apply = |action| {
+                self.kv
+                    .apply(action, (Incarnation(1), Timestamp::default()), &mut changes)
+            };
             let outcome = match request {
-                KvRequest::Change(mut action) => {
-                    if let shoal_kv::Action::Write(write) = &mut action {
-                        write.quota = u64::MAX;
-                    }
-                    self.kv
-                        .apply(action, (Incarnation(1), Timestamp::default()), &mut changes)
-                }
+                KvRequest::Change(action) | KvRequest::Internal(action) => apply(action),
+                KvRequest::Paced(write) => apply(shoal_kv::Action::Write(shoal_kv::Write {
+                    quota: u64::MAX,
+                    ..write
+                })),
                 KvRequest::Touch(sessions) => Outcome {
                     sessions,
                     ..Outcome::default()
@@ -148,4 +157,31 @@ fn a_flood_of_watches_is_refused_and_freed_with_its_connection() {
     assert_eq!(bench.server.watch_count(), fitting);
     bench.step(Input::Closed(CONN));
     assert_eq!(bench.server.watch_count(), 0);
+}
+
+#[test]
+fn a_fast_writer_is_delayed_and_keeps_its_session() {
+    let mut bench = Bench::with(Server::new(100, Duration::from_secs(40)));
+    for xid in 0..2_000 {
+        bench.send(xid, opcode::SET_DATA, |it| {
+            _ = it.string("/").buffer(None).int(-1)
+        });
+    }
+    let mut replies = Vec::new();
+    while replies.len() < 2_000 && bench.now < Instant::ZERO + Duration::from_secs(21) {
+        if bench.server.has_room(CONN).unwrap() {
+            bench.send(-2, opcode::PING, |_| ());
+        }
+        bench.now = bench.now + limits::TICK;
+        bench.step(Input::Wake);
+        replies.extend(
+            bench
+                .replies()
+                .unwrap()
+                .into_iter()
+                .filter(|(xid, _)| *xid >= 0),
+        );
+    }
+    assert_eq!(replies, Vec::from_iter((0..2_000).map(|xid| (xid, 0))));
+    assert!(bench.now > Instant::ZERO + Duration::from_secs(18));
 }
