@@ -14,7 +14,7 @@ use shoal_serve_core::authentication::TokenOptional;
 use shoal_serve_core::identity;
 use shoal_serve_core::route::{self, Door, Endpoint, Own};
 use shoal_serve_core::state::Api;
-use shoal_serve_kv::zookeeper::Port;
+use shoal_serve_kv::zookeeper::{self, Port};
 use shoal_serve_native::dns;
 use tokio::net::TcpListener;
 
@@ -96,34 +96,55 @@ impl Listeners {
     }
 }
 
-/// Binds the ZooKeeper port, if this node is a master that has one.
+/// Binds the ZooKeeper ports, if this node is a master that has any.
 fn bind_zookeeper(config: &NodeConfig, https: Option<&Https>) -> Result<Option<Port>, Failure> {
-    let Some(address) = config.kv.zookeeper.filter(|_| config.roles.master) else {
-        return Ok(None);
+    let (kv, mut listeners) = (&config.kv, Vec::new());
+    for (flag, address, tls_key) in [
+        (
+            "--zookeeper",
+            kv.zookeeper,
+            kv.uses_tls.then_some("zookeeper_tls"),
+        ),
+        (
+            "--zookeeper-tls-address",
+            kv.tls_address,
+            Some("zookeeper_tls_address"),
+        ),
+    ] {
+        let Some(address) = address.filter(|_| config.roles.master) else {
+            continue;
+        };
+        if let (Some(key), None) = (tls_key, https) {
+            let error = format!("`{key}` needs the certificate of a TLS cluster");
+            return Err(Failure::new(
+                Exit::Usage,
+                error,
+                format!("set `tls = true`, or remove `{key}`"),
+            ));
+        }
+        if !(address.ip().is_loopback() || config.tls || config.insecure) {
+            let error = format!(
+                "`zookeeper` is {address}, but a node without TLS serves only its own machine"
+            );
+            let hint = "set `tls = true` or `insecure = true`, or use a loopback address";
+            return Err(Failure::new(Exit::Usage, error, hint));
+        }
+        let socket = server::bind(address).and_then(|socket| socket.into_std());
+        let socket = socket.map_err(|error| cannot_listen(flag, address, &error))?;
+        listeners.push((socket, tls_key.and(https).map(Https::acceptor)));
+    }
+    let settings = zookeeper::Settings {
+        plain: kv.zookeeper.filter(|_| !kv.uses_tls),
+        secure: kv.tls_address.or(kv.zookeeper.filter(|_| kv.uses_tls)),
+        anonymous: kv.anonymous.clone(),
+        serversets: kv.serversets.clone(),
+        frame_bytes: kv.frame_bytes,
+        max_session_timeout: kv.max_session_timeout,
+        write_rate: kv.write_rate,
     };
-    if config.kv.uses_tls && https.is_none() {
-        let hint = "set `tls = true`, or remove `zookeeper_tls`";
-        return Err(Failure::new(
-            Exit::Usage,
-            "`zookeeper_tls` needs the certificate of a TLS cluster",
-            hint,
-        ));
-    }
-    if !(address.ip().is_loopback() || config.tls || config.insecure) {
-        let error =
-            format!("`zookeeper` is {address}, but a node without TLS serves only its own machine");
-        return Err(Failure::new(
-            Exit::Usage,
-            error,
-            "set `tls = true` or `insecure = true`, or use a loopback address",
-        ));
-    }
-    let socket = server::bind(address).and_then(|socket| socket.into_std());
-    Ok(Some(Port {
-        socket: socket.map_err(|error| cannot_listen("--zookeeper", address, &error))?,
-        tls: https.filter(|_| config.kv.uses_tls).map(Https::acceptor),
-        anonymous: config.kv.anonymous.clone(),
-        serversets: config.kv.serversets.clone(),
+    Ok((!listeners.is_empty()).then_some(Port {
+        listeners,
+        settings,
     }))
 }
 

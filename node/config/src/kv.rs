@@ -17,6 +17,12 @@ pub struct KvSettings {
     pub zookeeper: Option<SocketAddr>,
     /// Whether that port uses TLS.
     pub uses_tls: bool,
+    /// The address of a further port, with TLS.
+    pub tls_address: Option<SocketAddr>,
+    /// Bytes of the longest request.
+    pub frame_bytes: usize,
+    /// The longest session timeout.
+    pub max_session_timeout: std::time::Duration,
     /// What its clients may do without a token.
     pub anonymous: Vec<Scope>,
     /// The node below which serversets are announced.
@@ -38,6 +44,9 @@ impl KvSettings {
             write_rate: settings.kv_write_rate.0,
             zookeeper: settings.zookeeper,
             uses_tls: settings.zookeeper_tls,
+            tls_address: settings.zookeeper_tls_address,
+            frame_bytes: settings.zookeeper_max_frame.0.0 as usize,
+            max_session_timeout: settings.zookeeper_max_session_timeout.0.time,
             anonymous,
             serversets: settings.zookeeper_serversets.0.clone(),
         }

@@ -1,6 +1,7 @@
 //! The values of the keys of the coordination store.
 
-use shoal_kv::{Scope, path};
+use shoal_agent_shell::settings::storage::{Size, Span};
+use shoal_kv::{Scope, limits, path};
 
 use crate::key::{Setting, Shape};
 
@@ -71,4 +72,51 @@ impl Setting for NodePath {
     fn texts(&self) -> Vec<String> {
         vec![self.0.clone()]
     }
+}
+
+/// The value of `zookeeper_max_frame`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FrameSize(pub Size);
+
+impl Setting for FrameSize {
+    const SHAPE: Shape = Shape::Text;
+    const RANGE: &'static str = "a size from `1KB` to `8MB`";
+    const PLACEHOLDER: &'static str = "SIZE";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let range = 1 << 10..=limits::LARGE_VALUE_BYTES as u64;
+        within(texts, Self::RANGE, |it: &Size| range.contains(&it.0)).map(FrameSize)
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.0.texts()
+    }
+}
+
+/// The value of `zookeeper_max_session_timeout`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionTimeout(pub Span);
+
+impl Setting for SessionTimeout {
+    const SHAPE: Shape = Shape::Text;
+    const RANGE: &'static str = "a duration from `4secs` to `1days`";
+    const PLACEHOLDER: &'static str = "TIME";
+
+    fn read(texts: &[String]) -> Result<Self, String> {
+        let range = limits::TIMEOUT_MIN..=limits::TIMEOUT_CEILING;
+        within(texts, Self::RANGE, |it: &Span| range.contains(&it.time)).map(SessionTimeout)
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.0.texts()
+    }
+}
+
+fn within<T: Setting>(
+    texts: &[String],
+    range: &str,
+    is_valid: impl Fn(&T) -> bool,
+) -> Result<T, String> {
+    let value = Some(T::read(texts)?).filter(is_valid);
+    value.ok_or_else(|| format!("'{}' is not {range}", texts.join(",")))
 }

@@ -2,9 +2,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_host::clock;
 use shoal_host::telemetry::metrics::{catalogue, gauge};
@@ -16,13 +17,34 @@ use shoal_zookeeper::{Input, Output, Server};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
+use super::traffic::Traffic;
 use crate::limits;
+
+/// The settings of the ZooKeeper ports.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The address of the port without TLS.
+    pub plain: Option<SocketAddr>,
+    /// The address of the port with TLS.
+    pub secure: Option<SocketAddr>,
+    /// What a client may do without a token.
+    pub anonymous: Vec<Scope>,
+    /// The node below which serversets are announced.
+    pub serversets: String,
+    /// Bytes of the longest request.
+    pub frame_bytes: usize,
+    /// The longest session timeout.
+    pub max_session_timeout: Duration,
+    /// Writes per second.
+    pub write_rate: u32,
+}
 
 pub(super) struct Hub {
     pub api: Arc<Api>,
     pub master: Mailbox,
-    pub anonymous: Vec<Scope>,
+    pub settings: Settings,
     pub server: RefCell<Server>,
+    pub traffic: RefCell<Traffic>,
     sockets: RefCell<BTreeMap<Conn, (IpAddr, Rc<Notify>)>>,
     /// The server may have a deadline again.
     connected: Notify,
@@ -39,6 +61,7 @@ pub(super) struct Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.hub.sockets.borrow_mut().remove(&self.conn);
+self.hub.traffic.borrow_mut().close(self.conn);
         self.hub
             .server
             .borrow_mut()
@@ -48,13 +71,17 @@ impl Drop for Slot {
 }
 
 impl Hub {
-    pub fn new(api: Arc<Api>, master: Mailbox, anonymous: Vec<Scope>) -> Hub {
+    pub fn new(api: Arc<Api>, master: Mailbox, settings: Settings) -> Hub {
         Hub {
             api,
             master,
-            anonymous,
-            server: RefCell::default(),
-            sockets: RefCell::default(),
+            server: RefCell::new(Server::new(
+                settings.write_rate,
+                settings.max_session_timeout,
+            )),
+            settings,
+            traffic: RefCell::default(),
+sockets: RefCell::default(),
             connected: Notify::new(),
         }
     }
@@ -139,6 +166,8 @@ impl Hub {
     }
 
     fn show(&self) {
+        gauge(&catalogue::ZOOKEEPER_THROTTLED, &[])
+            .set(self.server.borrow().throttled_count() as f64);
         gauge(&catalogue::ZOOKEEPER_CONNECTIONS, &[]).set(self.connections() as f64);
         gauge(&catalogue::ZOOKEEPER_WATCHES, &[]).set(self.server.borrow().watch_count() as f64);
     }

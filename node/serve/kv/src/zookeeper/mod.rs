@@ -5,6 +5,7 @@ mod hub;
 mod registration;
 mod serversets;
 mod socket;
+mod traffic;
 mod words;
 
 use std::io;
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use shoal_host::limits::ACCEPT_PAUSE;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
-use shoal_kv::Scope;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use tokio::net::TcpListener;
@@ -22,22 +22,19 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio_rustls::TlsAcceptor;
 
 use hub::Hub;
+pub use hub::Settings;
 
-/// A bound port and its settings.
+/// The bound ports and their settings.
 pub struct Port {
-    /// The listener, non-blocking.
-    pub socket: std::net::TcpListener,
-    /// Set if clients must use TLS.
-    pub tls: Option<TlsAcceptor>,
-    /// What a client may do without a token.
-    pub anonymous: Vec<Scope>,
-    /// The node below which serversets are announced.
-    pub serversets: String,
+    /// Non-blocking listeners, each with an acceptor if clients must use TLS.
+    pub listeners: Vec<(std::net::TcpListener, Option<TlsAcceptor>)>,
+    /// What applies to all of them.
+    pub settings: Settings,
 }
 
 impl std::fmt::Debug for Port {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Port").field(&self.socket).finish()
+        f.debug_tuple("Port").field(&self.settings).finish()
     }
 }
 
@@ -48,12 +45,11 @@ impl std::fmt::Debug for Port {
 pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) -> io::Result<()> {
     gauge(&catalogue::ZOOKEEPER_CONNECTIONS, &[]).set(0);
     gauge(&catalogue::ZOOKEEPER_WATCHES, &[]).set(0);
+    gauge(&catalogue::ZOOKEEPER_THROTTLED, &[]).set(0);
     counter(&catalogue::ZOOKEEPER_REQUESTS, &[]).increment(0);
     let Some(Port {
-        socket,
-        tls,
-        anonymous,
-        serversets,
+        listeners,
+        settings,
     }) = port
     else {
         return Ok(());
@@ -61,24 +57,30 @@ pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) 
     tokio::spawn(serversets::keep(
         Arc::clone(api),
         master.clone(),
-        serversets,
+        settings.serversets.clone(),
         stop.clone(),
     ));
     let (api, master, mut stop) = (Arc::clone(api), master.clone(), stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let listener = {
+    let listeners = {
         let _entered = runtime.enter();
-        TcpListener::from_std(socket)?
+        let register = |(socket, tls)| Ok((TcpListener::from_std(socket)?, tls));
+        listeners
+            .into_iter()
+            .map(register)
+            .collect::<io::Result<Vec<_>>>()?
     };
     let thread = std::thread::Builder::new().name("shoal-zookeeper".to_owned());
     thread.spawn(move || {
-        let hub = Rc::new(Hub::new(api, master, anonymous));
+        let hub = Rc::new(Hub::new(api, master, settings));
         LocalSet::new().block_on(&runtime, async {
+            for (listener, tls) in listeners {
+                spawn_local(accept(Rc::clone(&hub), listener, tls));
+            }
             tokio::select! {
                 () = hub.run() => {}
-                () = accept(&hub, &listener, tls) => {}
                 () = registration::keep(&hub.api, &hub.master) => {}
                 () = stop.wanted() => {}
             }
@@ -87,11 +89,11 @@ pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) 
     Ok(())
 }
 
-async fn accept(hub: &Rc<Hub>, listener: &TcpListener, tls: Option<TlsAcceptor>) {
+async fn accept(hub: Rc<Hub>, listener: TcpListener, tls: Option<TlsAcceptor>) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => drop(spawn_local(socket::serve(
-                Rc::clone(hub),
+                Rc::clone(&hub),
                 stream,
                 from,
                 tls.clone(),

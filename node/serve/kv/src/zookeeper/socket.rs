@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_host::{clock, entropy};
-use shoal_zookeeper::limits::{FRAME_BYTES, HANDSHAKE_BYTES, HANDSHAKE_WAIT};
+use shoal_zookeeper::limits::{HANDSHAKE_BYTES, HANDSHAKE_WAIT};
 use shoal_zookeeper::request::{Call, Connect, Request};
 use shoal_zookeeper::{Input, Taken, wire};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -73,6 +73,16 @@ async fn handshake(
     }
 }
 
+/// A client sees only a closed connection after a frame that is too long, so the log names the cause.
+fn next_frame(
+    hub: &Hub,
+    input: &mut BytesMut,
+    from: SocketAddr,
+) -> Result<Option<wire::Reader>, wire::Malformed> {
+    wire::split(input, hub.settings.frame_bytes)
+        .inspect_err(|_| tracing::warn!(%from, "a ZooKeeper request exceeds `zookeeper_max_frame`"))
+}
+
 async fn converse(
     slot: &Slot,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -88,6 +98,7 @@ async fn converse(
         credentials.caller.clone(),
         from.ip().to_canonical().to_string(),
     );
+    hub.traffic.borrow_mut().open(clock::now(), conn, from);
     hub.step([Input::Connect {
         conn,
         connect,
@@ -100,7 +111,7 @@ async fn converse(
     let requests = counter(&catalogue::ZOOKEEPER_REQUESTS, &[]);
     loop {
         let mut inputs = Vec::new();
-        while let Some(frame) = wire::split(&mut input, FRAME_BYTES)? {
+        while let Some(frame) = next_frame(hub, &mut input, from)? {
             let mut request = Request::decode(frame)?;
             if let Call::Auth(scheme, credential) = &request.call {
                 request.call =
@@ -109,12 +120,16 @@ async fn converse(
             inputs.push(Input::Request(conn, request));
         }
         requests.increment(inputs.len() as u64);
+        hub.traffic
+            .borrow_mut()
+            .receive(clock::now(), conn, inputs.len());
         hub.step(inputs);
         if output.is_empty() && is_flushed {
             let taken = hub.server.borrow_mut().take(clock::now(), conn);
             let Taken::Bytes(bytes) = taken else {
                 return timeout(HANDSHAKE_WAIT, writer.shutdown()).await?;
             };
+            hub.traffic.borrow_mut().send(clock::now(), conn, &bytes);
             (is_flushed, output) = (bytes.is_empty(), bytes);
         }
         let has_room = hub.server.borrow().has_room(conn);
