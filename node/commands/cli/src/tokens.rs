@@ -1,4 +1,4 @@
-//! `shoal token`: creates, lists and revokes API tokens.
+//! `shoal token`: creates, lists, extends and revokes API tokens.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::tokens::{
-    CREATE_PATH, CreatedToken, LIST_PATH, NewToken, RevokedToken, SELF_PATH, TokenInfo, TokenList,
-    revoke_path,
+    CREATE_PATH, CreatedToken, LIST_PATH, NewToken, RevokedToken, SELF_PATH, TokenExtension,
+    TokenInfo, TokenList, extend_path, revoke_path,
 };
 
 use crate::flags::ago;
@@ -29,6 +29,17 @@ pub enum TokenCommand {
     Create(CreateFlags),
     /// List the tokens, without their secrets.
     List,
+    /// Change when a token expires, even if it has expired. Its secret and its open connections stay.
+    Extend {
+        /// The token's name or id.
+        token: String,
+        /// How long the token is valid from now, such as 12h or 365d [default: at least 90d]
+        #[arg(long, value_name = "TIME", value_parser = ago)]
+        ttl: Option<Duration>,
+        /// Let the token never expire.
+        #[arg(long, conflicts_with = "ttl")]
+        no_expiry: bool,
+    },
     /// Revoke a token, and close its open streams.
     Revoke {
         /// The token's name or id.
@@ -117,6 +128,19 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
     match command {
         TokenCommand::Create(flags) => create(client, form, flags),
         TokenCommand::List => list(client, form),
+        TokenCommand::Extend {
+            token,
+            ttl,
+            no_expiry,
+        } => {
+            let request = TokenExtension {
+                ttl_seconds: ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),
+                no_expiry: *no_expiry,
+            };
+            let document = client.post(&extend_path(public_part(token)), &to_json(&request))?;
+            let line = format!("updated {}\n", summary(&read(&document)?));
+            confirm(form, &document, &line)
+        }
         TokenCommand::Revoke { token } => {
             let document = client.send("POST", &revoke_path(public_part(token)), None)?;
             let RevokedToken { info, admins_left } = read(&document)?;

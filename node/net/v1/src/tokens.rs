@@ -16,6 +16,23 @@ pub fn revoke_path(token: &str) -> String {
     format!("{LIST_PATH}/{}/revoke", encode(token))
 }
 
+/// `POST` takes a [`TokenExtension`] for the token with this name or id, and returns its [`TokenInfo`].
+pub fn extend_path(token: &str) -> String {
+    format!("{LIST_PATH}/{}/extend", encode(token))
+}
+
+/// A new expiry for a token, whose secret stays the same.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenExtension {
+    /// Its lifetime from now. The default is that of a new token, and never shortens the lifetime.
+    #[serde(default)]
+    pub ttl_seconds: Option<u64>,
+    /// Whether it never expires.
+    #[serde(default)]
+    pub no_expiry: bool,
+}
+
 /// A request for a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

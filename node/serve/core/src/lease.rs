@@ -44,8 +44,11 @@ impl Lease {
             Some((api, Holder::Token(grant))) => api.trust.get().is_some_and(|trust| {
                 let (record, version) = authentication::find(api, trust, &grant.id);
                 // A linearizable read can find a token before this node's copy has it.
-                (record.is_some() || version < grant.version)
-                    && grant.expires.is_none_or(|at| authentication::now() < at)
+                let expires = match version < grant.version {
+                    true => Some(grant.expires),
+                    false => record.map(|record| record.expires),
+                };
+                expires.is_some_and(|it| it.is_none_or(|at| authentication::now() < at))
             }),
         }
     }

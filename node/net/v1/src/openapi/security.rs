@@ -8,7 +8,7 @@ use crate::ingress::{Ingress, IngressChange, IngressRenewal};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, Enforce, NodeEntry, NodeList};
 use crate::teams::{Team, TeamChange, TeamList};
-use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
+use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenExtension, TokenInfo, TokenList};
 
 pub(super) fn operations() -> Vec<Operation> {
     let all = [
@@ -50,6 +50,9 @@ fn tokens() -> Vec<Operation> {
         Operation::post("tokens/create", "Create an API token")
             .takes::<NewToken>()
             .responds::<CreatedToken>(201, "application/json"),
+        Operation::post("tokens/{token}/extend", "Extend an API token")
+            .takes::<TokenExtension>()
+            .returns::<TokenInfo>(),
         Operation::post("tokens/{token}/revoke", "Revoke an API token").returns::<RevokedToken>(),
         Operation::get("teams", "List teams").returns::<TeamList>(),
         Operation::post("teams/{team}/set", "Set the limits of a team")

@@ -320,7 +320,10 @@ async fn guessing_does_not_lock_out_the_valid_token() {
 #[tokio::test(start_paused = true)]
 async fn a_stream_ends_when_its_caller_loses_access() {
     type Change = fn(&mut shoal_pki::Bundle);
-    let changes: [(bool, Change); 2] = [
+    let changes: [(bool, Change); 3] = [
+        (true, |bundle| {
+            bundle.api_tokens.last_mut().unwrap().expires = Some(0)
+        }),
         (true, |bundle| bundle.api_tokens.clear()),
         (false, |bundle| bundle.authority.permissive = false),
     ];

@@ -69,6 +69,8 @@ pub enum TokenRoute {
     List,
     /// Describes the caller.
     Own,
+    /// Changes the expiry of a token.
+    Extend(String),
     /// Creates a token.
     Create,
     /// Revokes a token.

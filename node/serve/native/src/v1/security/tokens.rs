@@ -1,4 +1,4 @@
-//! Creates, lists and revokes API tokens.
+//! Creates, lists, extends and revokes API tokens.
 
 use http::StatusCode;
 use shoal_auth::grant::{Grant, TokenRole};
@@ -10,7 +10,9 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
 use shoal_serve_core::route::security::TokenRoute;
-use shoal_v1::tokens::{CreatedToken, NewToken, RevokedToken, TokenInfo, TokenList};
+use shoal_v1::tokens::{
+    CreatedToken, NewToken, RevokedToken, TokenExtension, TokenInfo, TokenList,
+};
 
 use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
@@ -52,6 +54,14 @@ impl Call<'_> {
                     StatusCode::CREATED,
                     &CreatedToken { info, token },
                 ))
+            }
+            TokenRoute::Extend(name) => {
+                let request: TokenExtension = self.json()?;
+                let extend =
+                    |records: &_, writes: &mut _| extend(records, writes, &name, request, now);
+                let info = self.update_records(extend).await?;
+                tracing::info!(id = info.id, name = info.name, "extended an API token");
+                Ok(reply::json(StatusCode::OK, &info))
             }
             TokenRoute::Revoke(name) => {
                 let revoke =
@@ -98,6 +108,27 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
     }
     let prefix = request.prefix.as_deref().map(Prefix::parse).transpose();
     let prefix = prefix.map_err(|why| format!("the prefix {why}"))?;
+    let lifetime = TokenExtension {
+        ttl_seconds: request.ttl_seconds,
+        no_expiry: request.no_expiry,
+    };
+    Ok(ApiTokenRecord {
+        id: token.id().to_owned(),
+        hash: token.hash(),
+        delegation_key: shoal_pki::delegation::Delegation::public_key(token),
+        name: request.name,
+        role: request.role,
+        prefix: prefix.map(|prefix| prefix.to_string()),
+        created: now,
+        expires: expiry(lifetime, now)?,
+        allow_root: request.allow_root,
+        allow_chaos: request.allow_chaos,
+        publish_ports,
+    })
+}
+
+/// Validates a lifetime, and returns its end.
+fn expiry(request: TokenExtension, now: i64) -> Result<Option<i64>, String> {
     let most = TOKEN_LIFETIME_MAX.as_secs();
     let lifetime = match (request.ttl_seconds, request.no_expiry) {
         (None, true) => None,
@@ -113,20 +144,8 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
             return Err("set either `ttl_seconds` or `no_expiry`, not both".to_owned());
         }
     };
-    Ok(ApiTokenRecord {
-        id: token.id().to_owned(),
-        hash: token.hash(),
-        delegation_key: shoal_pki::delegation::Delegation::public_key(token),
-        name: request.name,
-        role: request.role,
-        prefix: prefix.map(|prefix| prefix.to_string()),
-        created: now,
-        // `now` is rounded down, and the token lives at least as long as requested.
-        expires: lifetime.map(|seconds| now + 1 + seconds.cast_signed()),
-        allow_root: request.allow_root,
-        allow_chaos: request.allow_chaos,
-        publish_ports,
-    })
+    // `now` is rounded down, and the token lives at least as long as requested.
+    Ok(lifetime.map(|seconds| now + 1 + seconds.cast_signed()))
 }
 
 /// Validates the range of ports in a request.
@@ -185,6 +204,25 @@ fn add(
     }
     transaction.put(&new.id, new);
     Ok(())
+}
+
+/// Sets the expiry of a token, which may have passed. Only an explicit lifetime moves it closer.
+fn extend(
+    records: &Records,
+    transaction: &mut Transaction,
+    name: &str,
+    request: TokenExtension,
+    now: i64,
+) -> Result<TokenInfo, Box<Reply>> {
+    let expires = expiry(request, now).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+    let id = find(&list(records, now), name)?.id;
+    let mut record: ApiTokenRecord = records.get(&id).expect("a token is stored under its id");
+    record.expires = match request.ttl_seconds {
+        Some(_) => expires,
+        None => record.expires.zip(expires).map(|(old, new)| old.max(new)),
+    };
+    transaction.put(&id, &record);
+    Ok(describe(&record, now))
 }
 
 fn revoke(
@@ -308,6 +346,29 @@ mod tests {
             let created = create(&mut Records::default(), request.clone(), 0);
             assert_eq!(created, Err(StatusCode::BAD_REQUEST), "{request:?}");
         }
+    }
+
+    #[test]
+    fn an_extension_revives_a_token_and_shortens_it_only_on_request() {
+        let mut records = Records::default();
+        create(&mut records, request("db", "deployer"), 0).unwrap();
+        let mut expires = |ttl_seconds, no_expiry| {
+            let request = TokenExtension {
+                ttl_seconds,
+                no_expiry,
+            };
+            let mut transaction = Transaction::new(&records);
+            extend(&records, &mut transaction, "db", request, 99).unwrap();
+            assert!(records.apply(transaction));
+            list(&records, 99)[0].expires
+        };
+        assert_eq!(
+            expires(None, false),
+            Some(100 + TOKEN_LIFETIME.as_secs().cast_signed())
+        );
+        assert_eq!(expires(None, true), None);
+        assert_eq!(expires(None, false), None);
+        assert_eq!(expires(Some(5), false), Some(105));
     }
 
     #[test]
