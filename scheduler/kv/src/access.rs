@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use prost::Message;
 
-use crate::{Error, limits, path};
+use crate::{Error, level2, limits, path};
 
 /// A bit of [`Acl::permissions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,10 +27,10 @@ pub struct Acl {
     /// The sum of its [`Permission`]s.
     #[prost(int32, tag = "1")]
     pub permissions: i32,
-    /// `world`, `digest` or `ip`.
+    /// `world`, `digest`, `ip` or `sasl`.
     #[prost(string, tag = "2")]
     pub scheme: String,
-    /// `anyone`, `USER:HASH`, or an address with an optional prefix length.
+    /// `anyone`, `USER:HASH`, an address with an optional prefix length, or a SASL user.
     #[prost(string, tag = "3")]
     pub id: String,
 }
@@ -49,11 +49,13 @@ impl Acl {
         }]
     }
 
-    fn is_valid(&self) -> bool {
+    /// Whether the newest format level can store it.
+    pub fn is_valid(&self) -> bool {
         match self.scheme.as_str() {
             "world" => self.id == "anyone",
             "digest" => self.id.trim_end_matches(':').split(':').count() == 2,
             "ip" => network(&self.id).is_some(),
+            "sasl" => !self.id.is_empty(),
             _ => false,
         }
     }
@@ -83,12 +85,26 @@ fn network(text: &str) -> Option<(u128, u32)> {
 /// An identity of a caller, which ACLs can name.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Id {
-    /// `digest` or `ip`.
+    /// `digest`, `ip` or `sasl`.
     #[prost(string, tag = "1")]
     pub scheme: String,
-    /// `USER:HASH`, or an address.
+    /// `USER:HASH`, an address, or a SASL user.
     #[prost(string, tag = "2")]
     pub id: String,
+    /// Whether it only matches ACLs, and the scheme `auth` leaves it out. Ignored below format level 3.
+    #[prost(bool, tag = "30")]
+    pub is_alias: bool,
+}
+
+impl Id {
+    /// An identity that is not an alias.
+    pub fn new(scheme: &str, id: impl Into<String>) -> Id {
+        Id {
+            scheme: scheme.to_owned(),
+            id: id.into(),
+            is_alias: false,
+        }
+    }
 }
 
 /// A subtree that a caller may read.
@@ -164,18 +180,18 @@ impl Caller {
             .ok_or(Error::NoAuth)
     }
 
-    /// The list to store: without duplicates, and with the caller's digests in place of the scheme `auth`.
-    pub(crate) fn resolve(&self, given: &[Acl]) -> Result<Vec<Acl>, Error> {
+    /// The list to store: without duplicates, and with the caller's identities in place of the scheme `auth`.
+    pub(crate) fn resolve(&self, given: &[Acl], level: u32) -> Result<Vec<Acl>, Error> {
         let mut acl: Vec<Acl> = Vec::with_capacity(given.len().min(limits::ACL_ENTRIES));
         for entry in given {
-            let digests = self.ids.iter().filter(|id| id.scheme == "digest");
+            let own = self.ids.iter().filter(|id| level2::is_creator(level, id));
             let entries = match entry.scheme.as_str() {
-                "auth" => Vec::from_iter(digests.map(|id| Acl {
+                "auth" => Vec::from_iter(own.map(|id| Acl {
                     permissions: entry.permissions,
                     scheme: id.scheme.clone(),
                     id: id.id.clone(),
                 })),
-                _ => Vec::from_iter(entry.is_valid().then(|| entry.clone())),
+                _ => Vec::from_iter(level2::is_storable(level, entry).then(|| entry.clone())),
             };
             if entries.is_empty() {
                 return Err(Error::InvalidAcl);
@@ -190,5 +206,39 @@ impl Caller {
             }
         }
         (!acl.is_empty()).then_some(acl).ok_or(Error::InvalidAcl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(scheme: &str, id: &str) -> Acl {
+        Acl {
+            permissions: Acl::ALL,
+            scheme: scheme.to_owned(),
+            id: id.to_owned(),
+        }
+    }
+
+    #[test]
+    fn sasl_and_aliases_take_effect_at_level_3() {
+        let alias = Id {
+            is_alias: true,
+            ..Id::new("digest", "token:old")
+        };
+        let caller = Caller {
+            ids: vec![alias, Id::new("sasl", "ann")],
+            ..Caller::default()
+        };
+        let (old, ann) = (
+            vec![entry("digest", "token:old")],
+            vec![entry("sasl", "ann")],
+        );
+        assert_eq!(caller.require(&old, Permission::Write), Ok(()));
+        assert_eq!(caller.resolve(&ann, 0), Err(Error::InvalidAcl));
+        assert_eq!(caller.resolve(&ann, 3), Ok(ann.clone()));
+        assert_eq!(caller.resolve(&[entry("auth", "")], 0), Ok(old));
+        assert_eq!(caller.resolve(&[entry("auth", "")], 3), Ok(ann));
     }
 }

@@ -5,6 +5,7 @@ use shoal_api::{Incarnation, Timestamp};
 use shoal_kv::{Acl, Action, Caller, Kv, Write};
 use shoal_ledger::Module;
 use shoal_zookeeper::request::{Call, Connect, Request, opcode};
+use shoal_zookeeper::sasl;
 use shoal_zookeeper::wire::{Reader, Writer};
 
 use super::PLAIN;
@@ -47,6 +48,28 @@ pub(super) const FRAME: Target = Target {
     memory: PLAIN,
 };
 
+pub(super) const SASL: Target = Target {
+    name: "zookeeper-sasl",
+    covers: "the DIGEST-MD5 responses of ZooKeeper clients",
+    run: |input| {
+        let Ok(response) = sasl::Response::parse(input) else {
+            return Verdict::Refused;
+        };
+        let verifier = sasl::verifier(&response.user, "unknown");
+        assert_eq!(response.verify(&verifier, "n"), None);
+        Verdict::Accepted
+    },
+    seeds: || {
+        let required = r#"username="a",nc=00000001,cnonce="c\"d",digest-uri="z/z",response="#;
+        let ends = [
+            "",
+            r#"0123456789abcdef0123456789abcdef, qop=auth,authzid="a""#,
+        ];
+        Vec::from(ends.map(|end| format!("{required}{end}").into_bytes()))
+    },
+    memory: PLAIN,
+};
+
 fn run(input: &[u8]) -> Verdict {
     let frame = Reader(Bytes::copy_from_slice(input));
     let _either = Connect::decode(frame.clone());
@@ -56,6 +79,7 @@ fn run(input: &[u8]) -> Verdict {
     if let Call::Write(_, operations) = request.call {
         let write = Write {
             quota: u64::MAX,
+            level: 3,
             ..Write::of(Caller::admin(), operations)
         };
         let mut kv = Kv::default();

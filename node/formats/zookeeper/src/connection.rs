@@ -252,6 +252,17 @@ impl Connection {
                     self.caller = caller;
                     Some(code::OK)
                 }
+                Call::SaslAnswered(Some((message, caller))) => {
+                    self.caller = caller;
+                    reply::header(&mut self.outbox, xid, kv.zxid(), code::OK).string(&message);
+                    None
+                }
+                Call::SaslAnswered(None) | Call::Sasl(_) => {
+                    // The Java client ignores the code, and fails on the null message.
+                    reply::header(&mut self.outbox, xid, kv.zxid(), code::AUTH_FAILED).buffer(None);
+                    self.is_closing = true;
+                    break;
+                }
                 Call::Identified(None) | Call::Auth(..) => Some(code::AUTH_FAILED),
                 Call::Unknown | Call::Write(..) => Some(code::UNIMPLEMENTED),
             };

@@ -4,9 +4,11 @@
 
 mod connection;
 pub mod limits;
+mod pacer;
 mod reads;
 pub mod reply;
 pub mod request;
+pub mod sasl;
 mod server;
 #[cfg(test)]
 mod tests;

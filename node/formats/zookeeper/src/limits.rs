@@ -27,3 +27,5 @@ pub const MASTER_WATCH_BYTES: usize = 64 << 20;
 pub const WATCH_OVERHEAD_BYTES: usize = 128;
 /// How often a master checks the timeouts of connections, and repeats failed renewals. Ours.
 pub const TICK: Duration = Duration::from_millis(50);
+/// Bytes of a SASL response. More: the authentication fails. Source: RFC 2831.
+pub const SASL_BYTES: usize = 4 << 10;

@@ -54,8 +54,9 @@ impl<'a> Reads<'a> {
             }
             Read::WhoAmI => {
                 let mut frame = reply::header(out, xid, zxid, code::OK);
-                frame.int(self.caller.ids.len() as i32);
-                for id in &self.caller.ids {
+                let ids = self.caller.ids.iter().filter(|id| !id.is_alias);
+                frame.int(ids.clone().count() as i32);
+                for id in ids {
                     let user = id.id.split(':').next().filter(|_| id.scheme == "digest");
                     frame.string(&id.scheme).string(user.unwrap_or(&id.id));
                 }

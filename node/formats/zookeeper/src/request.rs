@@ -29,6 +29,7 @@ pub mod opcode {
     pub const MULTI_READ: i32 = 22;
     pub const AUTH: i32 = 100;
     pub const SET_WATCHES: i32 = 101;
+    pub const SASL: i32 = 102;
     pub const GET_EPHEMERALS: i32 = 103;
     pub const COUNT_DESCENDANTS: i32 = 104;
     pub const SET_WATCHES2: i32 = 105;
@@ -95,6 +96,10 @@ pub enum Call {
     Auth(String, Bytes),
     /// The connection's new permissions, or `None` if the credential is invalid.
     Identified(Option<Caller>),
+    /// A SASL message. The shell turns it into [`Call::SaslAnswered`].
+    Sasl(Bytes),
+    /// The server's SASL message and the connection's permissions, or `None` if the exchange has failed.
+    SaslAnswered(Option<(String, Caller)>),
     /// Close the session.
     Close,
     /// An unknown opcode.
@@ -149,6 +154,7 @@ impl Request {
                 let (_type, scheme) = (frame.int()?, frame.string()?);
                 Call::Auth(scheme, frame.buffer()?.unwrap_or_default())
             }
+            SASL => Call::Sasl(frame.buffer()?.unwrap_or_default()),
             CLOSE => Call::Close,
             _ => read(opcode, frame)?.map_or(Call::Unknown, Call::Read),
         };
@@ -196,8 +202,6 @@ fn parts<T>(
         let (opcode, is_done, _error) = (frame.int()?, frame.bool()?, frame.int()?);
         if is_done {
             return Ok(parts);
-        } else if parts.len() == shoal_kv::limits::OPERATIONS {
-            return Err(Malformed);
         }
         parts.push(part(opcode, frame)?);
     }

@@ -16,6 +16,7 @@ pub mod jobs;
 pub mod join_tokens;
 pub mod keyring;
 pub mod kv;
+pub mod kv_access;
 pub mod lifecycle;
 pub mod limits;
 pub mod local;

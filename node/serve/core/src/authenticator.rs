@@ -1,5 +1,7 @@
 //! Throttles and counts failed authentications.
 
+use std::net::IpAddr;
+
 use http::StatusCode;
 use metrics::Counter;
 use shoal_auth::tokens::{Rejected, Throttle};
@@ -39,6 +41,23 @@ impl Authenticator {
         if status == StatusCode::FORBIDDEN {
             self.forbidden.increment(1);
         }
+    }
+
+    /// Checks a password with `check`, unless the address has guessed too often for this user.
+    ///
+    /// # Errors
+    /// [`Rejected::Invalid`] or [`Rejected::Throttled`].
+    pub fn attempt<T>(
+        &self,
+        from: IpAddr,
+        user: &str,
+        check: impl FnOnce() -> Option<T>,
+    ) -> Result<T, Rejected> {
+        let checked = match self.throttle.allows(from, user) {
+            true => check().ok_or_else(|| self.throttle.reject(from, user)),
+            false => Err(Rejected::Throttled),
+        };
+        checked.inspect_err(|why| self.count(*why))
     }
 
     pub(crate) fn count(&self, why: Rejected) {

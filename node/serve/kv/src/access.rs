@@ -1,19 +1,24 @@
-//! What an API token may do in the store.
+//! What an API token or a SASL user may do in the store.
 
 use shoal_auth::grant::{Grant, TokenRole};
 use shoal_kv::{Caller, Scope, path};
 
-/// Adds the permissions of a token. Only an admin without a prefix is exempt from the ACLs of nodes.
+/// Adds the permissions of a token.
 pub(crate) fn grant(caller: &mut Caller, grant: &Grant) {
-    caller.is_super |= grant.role == TokenRole::Admin && grant.prefix.is_none();
-    if grant.role >= TokenRole::Viewer {
-        let path = grant
-            .prefix
-            .as_ref()
-            .map_or(path::ROOT.to_owned(), ToString::to_string);
+    permit(
+        caller,
+        grant.role,
+        grant.prefix.as_ref().map(ToString::to_string),
+    );
+}
+
+/// Adds the permissions of a role. Only an admin without a prefix is exempt from the ACLs of nodes.
+pub(crate) fn permit(caller: &mut Caller, role: TokenRole, prefix: Option<String>) {
+    caller.is_super |= role == TokenRole::Admin && prefix.is_none();
+    if role >= TokenRole::Viewer {
         caller.scopes.push(Scope {
-            path,
-            may_write: grant.role >= TokenRole::Deployer,
+            path: prefix.unwrap_or(path::ROOT.to_owned()),
+            may_write: role >= TokenRole::Deployer,
         });
     }
 }

@@ -1,11 +1,13 @@
 //! Serves the coordination store: `/shoal/v1/kv`, and ZooKeeper's client protocol.
 
 mod access;
+mod acls;
 pub mod limits;
 mod listing;
 mod routes;
 mod sessions;
 mod store;
+mod users;
 pub mod zookeeper;
 
 pub use routes::answer;

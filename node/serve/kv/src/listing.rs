@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use shoal_http::{query, reply};
-use shoal_kv::{Applied, Caller, Change, Error, Kv, Node, path};
+use shoal_kv::{Applied, Caller, Change, Error, Kv, Node, Permission, path};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_v1::kv::{KvAcl, KvList, KvNode, KvValue};
+use shoal_v1::kv::{KvList, KvNode, KvStore, KvValue};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -52,7 +52,13 @@ pub(crate) async fn answer(
     let deadline = Instant::now() + limits::WATCH_WAIT;
     loop {
         let mut changes = api.board.watch_kv();
-        let (kv, own) = (store::read(master).await?, listing.clone());
+        let (kv, format_level) = store::read_with_level(master).await?;
+        let own = listing.clone();
+        let store = own.caller.is_super.then(|| KvStore {
+            bytes: kv.bytes(),
+            quota_bytes: api.facts.kv_quota,
+            format_level,
+        });
         let room = shoal_serve_core::listing::room(api).await?;
         let page = tokio::task::spawn_blocking(move || own.page(&kv)).await;
         drop(room);
@@ -64,7 +70,7 @@ pub(crate) async fn answer(
                 .await
                 .is_err()
         {
-            return Ok(reply::json(StatusCode::OK, &page));
+            return Ok(reply::json(StatusCode::OK, &KvList { store, ..page }));
         }
         drop(changes);
         sleep(limits::WATCH_PAUSE).await;
@@ -100,11 +106,12 @@ impl Listing {
             top => Some((self.path.as_str(), top?)),
         };
         let below = kv
-            .descendants(&self.path)
+            .descendants_within(&self.path, self.depth)
             .map(|(path, node)| (&**path, node));
-        let levels = |path: &str| path::ancestors(path).count();
-        let below = below.take_while(|(path, _)| levels(path) - levels(&self.path) <= self.depth);
-        let readable = below.filter(|(path, _)| kv.readable(&self.caller, path).is_ok());
+        // Every page visits the whole subtree for its revision, so this must not look a node up again.
+        let readable = below.filter(|(path, node)| {
+            self.caller.may_read(path) && self.caller.require(&node.acl, Permission::Read).is_ok()
+        });
         let (mut page, mut bytes) = (KvList::default(), 0);
         for (at, (path, node)) in top.into_iter().chain(readable).enumerate() {
             page.revision = page.revision.max(node.stat.mzxid).max(node.stat.pzxid);
@@ -145,13 +152,7 @@ impl Listing {
             created_ms: stat.ctime,
             modified_ms: stat.mtime,
             session: Some(stat.owner).filter(|owner| *owner != 0),
-            acl: acl
-                .map(|it| KvAcl {
-                    permissions: it.permissions,
-                    scheme: it.scheme.clone(),
-                    id: it.id.clone(),
-                })
-                .collect(),
+            acl: acl.map(crate::acls::shown).collect(),
         }
     }
 }

@@ -10,7 +10,7 @@ use shoal_auth::authorize::{self, Action, List, Object};
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
-use shoal_kv::{Acl, Caller, Kind, Mode, Operation, Stat, Write};
+use shoal_kv::{Caller, Kind, Mode, Operation, Stat, Write};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::page;
 use shoal_serve_core::route::kv::KvRoute;
@@ -18,7 +18,8 @@ use shoal_serve_core::state::Api;
 use shoal_v1::kv::{KvDelete, KvImport, KvNode, KvPut, KvValue, KvWritten};
 
 use crate::store::{self, Served, invalid};
-use crate::{access, listing, sessions};
+use crate::users::Users;
+use crate::{access, acls, listing, sessions};
 
 /// Answers a request.
 pub async fn answer(
@@ -29,16 +30,21 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Reply {
     let served = async {
+        let users = || Users::of(api, caller, master);
         let caller = permissions(api, caller)?;
         let is_read = request.method() == Method::GET || request.method() == Method::HEAD;
         match route {
             KvRoute::List if is_read => {
                 return listing::answer(api, master, caller, request.uri().query()).await;
             }
-            KvRoute::List => return Ok(reply::method_not_allowed("GET")),
+            KvRoute::Users if is_read => return users()?.list().await,
+            KvRoute::List | KvRoute::Users => return Ok(reply::method_not_allowed("GET")),
             _ if request.method() != Method::POST => return Ok(reply::method_not_allowed("POST")),
             KvRoute::Put => return put(master, caller, json(request).await?).await,
             KvRoute::Open => return sessions::open(master, caller, json(request).await?).await,
+            KvRoute::Acl => return acls::change(api, master, caller, json(request).await?).await,
+            KvRoute::CreateUser(name) => return users()?.create(&name, json(request).await?).await,
+            KvRoute::RevokeUser(name) => return users()?.revoke(&name).await,
             KvRoute::Delete => delete(master, caller, json(request).await?).await?,
             KvRoute::Import => import(master, caller, json(request).await?).await?,
             KvRoute::Renew => sessions::renew(master, json(request).await?).await?,
@@ -68,10 +74,7 @@ fn permissions(api: &Api, caller: &authorize::Caller) -> Served<Caller> {
         .principal
         .as_ref()
         .map_or(caller.from.ip().to_string(), ToString::to_string);
-    permitted.ids.push(shoal_kv::Id {
-        scheme: "http".to_owned(),
-        id,
-    });
+    permitted.ids.push(shoal_kv::Id::new("http", id));
     Ok(permitted)
 }
 
@@ -106,8 +109,18 @@ async fn put(master: &Mailbox, caller: Caller, put: KvPut) -> Served {
             .map(|it| (it.session, it.epoch, Mode::Ephemeral))?,
         None => (0, 0, Mode::Persistent),
     };
+    let data = data(put.value.as_ref())?;
+    if data
+        .as_ref()
+        .is_some_and(|it| it.len() > shoal_kv::limits::VALUE_BYTES)
+    {
+        return Err(store::refusal(
+            &format!("write {}", put.path),
+            shoal_kv::Error::BadArguments,
+        ));
+    }
     let operation = Operation {
-        data: data(put.value.as_ref())?,
+        data,
         version: put.if_version,
         mode: mode.into(),
         inherits_acl: true,
@@ -164,11 +177,7 @@ async fn import(master: &Mailbox, caller: Caller, import: KvImport) -> Served<()
             children: node.sequence,
             ..Stat::default()
         };
-        let acl = node.acl.into_iter().map(|it| Acl {
-            permissions: it.permissions,
-            scheme: it.scheme,
-            id: it.id,
-        });
+        let acl = node.acl.iter().map(acls::stored);
         Ok(Operation {
             data: data(node.value.as_ref())?,
             acl: acl.collect(),

@@ -56,17 +56,27 @@ pub(crate) fn refusal(what: &str, error: Error) -> Box<Reply> {
 
 /// The store, by a linearizable read.
 pub(crate) async fn read(master: &Mailbox) -> Served<Kv> {
+    read_with_level(master).await.map(|(kv, _)| kv)
+}
+
+/// The same, and the format level.
+pub(crate) async fn read_with_level(master: &Mailbox) -> Served<(Kv, u32)> {
     let view = listing::read(master, "no leader can be reached").await;
-    view.map(|view| view.state.kv.clone())
+    view.map(|view| (view.state.kv.clone(), view.state.level().0.into()))
         .map_err(|why| Box::new(reply::unchanged(why, "")))
 }
 
-pub(crate) async fn ask(master: &Mailbox, what: &str, request: KvRequest) -> Served<Outcome> {
-    let outcome = master.kv(request).await.map_err(|refused| match refused {
+/// The response when the ledger does not take a request.
+pub(crate) fn unanswered(refused: Refused) -> Box<Reply> {
+    Box::new(match refused {
         Refused::Unavailable | Refused::Busy => reply::unchanged(refused.to_string(), ""),
         Refused::NeedsLevel(_) => reply::problem(StatusCode::CONFLICT, refused.to_string(), "", ""),
         _ => reply::problem(responses::status_of(&refused), refused.to_string(), "", ""),
-    })?;
+    })
+}
+
+pub(crate) async fn ask(master: &Mailbox, what: &str, request: KvRequest) -> Served<Outcome> {
+    let outcome = master.kv(request).await.map_err(unanswered)?;
     outcome
         .refusal()
         .map_or(Ok(outcome), |error| Err(refusal(what, error)))

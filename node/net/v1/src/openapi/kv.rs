@@ -2,6 +2,7 @@
 
 use super::Operation;
 use crate::kv::{KvDelete, KvImport, KvList, KvOpen, KvPut, KvSession, KvSessionKey, KvWritten};
+use crate::kv_access::{KvAclChange, KvAclChanged, KvUser, KvUserList, NewKvUser};
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -24,6 +25,14 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("kv/import", "Import nodes of ZooKeeper")
             .takes::<KvImport>()
             .responds_raw(204, ""),
+        Operation::post("kv/acl", "Change ACLs")
+            .takes::<KvAclChange>()
+            .returns::<KvAclChanged>(),
+        Operation::get("kv/users", "List SASL users").returns::<KvUserList>(),
+        Operation::post("kv/users/{user}/create", "Create a SASL user")
+            .takes::<NewKvUser>()
+            .returns::<KvUser>(),
+        Operation::post("kv/users/{user}/revoke", "Revoke a SASL user").returns::<KvUser>(),
         Operation::post("kv/sessions/open", "Open a session")
             .takes::<KvOpen>()
             .returns::<KvSession>(),

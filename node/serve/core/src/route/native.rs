@@ -265,6 +265,10 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "kv/sessions/open"  DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Open;
         POST "kv/sessions/renew" DEPLOY READ Method Handler Node Cors "kv" => KvRoute::Renew;
         POST "kv/sessions/close" DEPLOY READ Method Writes  Node Cors "kv" => KvRoute::Close;
+        POST "kv/acl"                 ADMIN admin("kv")       Method Writes Node Cors "kv" => KvRoute::Acl;
+        GET  "kv/users"               ADMIN admin("security") Method Writes Node Cors "kv" => KvRoute::Users;
+        POST "kv/users/{user}/create" ADMIN admin("security") Method Writes Node Cors "kv" id => KvRoute::CreateUser(id);
+        POST "kv/users/{user}/revoke" ADMIN admin("security") Method Writes Node Cors "kv" id => KvRoute::RevokeUser(id);
     }
     |it| security(SecurityRoute::Cluster(it)) => {
         GET  "cluster"                    ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::Status;
@@ -283,6 +287,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "tokens"                ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::List;
         GET  "tokens/self"           ANY   READ              Method Writes Node All "tokens" => TokenRoute::Own;
         POST "tokens/create"         ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::Create;
+        POST "tokens/{token}/extend" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Extend(id);
         POST "tokens/{token}/revoke" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Revoke(id);
     }
     |it| security(SecurityRoute::Teams(it)) => {

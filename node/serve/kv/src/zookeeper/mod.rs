@@ -1,6 +1,7 @@
 //! The ZooKeeper port. It has a thread of its own, so that its clients cannot delay Raft, gossip or the HTTP API.
 
 mod credentials;
+mod holders;
 mod hub;
 mod registration;
 mod serversets;

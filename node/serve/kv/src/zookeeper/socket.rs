@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_host::{clock, entropy};
 use shoal_zookeeper::limits::{HANDSHAKE_BYTES, HANDSHAKE_WAIT};
-use shoal_zookeeper::request::{Call, Connect, Request};
+use shoal_zookeeper::request::{Connect, Request};
 use shoal_zookeeper::{Input, Taken, wire};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -113,10 +113,7 @@ async fn converse(
         let mut inputs = Vec::new();
         while let Some(frame) = next_frame(hub, &mut input, from)? {
             let mut request = Request::decode(frame)?;
-            if let Call::Auth(scheme, credential) = &request.call {
-                request.call =
-                    Call::Identified(credentials.add(&hub.api, scheme, credential).await);
-            }
+            credentials.check(&hub.api, &mut request.call).await?;
             inputs.push(Input::Request(conn, request));
         }
         requests.increment(inputs.len() as u64);
@@ -137,7 +134,7 @@ async fn converse(
         input.reserve(limits::ZOOKEEPER_READ_BYTES);
         tokio::select! {
             biased;
-            () = credentials.lapsed() => return Err(io::Error::other("its token is no longer valid")),
+            () = credentials.lapsed() => return Err(io::Error::other("its credential is no longer valid")),
             written = async { writer.write_all_buf(&mut output).await?; writer.flush().await }, if !is_flushed => {
                 written?;
                 is_flushed = true;
