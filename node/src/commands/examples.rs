@@ -25,17 +25,6 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal chaos inject partition sites --site shop-17 --peers masters --override-limit",
         ],
     ),
-    (&["kv", "get"], &["shoal kv get /shop/mode"]),
-    (
-        &["kv", "put"],
-        &[
-            "shoal kv put /shop/mode live",
-            "shoal kv put /shop/mode off --if-version 3",
-        ],
-    ),
-    (&["kv", "list"], &["shoal kv list /shop --recursive"]),
-    (&["kv", "delete"], &["shoal kv delete /shop --recursive"]),
-    (&["kv", "watch"], &["shoal kv watch /shop --recursive"]),
     (&["lock"], &["shoal lock migration -- ./migrate.sh"]),
     (
         &["import", "zookeeper"],
@@ -154,9 +143,12 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["import", "compose"],
         &["shoal import compose compose.yaml > shop.toml"],
     ),
+    (&["import", "aurora"], &["shoal import aurora job.json"]),
+    (&["import", "serf"], &["shoal import serf /etc/serf"]),
     (&["team", "list"], &["shoal team list"]),
     (&["team", "remove"], &["shoal team remove /shop"]),
     (&["token", "list"], &["shoal token list"]),
+    (&["token", "extend"], &["shoal token extend ci --ttl 365d"]),
     (&["token", "revoke"], &["shoal token revoke ci"]),
     (&["token", "whoami"], &["shoal token whoami"]),
     (&["cluster", "admin-token"], &["shoal cluster admin-token"]),
@@ -248,6 +240,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["offers"], &["shoal offers --agent AGENT"]),
     (&["agents"], &["shoal agents", "shoal agents --gone"]),
     (&["frameworks"], &["shoal frameworks"]),
+    (
+        &["mesos-gateway"],
+        &["shoal mesos-gateway --context spark.toml --credentials credentials.json"],
+    ),
     (
         &["run"],
         &[
@@ -704,11 +700,15 @@ const RUN_CODES: &str = "Exit codes: the first non-zero exit code of a task; 128
 const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the signal number if a signal killed it; 125 if Shoal failed; 2 \
  invalid usage.";
 
+fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'static str])> {
+    EXAMPLES.iter().chain(super::examples_kv::EXAMPLES)
+}
+
 /// The command line with its examples.
 pub fn command() -> Command {
     let mut command = super::groups::common(Flags::command());
     command = command.after_help(CODES);
-    for (path, examples) in EXAMPLES {
+    for (path, examples) in all() {
         let codes = match path {
             ["run"] => RUN_CODES,
             ["exec"] => EXEC_CODES,
@@ -756,12 +756,12 @@ mod tests {
         let mut missing = Vec::new();
         walk(&command(), &[], &mut |path, command| {
             let leaf = command.get_subcommands().next().is_none();
-            if leaf && !EXAMPLES.iter().any(|(of, _)| *of == path) {
+            if leaf && !all().any(|(of, _)| *of == path) {
                 missing.push(path.join(" "));
             }
         });
         assert!(missing.is_empty(), "no example in EXAMPLES: {missing:?}");
-        for (path, examples) in EXAMPLES {
+        for (path, examples) in all() {
             for example in *examples {
                 let words = example.split(" > ").next().unwrap_or_default();
                 let words: Vec<&str> = words.split(' ').collect();

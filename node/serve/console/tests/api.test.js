@@ -209,6 +209,7 @@ apiTest("the coordination store", plainCluster, async (cluster) => {
   await cluster.post("kv/sessions/close", { key });
   assert.equal((await cluster.get(`kv?path=/api&depth=1&unchanged=${revision}`)).nodes.length, 1);
   await cluster.post("kv/import", { zxid: revision, nodes: [nodes[1]] });
+  await cluster.post("kv/acl", { path: "/api", recursive: true, edit: { grant: { scheme: "sasl", id: "api", permissions: 1 } } });
   await cluster.post("kv/delete", { path: "/api", recursive: true });
 });
 
@@ -227,6 +228,10 @@ apiTest("loaded images and the range of private networks", secureCluster, async 
 
 apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {
   await cluster.post("tokens/create", { name: "api", role: "deployer", prefix: "/api", publish_ports: [8000, 8001] });
+  await cluster.post("tokens/api/extend", { ttl_seconds: 3600 });
+  await cluster.post("kv/users/api/create", { role: "viewer", password: "example" });
+  assert.equal((await cluster.get("kv/users")).users.length, 1);
+  await cluster.post("kv/users/api/revoke");
   const { id } = await cluster.post("cluster/join-tokens/create");
   await cluster.post("secrets/api/set", { value: btoa("password") });
   await cluster.get("secrets/api");

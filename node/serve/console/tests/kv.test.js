@@ -10,5 +10,6 @@ browserTest("a value is found through its parents, and stays text", async ({ pag
   await page.getByRole("link", { name: "browsed" }).click();
   await page.getByRole("link", { name: "a & b" }).click();
   assert.equal(await page.locator(".kv-value").innerText(), MARKUP);
+  await page.getByRole("row", { name: /world:anyone.*read, write, create, delete, admin/ }).waitFor();
   await checkViews();
 });

@@ -15,8 +15,10 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_kv::limits::VALUE_BYTES;
 use shoal_v1::kv::{KvDelete, KvNode, KvPut, KvValue, KvWritten};
 
+use crate::kv::acl::AclCommand;
 use crate::kv::api::{self, Query, absolute};
 use crate::kv::limits;
+use crate::kv::user::UserCommand;
 
 /// What to do in the coordination store.
 #[derive(Clone, Debug, Subcommand)]
@@ -72,9 +74,15 @@ pub enum KvCommand {
         #[arg(short, long)]
         recursive: bool,
     },
+    /// Show and repair the ZooKeeper ACLs of nodes.
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Manage the SASL users of the ZooKeeper port.
+    #[command(subcommand)]
+    User(UserCommand),
 }
 
-fn missing(path: &str) -> Failure {
+pub(super) fn missing(path: &str) -> Failure {
     Failure::new(
         Exit::NotFound,
         format!("node {path} does not exist"),
@@ -89,6 +97,8 @@ impl KvCommand {
     /// The API refuses, or the node does not exist.
     pub fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
         match self.clone() {
+            KvCommand::Acl(command) => command.run(client, form),
+            KvCommand::User(command) => command.run(client, form),
             KvCommand::Get { path } => get(client, form, &path),
             KvCommand::Put {
                 path,

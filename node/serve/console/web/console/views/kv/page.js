@@ -26,6 +26,15 @@ const COLUMNS = [
   { title: "Modified", class: "number optional", cell: ({ modified_ms: ms }) => (ms > 0 ? html`<${Time} at=${ms / 1000} />` : html`<${None} />`) },
 ];
 
+/** In the order of their bits. */
+const PERMISSIONS = ["read", "write", "create", "delete", "admin"];
+
+/** @type {Column<Api<"KvAcl">>[]} */
+const ACL_COLUMNS = [
+  { title: "Identity", class: "wide", cell: ({ scheme, id }) => html`<code>${scheme}:${id}</code>` },
+  { title: "Permissions", cell: ({ permissions }) => PERMISSIONS.filter((_, bit) => permissions & (1 << bit)).join(", ") },
+];
+
 /** @param {{node: Api<"KvNode">}} props */
 function Value({ node }) {
   const { value } = node;
@@ -41,6 +50,7 @@ function Value({ node }) {
     ${value && node.size > 0 && html`
       <${Card} title=${"text" in value ? "Value" : "Value, in Base64"}><pre class="kv-value">${"text" in value ? value.text : value.base64}</pre><//>
     `}
+    ${node.acl.length > 0 && html`<${Card} title="ACL" flush><${Table} label="ACL" columns=${ACL_COLUMNS} rows=${node.acl} /><//>`}
   `;
 }
 
