@@ -28,11 +28,15 @@ const NEARLY_ZERO: f64 = 1e-6;
 
 /// Where a node is.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Coordinate {
-    place: [f64; DIMENSIONS],
-    height: f64,
-    error: f64,
-    adjustment: f64,
+pub struct Coordinate {
+    /// The position, in seconds.
+    pub place: [f64; DIMENSIONS],
+    /// The latency of the node's own link, in seconds.
+    pub height: f64,
+    /// The estimated relative error.
+    pub error: f64,
+    /// A correction that is added to each distance, in seconds.
+    pub adjustment: f64,
 }
 
 impl Default for Coordinate {

@@ -62,6 +62,7 @@ mod talk;
 mod timing;
 
 pub use config::{Config, ConfigError, Label, LabelError, NodeTags, Profile, TagsError, Tuning};
+pub use coordinate::Coordinate;
 pub use io::{Input, Output, StreamId};
 pub use keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};
 pub use locate::{Location, Locator};

@@ -271,11 +271,15 @@ impl Membership {
     /// The round trip time between two members, as their coordinates tell it; none while one of
     /// them is not known. *Source*: Serf.
     pub fn rtt(&self, a: NodeId, b: NodeId) -> Option<Duration> {
-        let of = |node: NodeId| match node == self.config.id {
+        Some(self.coordinate(a)?.distance(self.coordinate(b)?))
+    }
+
+    /// The network coordinate of this node, or the latest one that another member reported.
+    pub fn coordinate(&self, node: NodeId) -> Option<&Coordinate> {
+        match node == self.config.id {
             true => Some(self.vivaldi.coordinate()),
             false => self.table.get(node)?.coordinate(),
-        };
-        Some(of(a)?.distance(of(b)?))
+        }
     }
 
     /// This node's health score: 0 is healthy, 7 is worst.

@@ -94,7 +94,8 @@ impl Filter {
         named && self.matches_tags(&member.tags)
     }
 
-    fn matches_tags(&self, tags: &Tags) -> bool {
+    /// Whether the tags match all expressions. A missing tag counts as empty.
+    pub fn matches_tags(&self, tags: &Tags) -> bool {
         (self.tags.iter())
             .all(|(key, regex)| regex.is_match(tags.get(key).map_or("", |value| value)))
     }

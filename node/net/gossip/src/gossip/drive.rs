@@ -233,6 +233,9 @@ impl Drive {
                 let prune = how == Removal::Prune;
                 self.step(Input::Remove { node, prune });
             }
+            Request::Coordinate(node, answer) => {
+                _ = answer.send(self.machine.coordinate(node).cloned())
+            }
             Request::Rtt(a, b, answer) => drop(answer.send(self.machine.rtt(a, b))),
             // An asker that is gone does not miss its answer.
             Request::Stats(answer) => drop(answer.send(self.machine.stats().clone())),

@@ -28,8 +28,8 @@ use bytes::Bytes;
 use shoal_api::member::{Member, MemberEvent, Tags};
 use shoal_api::{Generation, HostPort, Name, NodeId, Timestamp};
 use shoal_membership::{
-    AnswerBody, Clocks, Config, ConfigError, EventBody, KeyId, Membership, NodeTags, Query,
-    QueryKey, QueryRequest, Secrecy, Stats, TagsError,
+    AnswerBody, Clocks, Config, ConfigError, Coordinate, EventBody, KeyId, Membership, NodeTags,
+    Query, QueryKey, QueryRequest, Secrecy, Stats, TagsError,
 };
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -137,6 +137,7 @@ enum Request {
     Answer(QueryKey, AnswerBody),
     Remove(NodeId, Removal),
     Rtt(NodeId, NodeId, oneshot::Sender<Option<Duration>>),
+    Coordinate(NodeId, oneshot::Sender<Option<Coordinate>>),
     Stats(oneshot::Sender<Stats>),
 }
 
@@ -309,6 +310,16 @@ impl Gossip {
     pub async fn rtt(&self, a: NodeId, b: NodeId) -> Result<Option<Duration>, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::Rtt(a, b, answer)).await?;
+        answered.await.map_err(|_| Ended)
+    }
+
+    /// The network coordinate of a member, if it is known.
+    ///
+    /// # Errors
+    /// [`Ended`] if the gossip is over.
+    pub async fn coordinate(&self, node: NodeId) -> Result<Option<Coordinate>, Ended> {
+        let (answer, answered) = oneshot::channel();
+        self.request(Request::Coordinate(node, answer)).await?;
         answered.await.map_err(|_| Ended)
     }
 

@@ -6,7 +6,7 @@
 //!
 //! Source: Serf's documentation of event handlers; its scripts run unchanged.
 
-mod coalesce;
+pub mod coalesce;
 mod job;
 mod run;
 pub mod spec;

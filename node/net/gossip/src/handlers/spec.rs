@@ -61,11 +61,15 @@ impl HandlerSpec {
 
     /// Whether it runs on that.
     pub fn wants(&self, occasion: &Occasion) -> bool {
-        self.on.is_empty()
-            || self.on.iter().any(|kind| match kind.split_once(':') {
-                Some((kind, name)) => kind == occasion.word() && Some(name) == occasion.name(),
-                None => &**kind == "*" || &**kind == occasion.word(),
-            })
+        self.on.is_empty() || self.on.iter().any(|kind| selects(kind, occasion))
+    }
+}
+
+/// Whether an event type, such as `user:deploy`, matches an event.
+pub fn selects(kind: &str, occasion: &Occasion) -> bool {
+    match kind.split_once(':') {
+        Some((kind, name)) => kind == occasion.word() && Some(name) == occasion.name(),
+        None => kind == "*" || kind == occasion.word(),
     }
 }
 
