@@ -101,11 +101,7 @@ async fn answer(
     routed: Routed,
     request: Request<Incoming>,
 ) -> Reply {
-    audit::begin(caller, routed.route, &request);
-    let (action, object) = routed.route.acl;
-    let permitted =
-        access::check_token(caller, routed.route, request.method(), request.uri().path());
-    if let Err(denied) = permitted.and_then(|()| api.policy.authorize(caller, action, object)) {
+    if let Err(denied) = access::admit(api, caller, routed.route, &request) {
         return reply::forbidden(&denied);
     }
     match (&routed.endpoint, api.master.get()) {

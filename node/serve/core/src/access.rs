@@ -3,11 +3,28 @@
 //! These checks precede the handler. The handler checks the objects that a request names: their prefix, their
 //! privileges and their secrets. It also filters what it shows.
 
-use http::Method;
+use http::{Method, Request};
 use shoal_auth::authorize::{Caller, Denied};
 
 use crate::route::Route;
 use crate::route::needs::Need;
+use crate::state::Api;
+
+/// Notes a request for the audit log, and checks its caller's token and the ACLs against its route.
+///
+/// # Errors
+/// [`Denied`].
+pub fn admit<Body>(
+    api: &Api,
+    caller: &Caller,
+    route: &Route,
+    request: &Request<Body>,
+) -> Result<(), Denied> {
+    crate::audit::begin(caller, route, request);
+    check_token(caller, route, request.method(), request.uri().path())?;
+    let (action, object) = route.acl;
+    api.policy.authorize(caller, action, object)
+}
 
 /// Checks a caller's token, if it has one, against a route. `path` is for the message.
 ///
@@ -41,15 +58,14 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
     use std::sync::Arc;
 
+    use http::StatusCode;
     use http::header::AUTHORIZATION;
-    use http::{Request, StatusCode};
     use shoal_api::{HostPort, Principal, Timestamp};
 
     use super::*;
     use crate::facts::Facts;
     use crate::identity;
     use crate::route::{Door, Endpoint, Own, Routed, paths, route};
-    use crate::state::Api;
     use shoal_auth::acls::Acls;
     use shoal_auth::authorize::{Policy, Reach};
     use shoal_auth::credentials::{Credentials, Realm};

@@ -34,7 +34,7 @@ pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) 
         KeyringRoute::List if request.method() == Method::GET => {
             match query(request.uri().query(), "local").as_deref() {
                 Some("true") => reply::json(StatusCode::OK, &own(keys)),
-                Some(_) | None => listed(ask(keys, None).await),
+                Some(_) | None => list(keys).await,
             }
         }
         KeyringRoute::List => reply::method_not_allowed("GET"),
@@ -42,10 +42,8 @@ pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) 
             if request.method() != Method::POST {
                 return reply::method_not_allowed("POST");
             }
-            if keys.is_managed() {
-                let error = ChangeError::Managed.to_string();
-                let hint = "run `shoal cluster rotate-gossip-key`, which sends the new key over mutual TLS";
-                return reply::problem(StatusCode::CONFLICT, error, "", hint);
+            if let Some(refusal) = refuse_managed(keys) {
+                return refusal;
             }
             let change = match change(route, request).await {
                 Ok(change) => change,
@@ -54,6 +52,24 @@ pub async fn answer(api: &Api, route: KeyringRoute, request: Request<Incoming>) 
             make(keys, &change).await
         }
     }
+}
+
+/// The response to any change, if the masters manage the keys.
+pub fn refuse_managed(keys: &Keys) -> Option<Reply> {
+    let hint = "run `shoal cluster rotate-gossip-key`, which sends the new key over mutual TLS";
+    keys.is_managed().then(|| {
+        reply::problem(
+            StatusCode::CONFLICT,
+            ChangeError::Managed.to_string(),
+            "",
+            hint,
+        )
+    })
+}
+
+/// Lists the keys of all members.
+pub async fn list(keys: &Arc<Keys>) -> Reply {
+    listed(ask(keys, None).await)
 }
 
 /// What this node alone has.
@@ -98,7 +114,7 @@ fn bad(error: String) -> Box<Reply> {
 }
 
 /// Makes a change everywhere, once nobody would be lost by it.
-async fn make(keys: &Arc<Keys>, change: &Change) -> Reply {
+pub async fn make(keys: &Arc<Keys>, change: &Change) -> Reply {
     if matches!(change, Change::Use(_) | Change::Remove(_)) {
         match ask(keys, None).await {
             Ok(answers) => {

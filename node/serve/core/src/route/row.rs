@@ -103,7 +103,8 @@ impl Route {
         }
     }
 
-    pub(crate) fn is_audited(&self, method: &Method, query: Option<&str>) -> bool {
+    /// Whether the audit log records a request that is not refused.
+    pub fn is_audited(&self, method: &Method, query: Option<&str>) -> bool {
         match self.audit {
             Audit::Writes => !is_read(method) && self.accepts(method),
             Audit::Always => true,

@@ -83,7 +83,7 @@ impl Call<'_> {
 }
 
 /// A name that people may use.
-pub(super) fn event_name(text: &str) -> Result<EventName, Box<Reply>> {
+pub fn event_name(text: &str) -> Result<EventName, Box<Reply>> {
     let name = EventName::new(text).map_err(|error| bad(error.to_string(), ""))?;
     if name.is_internal() {
         let prefix = shoal_membership::limits::INTERNAL_PREFIX;

@@ -25,8 +25,13 @@ use shoal_serve_core::route::orders::Members;
 use shoal_serve_core::state::Api;
 use shoal_v1::members::GossipPayload;
 
+pub use change::event_name;
 pub use list::{STATUSES, row};
-pub use stream::word;
+pub use query::{PING, name_of};
+pub use stream::{log_filter, word};
+
+/// The fields of a request's body that name its object in the audit log.
+pub const AUDITED_FIELDS: &[&str] = &["name", "member", "addresses"];
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;
@@ -46,13 +51,24 @@ pub async fn answer(
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
-    shoal_serve_core::audit::name_from_body(&bytes, &["name", "member", "addresses"]);
+    shoal_serve_core::audit::name_from_body(&bytes, AUDITED_FIELDS);
     if parts.method == Method::POST
         && !bytes.is_empty()
         && let Err(refused) = page::refuse_form(&parts.headers)
     {
         return *refused;
     }
+    execute(api, caller, which, parts.uri.query(), &bytes).await
+}
+
+/// Executes an authorized request other than [`Members::List`], whose body has been read.
+pub async fn execute(
+    api: &Arc<Api>,
+    caller: &Caller,
+    which: Members,
+    query: Option<&str>,
+    body: &[u8],
+) -> Reply {
     let Some(gossip) = api.gossip.get() else {
         return *ended(&Ended);
     };
@@ -60,8 +76,8 @@ pub async fn answer(
         api,
         caller,
         gossip,
-        query: parts.uri.query(),
-        body: &bytes,
+        query,
+        body,
     };
     let outcome = match which {
         Members::List | Members::Own => call.own().await,

@@ -19,7 +19,7 @@ use super::{Call, Outcome, bad, describe_payload, ended, payload};
 use crate::limits;
 
 /// A query that every node acknowledges and none answers.
-const PING: &str = "_shoal_ping";
+pub const PING: &str = "_shoal_ping";
 
 /// What came back.
 #[derive(Default)]
@@ -148,7 +148,7 @@ fn names(replies: &[Returned]) -> Vec<String> {
 }
 
 /// The name, or the id of one whose name is not known.
-fn name_of(reply: &Returned) -> String {
+pub fn name_of(reply: &Returned) -> String {
     let name = reply.name.as_ref().map(|name| name.as_str().to_owned());
     name.unwrap_or_else(|| reply.node.to_string())
 }

@@ -5,13 +5,14 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use shoal_api::member::{MemberEvent, MemberStatus};
-use shoal_auth::authorize::{Action, List, Object};
+use shoal_auth::authorize::{Action, Caller, List, Object};
 use shoal_gossip_shell::gossip::Happening;
 use shoal_host::telemetry::log::LogFilter;
 use shoal_host::telemetry::log::tail::{self, Followed};
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_serve_core::followers::{Ended, Follower, Kind};
+use shoal_serve_core::state::Api;
 use shoal_v1::member_events::{GossipDetails, GossipEvent, ReapedMember};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
@@ -24,20 +25,7 @@ impl Call<'_> {
     /// Follows what happens, and the log if that is wanted.
     pub fn stream(&self) -> Outcome {
         let filter = query(self.query, "log").unwrap_or_else(|| "off".to_owned());
-        if filter != "off" {
-            let action = Action::Ruled(List::AccessMesosLogs);
-            let asked = self
-                .api
-                .policy
-                .authorize(self.caller, action, Object::Everything);
-            asked.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
-        }
-        let filter = LogFilter::parse(&filter).map_err(|why| {
-            bad(
-                format!("invalid log filter '{}': {why}", filter.escape_default()),
-                "expected a level, then comma-separated TARGET=LEVEL pairs",
-            )
-        })?;
+        let filter = log_filter(self.api, self.caller, &filter)?;
         let seats = std::sync::Arc::clone(&self.api.event_clients);
         let Ok(seat) = seats.try_acquire_owned() else {
             return Err(Box::new(reply::problem(
@@ -71,6 +59,24 @@ impl Call<'_> {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         Ok(reply)
     }
+}
+
+/// Parses a log filter, if the caller may read the node's log.
+///
+/// # Errors
+/// The response: 400 or 403.
+pub fn log_filter(api: &Api, caller: &Caller, filter: &str) -> Result<LogFilter, Box<Reply>> {
+    if filter != "off" {
+        let action = Action::Ruled(List::AccessMesosLogs);
+        let asked = api.policy.authorize(caller, action, Object::Everything);
+        asked.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
+    }
+    LogFilter::parse(filter).map_err(|why| {
+        bad(
+            format!("invalid log filter '{}': {why}", filter.escape_default()),
+            "expected a level, then comma-separated TARGET=LEVEL pairs",
+        )
+    })
 }
 
 /// Where one client's events come from.
