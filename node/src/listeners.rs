@@ -25,6 +25,7 @@ use crate::dispatch;
 pub struct Listeners {
     http: Vec<(Door, Vec<Listener>)>,
     dns: Option<dns::Sockets>,
+    serf: Option<TcpListener>,
     /// The ZooKeeper port, which is served once the master has started.
     pub zookeeper: Option<Port>,
 }
@@ -47,7 +48,7 @@ impl Listeners {
         for address in std::iter::once(&config.http.bind).chain(&config.other_http) {
             api.push(listen("--http", *address, https.clone())?);
         }
-        if let Some(address) = config.plain_http {
+        if let Some(address) = config.plain.http {
             api.push(listen("--plain-http", address, None)?);
         }
         let mut http = vec![(Door::Node, api)];
@@ -65,7 +66,12 @@ impl Listeners {
             let sockets = dns::bind(address).await;
             dns = Some(sockets.map_err(|error| cannot_listen("--dns", address, &error))?);
         }
+        let serf = config
+            .plain
+            .serf_rpc
+            .map(|address| bind("--serf-rpc", address));
         Ok(Listeners {
+            serf: serf.transpose()?,
             http,
             dns,
             zookeeper,
@@ -75,7 +81,8 @@ impl Listeners {
     /// Starts to answer. The result stops the HTTP listeners.
     pub fn serve(self, config: &NodeConfig, api: &Arc<Api>) -> Stopper {
         let (stopper, stopped) = stop::pair();
-        shoal_serve_mesos::libprocess::start(api, &config.data, &stopped);
+        let tokens = (!config.require_executor_tokens).then_some(TokenOptional);
+        shoal_serve_mesos::libprocess::start(api, &config.data, tokens, &stopped);
         for (door, listeners) in self.http {
             let api = Arc::clone(api);
             let trusts_executors = door == Door::Agent && !config.require_executor_tokens;
@@ -88,6 +95,7 @@ impl Listeners {
             };
             tokio::spawn(server::serve_all(listeners, handler, stopped.clone()));
         }
+        shoal_serve_serf::start(self.serf, api, &stopped);
         if let Some(sockets) = self.dns {
             let domain = config.dns_domain.clone();
             tokio::spawn(dns::serve(sockets, domain, Arc::clone(api)));
@@ -159,6 +167,7 @@ fn is_local_executor<B>(
     let endpoint = route::route(Door::Agent, request.uri().path()).map(|it| it.endpoint);
     let has_token = identity::token(request.headers()).is_some();
     let is_executor = endpoint == Some(Endpoint::Own(Own::Executor))
+        || endpoint == Some(Endpoint::Driver(Door::Agent))
         || endpoint == Some(Endpoint::Own(Own::Operator)) && has_token;
     is_executor && (from.is_loopback() || from == to || on_bridge(from))
 }
@@ -194,6 +203,8 @@ mod tests {
             ("172.31.128.2", "/api/v1/executor", true, true),
             ("::ffff:10.0.0.1", "/api/v1", true, true),
             ("10.0.0.2", "/api/v1/executor", true, false),
+            ("10.0.0.1", "/slave(1)/mesos.internal.X", false, true),
+            ("10.0.0.2", "/slave(1)/mesos.internal.X", false, false),
             ("10.0.0.1", "/api/v1", false, false),
             ("10.0.0.1", "/state", true, false),
             ("10.0.0.1", "/files/read", true, false),

@@ -37,6 +37,7 @@ const ARROWS: &[(&str, &str)] = &[
         "controllers",
         "api builtin chronos ledger marathon master site spec workload",
     ),
+    ("import", "document spec workload"),
     ("mesos", "api"),
     ("catalogue", ""),
     ("dashboards", "catalogue"),
@@ -79,6 +80,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("upgrade", "serve-core"),
     ("serve-native", "certificates serve-core upgrade v1"),
     ("serve-edge", "serve-native"),
+    ("serve-serf", "serve-native"),
     ("config", "agent-shell master-shell telemetry"),
     ("cli", "trash v1"),
     ("experiment", "chaos cli"),
@@ -86,7 +88,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("setup", "cli config security"),
     (
         "node",
-        "bench console dataplane experiment floating serve-chaos serve-edge serve-kv serve-marathon serve-mesos setup",
+        "bench console dataplane experiment floating serve-chaos serve-edge serve-kv serve-marathon serve-mesos serve-serf setup",
     ),
 ];
 

@@ -436,8 +436,16 @@ catalogue! {
         "Connections to this master's ZooKeeper port.";
     ZOOKEEPER_WATCHES = Kind::Gauge, "shoal_zookeeper_watches", [],
         "Watches of those connections.";
+    ZOOKEEPER_THROTTLED = Kind::Gauge, "shoal_zookeeper_throttled_connections", [],
+        "Those connections whose writes wait for `kv_write_rate`.";
     ZOOKEEPER_REQUESTS = Kind::Counter, "shoal_zookeeper_requests_total", [],
         "Requests on this master's ZooKeeper port, pings included.";
+    SERF_CONNECTIONS = Kind::Gauge, "shoal_serf_connections", [],
+        "Connections to this node's Serf RPC port.";
+    SERF_REQUESTS = Kind::Counter, "shoal_serf_requests_total", ["result"],
+        "Requests on this node's Serf RPC port, by result: ok or error.";
+    SERF_DISCONNECTS = Kind::Counter, "shoal_serf_disconnects_total", ["reason"],
+        "Serf RPC connections that this node closed, by reason: limit, protocol, slow or revoked.";
     LIBPROCESS_DRIVERS = Kind::Gauge, "shoal_libprocess_drivers", [],
         "v0 scheduler and executor drivers that are connected to this node.";
     LIBPROCESS_MESSAGES = Kind::Counter, "shoal_libprocess_messages_total", ["outcome"],

@@ -190,14 +190,20 @@ fn coordination() -> Row {
     };
     let requests = shown(&catalogue::ZOOKEEPER_REQUESTS, &[]);
     let messages = shown(&catalogue::LIBPROCESS_MESSAGES, &[]);
+    let serf_requests = shown(&catalogue::SERF_REQUESTS, &[]);
+    let serf_disconnects = shown(&catalogue::SERF_DISCONNECTS, &[]);
     row(
-        "Coordination store and v0 drivers",
+        "Coordination store, v0 drivers and Serf RPC",
         vec![
             of_store("Stored nodes", Unit::Count, &catalogue::KV_NODES),
             of_store("Stored bytes", Unit::Bytes, &catalogue::KV_BYTES),
             of_store("Open sessions", Unit::Count, &catalogue::KV_SESSIONS),
             of_ports("ZooKeeper connections", &catalogue::ZOOKEEPER_CONNECTIONS),
             of_ports("ZooKeeper watches", &catalogue::ZOOKEEPER_WATCHES),
+            of_ports(
+                "Throttled ZooKeeper connections",
+                &catalogue::ZOOKEEPER_THROTTLED,
+            ),
             lines(
                 "ZooKeeper requests in a minute",
                 Unit::Count,
@@ -210,6 +216,19 @@ fn coordination() -> Row {
                 Unit::Count,
                 "{{outcome}}",
                 format!("sum by (outcome) (increase({messages}[1m]))"),
+            ),
+            of_ports("Serf RPC connections", &catalogue::SERF_CONNECTIONS),
+            lines(
+                "Serf RPC requests in a minute",
+                Unit::Count,
+                "{{result}}",
+                format!("sum by (result) (increase({serf_requests}[1m]))"),
+            ),
+            lines(
+                "Serf RPC clients disconnected in a minute",
+                Unit::Count,
+                "{{reason}}",
+                format!("sum by (reason) (increase({serf_disconnects}[1m]))"),
             ),
         ],
     )

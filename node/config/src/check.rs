@@ -29,6 +29,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     }
     found.extend(shared(&all));
     found.extend(exposed_secrets(settings));
+    found.extend(exposed_tokens(settings));
     found.extend(unreachable(settings, &listeners));
     let usual = match settings.gossip.ip().is_loopback() {
         true => Profile::Local,
@@ -156,7 +157,7 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
             "gossip" => ("advertise_gossip", settings.advertise_gossip.is_none()),
             "peer" => ("advertise_peer", settings.advertise_peer.is_none()),
             "http" if *address != settings.http.primary => continue,
-            "plain_http" => continue,
+            "plain_http" | "serf_rpc" => continue,
             "http" => ("advertise_http", settings.advertise_http.is_none()),
             _ => (
                 "advertise_agent_http",
@@ -188,6 +189,7 @@ pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
     let mut list = vec![("gossip", settings.gossip), ("peer", settings.peer)];
     list.extend(settings.http.all().map(|address| ("http", address)));
     list.extend(settings.plain_http.map(|address| ("plain_http", address)));
+    list.extend(settings.serf_rpc.map(|address| ("serf_rpc", address)));
     if roles.agent {
         list.push(("agent_http", settings.agent_http));
     }
@@ -202,6 +204,18 @@ fn clash(one: SocketAddr, other: SocketAddr) -> bool {
     };
     let everywhere = covers(one, other) || covers(other, one);
     one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || everywhere)
+}
+
+/// Serf's RPC protocol has no TLS, so its clients send their tokens unencrypted even in a TLS cluster.
+fn exposed_tokens(settings: &Settings) -> Option<Found> {
+    let address = settings.serf_rpc.filter(|it| !it.ip().is_loopback())?;
+    (settings.tls && !settings.insecure).then(|| {
+        (
+            "serf_rpc",
+            format!("serf_rpc {address} can be reached by other machines, whose API tokens would not be encrypted"),
+            "listen on loopback, or add --insecure (insecure = true) if the network is trusted".to_owned(),
+        )
+    })
 }
 
 /// Secrets without TLS are safe only on loopback. Without `insecure` and `tls`, other addresses are refused.

@@ -89,8 +89,8 @@ pub struct NodeConfig {
     pub upgrade_keys: Vec<String>,
     /// The size of each of the two audit logs.
     pub audit_log_bytes: u64,
-    /// An address of the API without TLS.
-    pub plain_http: Option<SocketAddr>,
+    /// The optional ports that never use TLS.
+    pub plain: PlainPorts,
     /// The file with the key of the secrets of a development cluster.
     pub dev_secrets_key_file: Option<PathBuf>,
     /// Whether executors on this machine must send their token, with `tls`.
@@ -273,6 +273,7 @@ impl NodeConfig {
             backups: backups::schedule(&settings, &data),
             kv: KvSettings::of(&settings),
             chaos: Chaos::of(&settings),
+            plain: plain_ports(&settings),
             roles: NodeRoles::of(&settings.roles),
             storage: storage(&settings),
             forwarding: crate::forwarding::read(&settings)?,
@@ -295,7 +296,6 @@ impl NodeConfig {
             peer: listen(settings.peer, settings.advertise_peer),
             http: listen(settings.http.primary, settings.advertise_http),
             other_http: settings.http.others,
-            plain_http: settings.plain_http,
             dev_secrets_key_file: settings.dev_secrets_key_file,
             require_executor_tokens: settings.require_executor_tokens,
             agent_http: listen(settings.agent_http, settings.advertise_agent_http),
@@ -334,6 +334,22 @@ impl NodeConfig {
             audit_log_bytes: settings.audit_log_size.0,
             tls: settings.tls,
         })
+    }
+}
+
+/// The optional ports that never use TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlainPorts {
+    /// An address of the API without TLS.
+    pub http: Option<SocketAddr>,
+    /// The address for Serf's RPC clients.
+    pub serf_rpc: Option<SocketAddr>,
+}
+
+fn plain_ports(settings: &Settings) -> PlainPorts {
+    PlainPorts {
+        http: settings.plain_http,
+        serf_rpc: settings.serf_rpc,
     }
 }
 

@@ -59,9 +59,20 @@ pub struct DevFlags {
     /// Serve ZooKeeper clients on port 2181 of each master. The port moves with --http.
     #[arg(long)]
     pub zookeeper: bool,
+    /// Serve Serf's RPC clients at this loopback address. Each further node uses the same port on its own address.
+    #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
+    pub serf_rpc: Option<SocketAddr>,
     /// Enforce TLS and tokens, for benchmarks and tests; `admin.toml` in the data directory is the context.
     #[arg(long, hide = true, conflicts_with = "demo")]
     pub tls: bool,
+}
+
+fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
+    let address = text
+        .parse::<SocketAddr>()
+        .ok()
+        .filter(|it| it.ip().is_loopback());
+    address.ok_or("expected a loopback address and a port, such as 127.0.0.1:7373")
 }
 
 /// A command for a running development cluster.

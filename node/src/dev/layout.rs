@@ -183,6 +183,10 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         peer: SocketAddr::new(ip, ports.peer),
         http: SocketAddr::new(ip, ports.http).into(),
         agent_http: SocketAddr::new(ip, ports.agent_http),
+        serf_rpc: flags.serf_rpc.map(|first| match ip == flags.http.ip() {
+            true => first,
+            false => SocketAddr::new(ip, first.port()),
+        }),
         gossip_key_file: Some(KeyFile(data.join(folder::KEY))),
         isolation: (!flags.isolation.is_empty()).then(|| flags.isolation.clone()),
         switch_user: flags.switch_user,

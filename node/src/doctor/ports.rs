@@ -46,7 +46,7 @@ pub fn look(
                 findings.push(look(format!("{check} {address}"), Protocol::Tcp, None));
                 continue;
             }
-            "plain_http" => {
+            "plain_http" | "serf_rpc" => {
                 findings.push(look(check, Protocol::Tcp, None));
                 continue;
             }

@@ -16,7 +16,7 @@ pub const DEFAULT_FILE: &str = "/etc/shoal/shoal.toml";
 /// The variable that names the file.
 pub const FILE_VARIABLE: &str = "SHOAL_CONFIG";
 /// The keys in which `:PORT` stands for that port on the address of `bind`.
-pub(crate) const LISTENERS: [&str; 7] = [
+pub(crate) const LISTENERS: [&str; 8] = [
     "gossip",
     "peer",
     "http",
@@ -24,6 +24,7 @@ pub(crate) const LISTENERS: [&str; 7] = [
     "plain_http",
     "dns",
     "zookeeper",
+    "zookeeper_tls_address",
 ];
 
 /// Variables of the same prefix that are not keys of a node.
@@ -276,6 +277,9 @@ mod tests {
         ("dns_domain", "lab"),
         ("zookeeper", "127.0.0.1:2181"),
         ("zookeeper_tls", "true"),
+        ("zookeeper_tls_address", "127.0.0.1:2281"),
+        ("zookeeper_max_frame", "4MB"),
+        ("zookeeper_max_session_timeout", "2mins"),
         ("zookeeper_anonymous", "read:/mesos,write:/a"),
         ("zookeeper_serversets", "/aurora"),
         ("kv_quota", "1MB"),
@@ -377,6 +381,7 @@ mod tests {
         ("dev_cut_file", "/c"),
         ("require_executor_tokens", "false"),
         ("tags", "db=mongo,rack=a"),
+        ("serf_rpc", "127.0.0.1:7373"),
         ("event_handlers", "user:deploy=/bin/true"),
         ("replay_events", "true"),
         ("rejoin_after_leave", "true"),

@@ -43,7 +43,7 @@ use crate::key::{
     KeyFile, LimitsSource, NotifyFile, Percent, QuorumSize, Reload, RemovalLimit, Seconds,
     ServerUrl, Setting, Standard,
 };
-use crate::kv_values::{NodePath, WriteRate};
+use crate::kv_values::{FrameSize, NodePath, SessionTimeout, WriteRate};
 use crate::problem::Problem;
 use crate::raft_profile::RaftProfile;
 use crate::resource_names::ResourceNames;
@@ -135,14 +135,20 @@ settings! {
         "the listen address for ZooKeeper clients, on a master; set it on every master";
     zookeeper_tls: bool, Value("false"), Restart,
         "whether that port uses TLS, with the certificate of the API; needs `tls`";
+    zookeeper_tls_address: Option<SocketAddr>, Unset("the port is closed"), Restart,
+        "the listen address for ZooKeeper clients with TLS, beside `zookeeper` or in its place; needs `tls`";
+    zookeeper_max_frame: FrameSize, Value("1048575B"), Restart,
+        "the size limit of a ZooKeeper request, like `jute.maxbuffer`; must be the same on every master";
+    zookeeper_max_session_timeout: SessionTimeout, Value("40secs"), Restart,
+        "the longest timeout of a ZooKeeper session; a longer one is lowered";
     zookeeper_anonymous: Vec<Scope>, Unset("nothing with `tls`, `credentials` or `acls`, and otherwise everything"), Restart,
         "the subtrees that ZooKeeper clients may read or write without an API token";
     zookeeper_serversets: NodePath, Value("/serversets"), Restart,
         "the node below which services announce their serversets; must be the same on every master";
-    kv_quota: Size, Value("64MB"), Restart,
+    kv_quota: Size, Value("512MB"), Restart,
         "the size limit of the coordination store; must be the same on every master";
     kv_write_rate: WriteRate, Value("50000"), Restart,
-        "the writes per second that this master accepts for the coordination store; each kilobyte counts as a further write";
+        "the writes per second that this master accepts for the coordination store, over HTTP and again from ZooKeeper clients; each kilobyte counts as a further write";
     libprocess: bool, Value("false"), Restart,
         "whether to serve the v0 scheduler and executor drivers of Mesos; the node opens a connection back to each driver";
     libprocess_networks: Vec<ipnet::IpNet>, Unset("only the address that a driver called from"), Restart,
@@ -337,6 +343,8 @@ settings! {
         "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,
         "tags by which other members can select this node; `shoal tags` changes them at runtime";
+    serf_rpc: Option<SocketAddr>, Unset("the port is closed"), Restart,
+        "the listen address for Serf's RPC clients; the protocol is not encrypted, so any address but loopback needs `insecure`";
     event_handlers: Vec<HandlerSpec>, Unset("none"), Live,
         "scripts to run on membership events, user events and queries, as in Serf";
     replay_events: bool, Value("false"), Restart,
