@@ -52,6 +52,7 @@ mod quorum_recovered;
 mod refused_calls;
 mod restored;
 mod secure;
+mod serf;
 mod services;
 mod sidecars;
 mod sites;

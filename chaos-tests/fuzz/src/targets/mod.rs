@@ -7,6 +7,7 @@ mod files;
 mod floating;
 mod forwarding;
 mod http;
+mod import;
 mod joins;
 mod lanes;
 mod ledger;
@@ -15,6 +16,7 @@ mod native;
 mod peers;
 mod planted;
 mod samples;
+mod serf;
 mod sites;
 mod texts;
 mod tokens;
@@ -30,7 +32,7 @@ const PLAIN: Memory = Memory {
 };
 
 /// Every decoder.
-pub const TARGETS: [Target; 52] = [
+pub const TARGETS: [Target; 56] = [
     calls::SCHEDULER_JSON,
     calls::SCHEDULER_PROTOBUF,
     calls::OPERATOR_JSON,
@@ -43,6 +45,8 @@ pub const TARGETS: [Target; 52] = [
     dialects::APP,
     dialects::JOB,
     compose::PROJECT,
+    import::AURORA,
+    import::SERF,
     forwarding::OUTPUT,
     native::FILE,
     native::TEMPLATE,
@@ -67,7 +71,9 @@ pub const TARGETS: [Target; 52] = [
     peers::MASTER_MESSAGE,
     lanes::MESSAGE,
     zookeeper::FRAME,
+    zookeeper::SASL,
     libprocess::MESSAGE,
+    serf::REQUEST,
     sites::NOTE,
     sites::PLAN,
     sites::LEASE,
