@@ -195,14 +195,15 @@ pub enum Command {
         #[command(subcommand)]
         command: JobCommand,
     },
-    /// Import workloads from Compose, Marathon or Chronos, or data from ZooKeeper.
+    /// Import workloads from Compose, Marathon, Chronos or Aurora, ZooKeeper data, or Serf settings.
     Import {
         /// The source.
         #[command(subcommand)]
         command: ImportSource,
     },
-    /// List frameworks.
-    Frameworks,
+    /// Mesos frameworks.
+    #[command(flatten)]
+    Mesos(super::mesos::FrameworksCommand),
     /// Run a one-off command in the cluster and print its output.
     Run(RunFlags),
     /// Lanes.
@@ -326,6 +327,8 @@ pub enum ImportSource {
     /// Services or jobs.
     #[command(flatten)]
     Workloads(ImportCommand),
+    /// Print the configuration of a Serf agent as a shoal.toml. It needs no cluster.
+    Serf(shoal_setup::import_serf::SerfFlags),
     /// Copy the nodes of a running ZooKeeper ensemble into the key-value store.
     Zookeeper(shoal_cli::kv::ImportFlags),
 }
@@ -338,6 +341,7 @@ impl ImportSource {
     ) -> Result<(), shoal_host::failure::Failure> {
         match self {
             ImportSource::Workloads(command) => shoal_cli::import::run(client, form, command),
+            ImportSource::Serf(flags) => flags.run(form),
             ImportSource::Zookeeper(flags) => flags.run(client, form),
         }
     }

@@ -11,6 +11,7 @@ pub mod config_file;
 mod enroll;
 pub mod files;
 pub mod flags;
+pub mod import_serf;
 pub mod init;
 pub mod join;
 pub mod launch;

@@ -263,6 +263,12 @@ fn unwrap<'a>(node: &'a Node, all: &mut Vec<(Kind, &'a Node)>, findings: &mut Fi
     if let Some(elements) = node.elements() {
         return elements.iter().for_each(|one| unwrap(one, all, findings));
     }
+    if shoal_import::aurora::is_job(node) {
+        let message = "this is an Aurora job; convert it with `shoal import aurora FILE`";
+        return findings
+            .errors
+            .push(Diagnostic::new(node.position, message));
+    }
     let node = without_status(node);
     if let Some(kind) = Kind::of(node) {
         return all.push((kind, node));

@@ -78,5 +78,10 @@ pub(super) fn read(path: &Path, report: &mut Report) -> Option<(String, String)>
         ),
     };
     let text = text.map_err(|error| report.errors.push(format!("{name}: {error}")));
-    Some((name, text.ok()?))
+    let text = text.ok()?;
+    if let Some(error) = shoal_import::aurora::python_error(&name, &text) {
+        report.errors.push(error);
+        return None;
+    }
+    Some((name, text))
 }

@@ -1,7 +1,9 @@
 //! `shoal import`: takes over what another scheduler ran, and says what became of each piece.
 
+pub mod aurora;
 pub mod chronos;
 pub mod compose;
+pub mod files;
 pub mod marathon;
 
 use clap::Subcommand;
@@ -22,6 +24,8 @@ pub enum ImportCommand {
     Marathon(MarathonFlags),
     /// Print a Compose file in the native format. It needs no cluster.
     Compose(compose::ProjectFlags),
+    /// Print Aurora jobs in the native format. It needs no cluster.
+    Aurora(aurora::AuroraFlags),
 }
 
 /// Takes it over.
@@ -30,6 +34,7 @@ pub enum ImportCommand {
 /// There is nothing to read, or something was refused: then the report says what.
 pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result<(), Failure> {
     match command {
+        ImportCommand::Aurora(flags) => aurora::import(form, flags),
         ImportCommand::Compose(flags) => compose::import(form, flags),
         ImportCommand::Chronos(flags) => chronos::import(client, form, flags),
         ImportCommand::Marathon(flags) => marathon::import(client, form, flags),

@@ -1,0 +1,158 @@
+//! `shoal import serf`: prints the node configuration that replaces that of a Serf agent.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use shoal_cli::import::files::{finish, read};
+use shoal_cli::output::{OutputForm, print_json, print_text, say};
+use shoal_config::settings::layers::Layers;
+use shoal_config::settings::{Settings, file};
+use shoal_host::failure::{Exit, Failure};
+use shoal_host::text::read_file;
+use shoal_import::Report;
+use shoal_import::limits::FILE_BYTES;
+use shoal_import::serf::{Host, convert};
+
+use crate::files;
+
+const DEFAULT_KEY_FILE: &str = "/etc/shoal/gossip-key";
+
+/// `shoal import serf`.
+#[derive(Clone, Debug, Args)]
+pub struct SerfFlags {
+    /// Write the agent's gossip keys to this file, which only its owner can read. Keys are never printed.
+    #[arg(long, value_name = "PATH")]
+    gossip_key_file: Option<PathBuf>,
+    /// The agent's -config-file and -config-dir arguments, in their order, or `-` for standard input.
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+}
+
+impl SerfFlags {
+    /// Prints the configuration, and a warning for each setting that it omits.
+    ///
+    /// # Errors
+    /// A file is invalid, or the keys cannot be written.
+    pub fn run(&self, form: OutputForm) -> Result<(), Failure> {
+        let mut report = Report::default();
+        let (mut settings, keys) = convert(&read(&self.files)?, &Machine, &mut report);
+        finish(report)?;
+        let path = self
+            .gossip_key_file
+            .as_deref()
+            .unwrap_or(Path::new(DEFAULT_KEY_FILE));
+        let path = std::path::absolute(path).map_err(files::cannot("resolve", path))?;
+        let shown = path.display().to_string();
+        if keys.is_empty() {
+            say(format!(
+                "warning: Shoal encrypts gossip, and the agent has no usable key; run `shoal keyring generate` once, and store the key in {shown} on every node"
+            ));
+        } else if self.gossip_key_file.is_some() {
+            store(&path, &(keys.join("\n") + "\n"))?;
+        } else {
+            say(format!(
+                "warning: the output omits the gossip keys; add `--gossip-key-file {shown}` to write them to that file"
+            ));
+        }
+        settings.insert("gossip_key_file".to_owned(), shown.into());
+        if let Err(problems) = shoal_config::checked(layers(&settings.to_string())) {
+            for problem in problems.0 {
+                say(format!(
+                    "warning: a node on this machine would not start: {}; {}",
+                    problem.error, problem.hint
+                ));
+            }
+        }
+        match form {
+            OutputForm::Table => print_text(&settings.to_string()),
+            OutputForm::Json => print_json(&serde_json::json!(settings)),
+        }
+    }
+}
+
+/// Never replaces a file, which may hold the only copy of other keys.
+fn store(path: &Path, keys: &str) -> Result<(), Failure> {
+    let hint = "choose another path for --gossip-key-file";
+    if path.symlink_metadata().is_err() {
+        return files::write(path, keys, 0o600).map_err(|it| Failure::new(it.exit, it.error, hint));
+    }
+    match path.is_file() && read_file(path, FILE_BYTES).is_ok_and(|it| it == keys) {
+        true => Ok(()),
+        false => Err(Failure::new(
+            Exit::Usage,
+            format!("{} exists, with other content", path.display()),
+            hint,
+        )),
+    }
+}
+
+fn layers(settings: &str) -> Layers {
+    let path = Path::new("shoal.toml");
+    Layers::of_entries(path, file::parse(path, settings))
+}
+
+struct Machine;
+
+impl Host for Machine {
+    fn read(&self, path: &str) -> Result<String, String> {
+        read_file(Path::new(path), FILE_BYTES).map_err(|error| error.to_string())
+    }
+
+    fn refusal(&self, settings: &str) -> Option<String> {
+        let error = Settings::of(&layers(settings)).err()?.pop()?.error;
+        // The start of the message quotes the whole list.
+        Some(
+            error
+                .split_once("': ")
+                .map_or(error.as_str(), |it| it.1)
+                .to_owned(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn merged_files_give_valid_settings_without_secrets() {
+        let first = include_str!("../../../formats/import/samples/serf.json");
+        let second = r#"{"Node_Name": "db-2", "tags": {"version": "1"}, "extra": 1}"#;
+        let files = [first, second].map(|it| ("serf.json".to_owned(), it.to_owned()));
+        let mut report = Report::default();
+        let (settings, keys) = convert(&files, &Machine, &mut report);
+        shoal_config::checked(layers(&settings.to_string())).unwrap();
+        let settings = json!(settings);
+        assert_eq!(settings["name"], "db-2");
+        assert_eq!(settings["tags"], json!(["role=db", "zones=a,b"]));
+        assert_eq!(settings["join"], json!(["127.0.0.2:7946", "[::1]:7000"]));
+        assert_eq!(settings["serf_rpc"], "127.0.0.1:7374");
+        let named = Vec::from_iter(report.warnings.iter().filter_map(|it| it.split('`').nth(1)));
+        assert_eq!(
+            named,
+            [
+                "rpc_addr",
+                "rpc_auth",
+                "enable_syslog",
+                "tags.version",
+                "extra"
+            ]
+        );
+        let printed = format!("{settings} {report:?}");
+        assert!(!printed.contains(&keys[0]) && !printed.contains("sample-password"));
+    }
+
+    #[test]
+    fn the_key_file_is_private_and_never_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key");
+        store(&path, "a\n").unwrap();
+        assert!(store(&path, "b\n").is_err());
+        store(&path, "a\n").unwrap();
+        assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
+    }
+}

@@ -1,0 +1,223 @@
+//! Converts the placement, health checks, updates and schedule of a job.
+
+use serde_json::{Map, Value, json};
+use shoal_document::sparse::merged;
+
+use super::container::literal;
+use super::ports::{Ports, escape_each, word};
+use super::{Kind, duration};
+use crate::field::Field;
+
+const PREEMPTION: &str = "Shoal has no tiers; `priority.level` ranks services across all roles";
+const UNSUPPORTED: [(&str, &str); 6] = [
+    ("tier", PREEMPTION),
+    ("production", PREEMPTION),
+    ("priority", PREEMPTION),
+    (
+        "sla_policy",
+        "set `update.min_healthy` to the share of instances that must stay healthy",
+    ),
+    ("enable_hooks", "Shoal's command line has no hooks"),
+    ("task_links", "the console has no links of this kind"),
+];
+
+pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) -> Value {
+    for (key, why) in UNSUPPORTED {
+        job.get(key).unsupported(why);
+    }
+    let mut labels = Map::new();
+    for entry in job.get("metadata").elements() {
+        let value = entry.get("value").text().unwrap_or_default();
+        if labels
+            .insert(entry.get("key").required().to_owned(), value.into())
+            .is_some()
+        {
+            entry.warn("replaces an earlier entry: a label has one value");
+        }
+    }
+    let constraints = job.get("constraints").members();
+    let constraints = Vec::from_iter(
+        constraints
+            .iter()
+            .filter_map(|(name, it)| constraint(name, it, kind)),
+    );
+    let common =
+        json!({ "owner": job.get("contact").text(), "labels": labels, "constraints": constraints });
+    let failures = job.get("max_task_failures");
+    let attempts = (failures.text() != Some("-1")).then(|| failures.count().unwrap_or(1).max(1));
+    let (health, update) = (health(&job.get("health_check_config"), ports), update(job));
+    let (shutdown, overlap) = (
+        shutdown(&job.get("lifecycle"), ports),
+        overlap(&job.get("cron_collision_policy")),
+    );
+    let (instances, partition) = (job.get("instances"), job.get("partition_policy"));
+    let own = match kind {
+        Kind::Service => json!({ "update": update }),
+        Kind::AdHoc => json!({ "oneshot": true, "restart": { "max_failures": attempts } }),
+        Kind::Cron => {
+            if instances.count().is_some_and(|it| it != 1) {
+                instances.warn("not converted: each run of a scheduled job has one task");
+            }
+            if !health.is_null() {
+                job.get("health_check_config")
+                    .warn("not converted: a scheduled job has no health check; set `timeout`");
+            }
+            if attempts.is_none() {
+                failures.unsupported("set `retries` to a number");
+            }
+            partition.unsupported("set `delivery`");
+            let schedule = job.get("cron_schedule").text();
+            return merged(
+                common,
+                json!({ "schedule": schedule, "overlap": overlap, "retries": attempts.map(|it| it - 1) }),
+            );
+        }
+    };
+    let unreachable = match (
+        partition.get("reschedule").flag(),
+        partition.get("delay_secs").number(),
+    ) {
+        (Some(false), _) => json!({ "replace": false }),
+        (_, delay) => json!({ "replace_after": delay.map(duration) }),
+    };
+    let service =
+        json!({ "instances": instances.count(), "health": health, "unreachable": unreachable });
+    [own, service, shutdown].into_iter().fold(common, merged)
+}
+
+fn overlap(policy: &Field<'_>) -> &'static str {
+    match policy.text().map(str::to_ascii_uppercase).as_deref() {
+        None | Some("KILL_EXISTING") => return "replace",
+        // Aurora treats the deprecated RUN_OVERLAP as CANCEL_NEW.
+        Some("CANCEL_NEW" | "RUN_OVERLAP") => {}
+        Some(_) => policy.error("expected KILL_EXISTING or CANCEL_NEW"),
+    }
+    "skip"
+}
+
+fn constraint(name: &str, field: &Field<'_>, kind: Kind) -> Option<String> {
+    let (name, value) = (
+        if name == "host" { "hostname" } else { name },
+        literal(field),
+    );
+    if name == "dedicated" {
+        field.warn("the attribute does not keep other work off these agents; reserve their resources for a role");
+    }
+    if let Some(limit) = value.strip_prefix("limit:") {
+        // The single task of a scheduled job meets every limit.
+        return (kind != Kind::Cron).then(|| format!("max {} per {name}", limit.trim()));
+    }
+    let (sign, values) = value.strip_prefix('!').map_or(('=', value), |it| ('!', it));
+    Some(match values.contains(',') {
+        true => format!(
+            "{name} {sign}~ {}",
+            escape_each(values, r"\.+*?()|[]{}^$").replace(',', "|")
+        ),
+        false => format!("{name} {sign}= {values}"),
+    })
+}
+
+fn health<'a>(config: &Field<'a>, ports: &mut Ports<'a>) -> Value {
+    let seconds = |key, default| duration(config.get(key).number().unwrap_or(default));
+    let timing = json!({
+        "grace": seconds("initial_interval_secs", 15.0),
+        "interval": seconds("interval_secs", 10.0),
+        "timeout": seconds("timeout_secs", 1.0),
+        // Aurora counts the failures that it tolerates.
+        "failures": config.get("max_consecutive_failures").count().unwrap_or(0) + 1,
+    });
+    let successes = config.get("min_consecutive_successes");
+    if successes.count() > Some(1) {
+        successes.unsupported("one success makes an instance healthy");
+    }
+    let checker = config.get("health_checker");
+    let (shell, http) = (checker.get("shell"), checker.get("http"));
+    let [path, body, status] =
+        ["endpoint", "expected_response", "expected_response_code"].map(|key| http.get(key));
+    if shell.is_set() {
+        let command = format!("exec sh -c {}", ports.command(&shell.get("shell_command")));
+        return merged(timing, json!({ "command": command }));
+    }
+    let Some(port) = ports.find("health") else {
+        return Value::Null;
+    };
+    if !body.is_set() || body.text().is_some() {
+        body.warn(
+            "not converted: the check tests the status of the response, and ignores its body",
+        );
+    }
+    status.unsupported("every status from 200 to 399 passes");
+    let path = if path.is_set() {
+        literal(&path)
+    } else {
+        "/health"
+    };
+    merged(timing, json!({ "http": path, "port": port }))
+}
+
+/// The requests with which Thermos asks a task to exit.
+fn shutdown<'a>(lifecycle: &Field<'a>, ports: &mut Ports<'a>) -> Value {
+    let http = lifecycle.get("http");
+    let steps = [
+        ("graceful_shutdown", "/quitquitquit"),
+        ("shutdown", "/abortabortabort"),
+    ]
+    .map(|(step, path)| {
+        (
+            http.get(&format!("{step}_endpoint")).text().unwrap_or(path),
+            http.get(&format!("{step}_wait_secs")).count().unwrap_or(5),
+        )
+    });
+    let port = ports.find(http.get("port").text().unwrap_or("health"));
+    let Some(port) = port.filter(|_| http.is_set() || !lifecycle.is_set()) else {
+        return json!({});
+    };
+    let port = ports.number(port);
+    let lines = steps.map(|(path, wait)| {
+        let path = word(path.trim_start_matches('/'));
+        format!("if curl -fsg -m 1 --noproxy localhost -X POST http://localhost:{port}/{path}; then sleep {wait}; fi")
+    });
+    let timeout: u64 = steps.iter().map(|(_, wait)| wait + 2).sum();
+    json!({ "pre_stop": lines.join("\n"), "pre_stop_timeout": duration(timeout as f64) })
+}
+
+fn update(job: &Field<'_>) -> Value {
+    const ROLLING: &str =
+        "`update.batch` limits the instances in progress; `update.canaries` pauses between batches";
+    let config = job.get("update_config");
+    for (key, why) in [
+        (
+            "max_per_shard_failures",
+            "every failure counts towards `update.max_failures`",
+        ),
+        ("wait_for_batch_completion", ROLLING),
+        ("pulse_interval_secs", "an update needs no heartbeat"),
+        ("sla_aware", "set `update.min_healthy`"),
+    ] {
+        config.get(key).unsupported(why);
+    }
+    let strategy = config.get("update_strategy");
+    // Only the strategies that wait for a whole batch have this key.
+    if strategy.get("autopause_after_batch").is_set() {
+        strategy.warn(&format!("only the batch size is converted: {ROLLING}"));
+    }
+    let sizes = strategy.get("batch_sizes");
+    let smallest = sizes.elements().iter().filter_map(Field::count).min();
+    sizes.unsupported("all batches have the smallest of these sizes");
+    let batch = smallest
+        .or(strategy.get("batch_size").count())
+        .or(config.get("batch_size").count());
+    let (batch, instances) = (
+        batch.unwrap_or(1),
+        job.get("instances").count().unwrap_or(1).max(1),
+    );
+    json!({
+        "batch": batch,
+        // Aurora stops an instance before it starts the replacement.
+        "surge": "0%",
+        "min_healthy": format!("{}%", instances.saturating_sub(batch) * 100 / instances),
+        "watch": duration(config.get("watch_secs").number().unwrap_or(45.0)),
+        "max_failures": config.get("max_total_failures").count().unwrap_or(0),
+        "on_failure": (config.get("rollback_on_failure").flag() == Some(false)).then_some("pause"),
+    })
+}
