@@ -52,7 +52,7 @@ const ALL: Groups = &[
     ),
     (
         "Frameworks and roles",
-        "frameworks offers teardown roles weights quota reserve unreserve",
+        "frameworks offers teardown mesos-gateway roles weights quota reserve unreserve",
     ),
     (
         "Gossip",

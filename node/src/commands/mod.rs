@@ -6,8 +6,10 @@ pub mod config;
 pub mod direct;
 pub mod doctor;
 pub mod examples;
+mod examples_kv;
 mod groups;
 mod hosting;
+mod mesos;
 mod name_completion;
 pub mod node;
 pub mod pages;
@@ -136,7 +138,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Lock(flags) => return flags.run(&client()?),
         Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
         Command::Lanes(command) => command.run(&client()?, form),
-        Command::Frameworks => frameworks::list(&client()?, form),
+        Command::Mesos(command) => command.run(target, form),
         Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
         Command::Backup(flags) => backup::run(&client()?, form, flags),
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),
@@ -169,11 +171,11 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Logs what is unexpected, unless the variables of a node say otherwise.
-fn log_of_environment() -> Result<(), Failure> {
+/// Logs at `level`, unless the variables of a node say otherwise.
+fn log_of_environment(level: &str) -> Result<(), Failure> {
     let said = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let wrong = |name: &str, why| Failure::new(Exit::Usage, format!("{name}: {why}"), "");
-    let filter = said("SHOAL_LOG_LEVEL").unwrap_or_else(|| "warn".to_owned());
+    let filter = said("SHOAL_LOG_LEVEL").unwrap_or_else(|| level.to_owned());
     let filter = LogFilter::parse(&filter).map_err(|why| wrong("SHOAL_LOG_LEVEL", why))?;
     let format = match said("SHOAL_LOG_FORMAT") {
         Some(text) => LogFormat::parse(&text).map_err(|why| wrong("SHOAL_LOG_FORMAT", why))?,
@@ -187,12 +189,12 @@ fn bench(
     flags: &shoal_bench::flags::BenchFlags,
     form: output::OutputForm,
 ) -> Result<ExitCode, Failure> {
-    log_of_environment()?;
+    log_of_environment("warn")?;
     shoal_bench::run(flags, form)
 }
 
 pub fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {
-    log_of_environment()?;
+    log_of_environment("warn")?;
     crate::dev::run(flags)
 }
 

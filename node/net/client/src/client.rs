@@ -361,6 +361,25 @@ impl Client {
         self.begin(request, 200).map(Body::new)
     }
 
+    /// Sends one request to its first address, and returns a response of any status with its body unread.
+    ///
+    /// # Errors
+    /// There is no response. The server may have acted on the request.
+    pub fn send_once(
+        &self,
+        method: &str,
+        path: &str,
+        headers: Vec<(&str, String)>,
+        body: Vec<u8>,
+    ) -> Result<Response, String> {
+        let mut request = Request::new(method, path, body);
+        request.headers = headers;
+        let sent = self
+            .access
+            .send(&self.addresses[0], &request, self.patience);
+        sent.map(|(response, _)| response).map_err(|it| it.why)
+    }
+
     /// Streams a tar archive, and expects JSON with a status of success.
     ///
     /// # Errors

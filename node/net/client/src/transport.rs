@@ -186,6 +186,9 @@ impl Endpoint {
             Some(archive) => builder
                 .header("content-type", "application/x-tar")
                 .body(archive.body()),
+            None if request.headers.iter().any(|it| it.0 == "content-type") => {
+                builder.body(request.body.clone())
+            }
             None => builder
                 .header("content-type", "application/json")
                 .header("content-length", request.body.len())

@@ -134,6 +134,14 @@ fn passes_anonymously<Body>(
     request: &Request<Body>,
 ) -> Result<bool, Box<Reply>> {
     let is_executor = matches!(presented, Some(Presented::Executor));
+    if routed.endpoint == Endpoint::Driver(Door::Agent) && api.requires_tokens() {
+        if request.extensions().get::<TokenOptional>().is_some() {
+            return Ok(true);
+        }
+        // Drivers discard responses.
+        let why = "a v0 executor cannot send a token: run it on an agent with `require_executor_tokens = false`";
+        tracing::warn!(why, "refused a message of a v0 driver");
+    }
     match routed.route.need(request.method()) {
         Need::Public => Ok(true),
         Need::Executor if is_executor || !api.requires_tokens() => Ok(true),

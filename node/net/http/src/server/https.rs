@@ -24,6 +24,10 @@ use super::slots::Seat;
 use crate::limits;
 use crate::reply::{self, Reply};
 
+/// Why a cluster that enforces TLS refuses a Mesos v0 driver.
+pub const DRIVER_NEEDS_TLS: &str = "this cluster requires TLS and tokens, which v0 drivers cannot use: connect a \
+    scheduler through `shoal mesos-gateway`, or use the v1 HTTP API";
+
 /// The extension of a request that arrived over TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct Encrypted;
@@ -153,11 +157,15 @@ impl Https {
             let is_exempt = (self.is_exempt)(Ends { from, to }, &request);
             let is_tolerated = !is_exempt && self.trust.current().bundle.authority.permissive;
             was_tolerated.fetch_or(is_tolerated, Ordering::Relaxed);
+            let driver = request
+                .headers()
+                .contains_key("libprocess-from")
+                .then_some(from);
             let answered = (is_exempt || is_tolerated).then(|| answer(request));
             async move {
                 match answered {
                     Some(answered) => answered.await,
-                    None => self.refuse_plain(),
+                    None => self.refuse_plain(driver),
                 }
             }
         };
@@ -174,9 +182,14 @@ impl Https {
         }
     }
 
-    fn refuse_plain(&self) -> Reply {
+    /// `driver` is the address of a Mesos v0 driver. It discards responses, so its refusal is logged.
+    fn refuse_plain(&self, driver: Option<SocketAddr>) -> Reply {
         self.refused_plain.increment(1);
-        let why = "This port requires TLS. Use https:// in place of http://, or pass --context to shoal.\n";
+        let mut why = "This port requires TLS. Use https:// in place of http://, or pass --context to shoal.\n";
+        if let Some(from) = driver {
+            why = DRIVER_NEEDS_TLS;
+            tracing::warn!(%from, why, "refused a message of a v0 driver");
+        }
         let mut reply = reply::text(StatusCode::BAD_REQUEST, why);
         let headers = reply.headers_mut();
         headers.insert(CONNECTION, HeaderValue::from_static("close"));

@@ -43,7 +43,7 @@ use pace::{Pace, Paced, Phase};
 
 pub use certificate::{CertificateCell, CustomCertificate};
 pub use held::{Held, local_address};
-pub use https::{Encrypted, Ends, Https};
+pub use https::{DRIVER_NEEDS_TLS, Encrypted, Ends, Https};
 pub use pace::body;
 pub use unix::serve_unix;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use shoal_api::Principal;
-use shoal_auth::credentials::{Realm, Unproven};
+use shoal_auth::credentials::{Credentials, Realm, Unproven};
 use shoal_http::server::Held;
 use shoal_serve_core::identity;
 use shoal_serve_core::state::Api;
@@ -35,6 +35,13 @@ struct Exchange {
     /// Taken by the first response, so that each challenge permits one guess.
     challenge: Mutex<Option<String>>,
     finished: Notify,
+}
+
+/// Holds the secrets against which a response is checked.
+#[derive(Clone, Copy)]
+pub(crate) enum Verifier<'a> {
+    Node(&'a Api),
+    Gateway(&'a Credentials),
 }
 
 /// The principal of a driver, and the connection on which it sends.
@@ -90,7 +97,11 @@ impl Authentication {
     }
 
     /// Handles a message whose name starts with `Authenticat`.
-    pub(crate) async fn receive(&self, api: &Api, message: &Message) -> Result<(), Refused> {
+    pub(crate) async fn receive(
+        &self,
+        verifier: Verifier<'_>,
+        message: &Message,
+    ) -> Result<(), Refused> {
         let malformed = || Refused::malformed(&message.name);
         let fields = Fields::of(&message.body).ok_or_else(malformed)?;
         let first = fields.bytes(1).ok_or_else(malformed)?;
@@ -111,7 +122,7 @@ impl Authentication {
                 return Ok(());
             }
             "AuthenticationStart" => error("the only supported mechanism is CRAM-MD5"),
-            "AuthenticationStep" => self.conclude(api, &exchange, first),
+            "AuthenticationStep" => self.conclude(verifier, &exchange, first),
             _ => return Err(malformed()),
         };
         exchange.link.send(answer).await;
@@ -149,7 +160,7 @@ impl Authentication {
         Ok(())
     }
 
-    fn conclude(&self, api: &Api, exchange: &Exchange, data: &[u8]) -> Conclusion {
+    fn conclude(&self, verifier: Verifier<'_>, exchange: &Exchange, data: &[u8]) -> Conclusion {
         let challenge = lock(&exchange.challenge).take();
         let (Some(challenge), Some((name, digest))) = (challenge, cram::response(data)) else {
             return error("the response is malformed, or answers no challenge");
@@ -157,7 +168,13 @@ impl Authentication {
         let completed = (("AuthenticationCompleted", Writer::new()), Ok(()));
         let expected = |secret: &[u8]| cram::digest(secret, challenge.as_bytes());
         let source = exchange.scheduler.source;
-        let principal = match identity::of_driver(api, source, name, &digest, expected) {
+        let verified = match verifier {
+            Verifier::Node(api) => identity::of_driver(api, source, name, &digest, expected),
+            Verifier::Gateway(known) => known
+                .verify_response(source, name, &digest, expected)
+                .map(Some),
+        };
+        let principal = match verified {
             Ok(Some(principal)) => principal,
             // As in v1, a credential is ignored where none is required.
             Ok(None) => return completed,

@@ -46,4 +46,25 @@ pub const RECONNECT: Duration = Duration::from_secs(30);
 /// Bytes in the file that holds an executor's pid. More: the file is removed.
 pub const RECORD_BYTES: u64 = 4096;
 
+/// Scheduler drivers on one gateway. More: the driver receives an error. Ours.
+pub const GATEWAY_SCHEDULERS: usize = 64;
+/// Calls of one driver that wait in the gateway. Full: further calls wait in the driver.
+pub const GATEWAY_CALLS: usize = 256;
+/// Tasks of one framework that the gateway reconciles by id. More: a launch that was lost with a master is not reported.
+pub const GATEWAY_TASKS: usize = 100_000;
+/// Tasks in one RECONCILE of the gateway. More: it sends several.
+pub const GATEWAY_RECONCILE: usize = 1000;
+/// How long the gateway waits for the answer to a call. Longer: it subscribes at the next master.
+pub const GATEWAY_CALL: Duration = Duration::from_secs(15);
+/// The pause before the gateway subscribes again. It doubles up to [`GATEWAY_LONGEST_PAUSE`].
+pub const GATEWAY_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause between two attempts to subscribe.
+pub const GATEWAY_LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// How long a running framework waits for a rejected token to be replaced. Longer: its driver receives an error.
+pub const GATEWAY_TOKEN_GRACE: Duration = Duration::from_secs(60);
+/// How often the gateway asks for the current masters and CAs.
+pub const GATEWAY_REFRESH: Duration = Duration::from_secs(60);
+/// How often the kernel's socket tables are searched for a connection. One read can miss a row while others change.
+pub const OWNER_LOOKUPS: usize = 3;
+
 const _: () = assert!(EXCHANGES_PER_ADDRESS < EXCHANGES);

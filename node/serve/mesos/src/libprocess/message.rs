@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderMap, StatusCode};
 use ipnet::IpNet;
+use shoal_http::reply::{self, Reply};
 
 use crate::libprocess::pid::{Peer, Pid};
 
@@ -35,6 +36,16 @@ impl Refused {
 
     pub(crate) fn malformed(name: &str) -> Refused {
         Refused::dropped(format!("message {name:.100} is malformed or not supported"))
+    }
+
+    /// Logs the reason and returns the response. Drivers discard responses, so an operator sees only the log.
+    pub(crate) fn report(self, from: SocketAddr) -> Reply {
+        let Refused { status, why } = self;
+        tracing::warn!(%from, why, "refused a message of a v0 driver");
+        match status {
+            StatusCode::ACCEPTED => reply::empty(status),
+            _ => reply::text(status, why),
+        }
     }
 
     pub(crate) fn with(status: StatusCode, why: impl Into<String>) -> Refused {

@@ -9,6 +9,7 @@ mod authentication;
 mod cram;
 mod executor;
 pub mod fuzzing;
+pub mod gateway;
 pub mod limits;
 mod link;
 mod message;
@@ -22,7 +23,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use http::{Method, Request, StatusCode};
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use metrics::Counter;
 use shoal_auth::authorize::Caller;
@@ -32,6 +34,7 @@ use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
 use shoal_http::{body, server};
 use shoal_mesos::limits::CALL_BYTES;
+use shoal_serve_core::authentication::TokenOptional;
 use shoal_serve_core::basics;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
@@ -50,7 +53,9 @@ struct Border {
 }
 
 /// Enables the protocol if the node is configured for it. The pids of executors are kept below `data`.
-pub fn start(api: &Arc<Api>, data: &Path, stop: &Stop) {
+///
+/// `tokens` is set if executors on this machine need no token in a TLS cluster.
+pub fn start(api: &Arc<Api>, data: &Path, tokens: Option<TokenOptional>, stop: &Stop) {
     let messages = |outcome| counter(&catalogue::LIBPROCESS_MESSAGES, &[outcome]);
     let (accepted, refused) = (messages("accepted"), messages("refused"));
     gauge(&catalogue::LIBPROCESS_DRIVERS, &[]).increment(0.0);
@@ -59,7 +64,7 @@ pub fn start(api: &Arc<Api>, data: &Path, stop: &Stop) {
     }
     let border = Border {
         schedulers: Schedulers::new(),
-        executors: Executors::start(api, data, stop),
+        executors: Executors::start(api, data, tokens, stop),
         accepted,
         refused,
     };
@@ -106,18 +111,13 @@ pub async fn answer(
         (Ok(message), Door::Agent) => border.executors.receive(api, &message).await,
         (Err(refused), _) => Err(refused),
     };
-    let Err(Refused { status, why }) = handled else {
+    let Err(refused) = handled else {
         border.accepted.increment(1);
         return reply::empty(StatusCode::ACCEPTED);
     };
-    // Drivers discard responses, so the logs are the only place where an operator sees the reason.
     border.refused.increment(1);
-    tracing::warn!(from = %caller.from, why, "refused a message of a v0 driver");
-    shoal_auth::audit::request::deny(&why);
-    match status {
-        StatusCode::ACCEPTED => reply::empty(status),
-        _ => reply::text(status, why),
-    }
+    shoal_auth::audit::request::deny(&refused.why);
+    refused.report(caller.from)
 }
 
 async fn read(
@@ -126,16 +126,14 @@ async fn read(
     from: SocketAddr,
     request: Request<Incoming>,
 ) -> Result<Message, Refused> {
-    if api.requires_tokens() {
-        return Err(Refused::with(StatusCode::FORBIDDEN, v1::NEEDS_TLS));
+    if api.requires_tokens() && request.extensions().get::<TokenOptional>().is_none() {
+        return Err(Refused::with(
+            StatusCode::FORBIDDEN,
+            server::DRIVER_NEEDS_TLS,
+        ));
     }
     let (parts, incoming) = request.into_parts();
-    let bounds = Bounds {
-        bytes: CALL_BYTES,
-        ..Bounds::BULK
-    };
-    let body = body::read_within(bounds, &parts.headers, incoming).await;
-    let body = body.map_err(|error| Refused::with(error.status(), error.to_string()))?;
+    let body = read_body(&parts.headers, incoming).await?;
     let (name, advertised) = match door {
         Door::Node => ("master", Some(api.board.http())),
         Door::Agent => (
@@ -151,4 +149,13 @@ async fn read(
         name: message::name_in(parts.uri.path()).to_owned(),
         body,
     })
+}
+
+async fn read_body(headers: &HeaderMap, incoming: Incoming) -> Result<Bytes, Refused> {
+    let bounds = Bounds {
+        bytes: CALL_BYTES,
+        ..Bounds::BULK
+    };
+    let body = body::read_within(bounds, headers, incoming).await;
+    body.map_err(|error| Refused::with(error.status(), error.to_string()))
 }

@@ -10,10 +10,6 @@ use shoal_mesos::record_io::Decoder;
 
 use crate::libprocess::message::Refused;
 
-/// Why a cluster that enforces TLS serves no driver.
-pub(crate) const NEEDS_TLS: &str =
-    "this cluster requires TLS and tokens, which v0 drivers cannot use: use the v1 HTTP API";
-
 /// The head of a call in protobuf.
 pub(crate) fn head<'a>(stream: Option<&'a str>, principal: Option<&'a Principal>) -> Head<'a> {
     let protobuf = Some(Codec::Protobuf.media_type());

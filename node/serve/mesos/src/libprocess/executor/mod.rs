@@ -14,6 +14,7 @@ use shoal_http::server::Held;
 use shoal_mesos::executor::{Asked, receive};
 use shoal_mesos::proto::v1::executor::Event;
 use shoal_mesos::proto::v1::executor::event::{Subscribed, Type};
+use shoal_serve_core::authentication::TokenOptional;
 use shoal_serve_core::state::Api;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -33,6 +34,8 @@ pub(crate) struct Executors {
     drivers: Registry<Driver>,
     /// Holds one [`Record`] per driver.
     directory: PathBuf,
+    /// Whether drivers are served although the cluster enforces TLS.
+    is_exempt: bool,
     stop: Stop,
 }
 
@@ -50,10 +53,16 @@ type Greeting = fn(&Subscribed, &Record) -> Outgoing;
 
 impl Executors {
     /// Asks the drivers that were registered before a restart to reconnect.
-    pub(crate) fn start(api: &Arc<Api>, data: &Path, stop: &Stop) -> Arc<Executors> {
+    pub(crate) fn start(
+        api: &Arc<Api>,
+        data: &Path,
+        tokens: Option<TokenOptional>,
+        stop: &Stop,
+    ) -> Arc<Executors> {
         let executors = Arc::new(Executors {
             drivers: Registry::new(limits::EXECUTORS),
             directory: data.join("libprocess"),
+            is_exempt: tokens.is_some(),
             stop: stop.clone(),
         });
         for record in Record::load(&executors.directory) {
@@ -169,7 +178,7 @@ impl Executors {
         if self.drivers.count(is_same) == 0
             && let Some(peer) = record.peer()
             && peer.may_be_dialled(&api.facts.libprocess_networks)
-            && !api.requires_tokens()
+            && (self.is_exempt || !api.requires_tokens())
         {
             let link = Link::open(&peer, &record.agent_pid);
             link.send(events::reconnect(&record)).await;

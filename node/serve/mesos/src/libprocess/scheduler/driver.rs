@@ -67,15 +67,6 @@ impl Driver {
             }
         }
     }
-
-    fn track_offers(&self, event: &Event) {
-        let mut offers = lock(&self.offers);
-        let made = event.offers.iter().flat_map(|made| &made.offers);
-        offers.extend(made.filter_map(|offer| offer.id.clone()?.value));
-        if let Some(id) = event.rescind.as_ref().and_then(|it| it.offer_id.as_ref()) {
-            offers.remove(id.value());
-        }
-    }
 }
 
 /// How the ledger's framework relates to a pid.
@@ -140,7 +131,7 @@ impl Forwarder {
         let may_be_waiting = match end {
             None => {
                 return link
-                    .send(events::error(crate::libprocess::v1::NEEDS_TLS))
+                    .send(events::error(shoal_http::server::DRIVER_NEEDS_TLS))
                     .await;
             }
             Some(End::Aborted) => false,
@@ -176,7 +167,7 @@ impl Forwarder {
             {
                 return End::StreamClosed;
             }
-            self.driver.track_offers(&event);
+            events::track_offers(&mut lock(&self.driver.offers), &event);
             if let Some(message) = events::translate(&event, self.framework.as_str(), link.sender())
             {
                 link.send(message).await;

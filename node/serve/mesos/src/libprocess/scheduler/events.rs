@@ -1,5 +1,7 @@
 //! Translates v1 events to the messages of a scheduler driver. Source: `messages.proto` of Mesos.
 
+use std::collections::BTreeSet;
+
 use shoal_mesos::proto::v1::TaskStatus;
 use shoal_mesos::proto::v1::scheduler::Event;
 use shoal_mesos::proto::v1::scheduler::event::Type;
@@ -8,7 +10,7 @@ use crate::libprocess::link::Outgoing;
 use crate::libprocess::wire::Writer;
 
 /// The message for an event of `framework`, or `None` if v0 has none. `master` is this master's pid.
-pub(super) fn translate(event: &Event, framework: &str, master: &str) -> Option<Outgoing> {
+pub(crate) fn translate(event: &Event, framework: &str, master: &str) -> Option<Outgoing> {
     let new = Writer::new();
     Some(match event.r#type() {
         Type::Offers => {
@@ -63,13 +65,22 @@ fn update(status: &TaskStatus, framework: &str, master: &str) -> Outgoing {
     ("StatusUpdate", body)
 }
 
-pub(super) fn rescind(offer: &str) -> Outgoing {
+pub(crate) fn rescind(offer: &str) -> Outgoing {
     ("RescindResourceOffer", Writer::new().id(1, offer))
 }
 
 /// Makes the driver abort.
-pub(super) fn error(why: &str) -> Outgoing {
+pub(crate) fn error(why: &str) -> Outgoing {
     ("FrameworkError", Writer::new().bytes(2, why))
+}
+
+/// Applies an event to the ids of the outstanding offers.
+pub(crate) fn track_offers(offers: &mut BTreeSet<String>, event: &Event) {
+    let made = event.offers.iter().flat_map(|made| &made.offers);
+    offers.extend(made.filter_map(|offer| offer.id.clone()?.value));
+    if let Some(id) = event.rescind.as_ref().and_then(|it| it.offer_id.as_ref()) {
+        offers.remove(id.value());
+    }
 }
 
 #[cfg(test)]

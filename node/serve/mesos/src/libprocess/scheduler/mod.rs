@@ -4,7 +4,7 @@
 
 pub(crate) mod calls;
 mod driver;
-mod events;
+pub(crate) mod events;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use tokio::sync::Notify;
 
-use crate::libprocess::authentication::{self, Authentication, Identity};
+use crate::libprocess::authentication::{self, Authentication, Identity, Verifier};
 use crate::libprocess::limits;
 use crate::libprocess::link::Link;
 use crate::libprocess::message::{Message, Refused};
@@ -36,7 +36,7 @@ use crate::libprocess::wire::{Fields, Writer};
 use calls::Translated;
 use driver::{Driver, FAILED_OVER, Forwarder, Ownership, Subscription};
 
-const OTHER_CONNECTION: &str = "this pid has authenticated on another connection";
+pub(crate) const OTHER_CONNECTION: &str = "this pid has authenticated on another connection";
 
 /// The scheduler drivers of one master.
 #[derive(Debug)]
@@ -106,7 +106,10 @@ impl Schedulers {
             ));
         };
         if message.name.starts_with("Authenticat") {
-            return self.authentication.receive(api, message).await;
+            return self
+                .authentication
+                .receive(Verifier::Node(api), message)
+                .await;
         }
         let context = Context {
             api,
