@@ -57,7 +57,7 @@ pub struct Node {
 
 impl Node {
     /// What it counts for in the quota.
-    pub(crate) fn size(&self, path: &str) -> u64 {
+    pub fn size(&self, path: &str) -> u64 {
         let acl = self
             .acl
             .iter()
@@ -243,7 +243,16 @@ impl Kv {
         &'a self,
         path: &'a str,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Node)> {
-        let depths = path::depth(path) + 1..;
+        self.descendants_within(path, usize::MAX)
+    }
+
+    /// The first `levels` levels of [`Kv::descendants`].
+    pub fn descendants_within<'a>(
+        &'a self,
+        path: &'a str,
+        levels: usize,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Node)> {
+        let depths = (path::depth(path) + 1..).take(levels);
         let depths = depths.take_while(move |depth| self.level(path, *depth).next().is_some());
         depths.flat_map(move |depth| self.level(path, depth))
     }
@@ -272,6 +281,11 @@ impl Kv {
     /// All open sessions.
     pub fn sessions(&self) -> impl Iterator<Item = (i64, &Session)> {
         self.sessions.iter().map(|(id, row)| (*id, &row.0))
+    }
+
+    /// The number of ephemeral nodes.
+    pub fn ephemeral_count(&self) -> usize {
+        self.indexes.by_owner.len()
     }
 
     /// The paths of a session's ephemeral nodes.
@@ -356,6 +370,13 @@ impl Kv {
         );
     }
 
+    /// A decoded ACL has room for four entries, which makes a small node a third larger than a created one.
+    fn shrink_acls(&mut self) {
+        for key in Vec::from_iter(self.nodes.iter().map(|(key, _)| key.clone())) {
+            self.nodes.update(&key, |row| row.0.acl.shrink_to_fit());
+        }
+    }
+
     fn index(&self) -> Indexes {
         let subtrees = self
             .indexes
@@ -402,6 +423,7 @@ impl Module for Kv {
             counters: Table::read_or_empty(COUNTERS, VERSION, snapshot)?,
             indexes: Indexes::default(),
         };
+        kv.shrink_acls();
         kv.indexes = kv.index();
         Ok(kv)
     }

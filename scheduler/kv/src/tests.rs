@@ -91,6 +91,7 @@ fn an_older_connection_cannot_write_and_a_restore_ends_all_sessions() {
     let chunks = writer.finish(kv.hash());
     let mut restored = Kv::read(&mut Snapshot::open(&chunks).unwrap()).unwrap();
     assert_eq!((restored.hash(), restored.bytes()), (kv.hash(), kv.bytes()));
+    assert_eq!(restored.node("/").unwrap().acl.capacity(), 1);
     restored.begin_incarnation(Incarnation(9), &mut Vec::new());
     assert!(restored.node("/lock").is_none() && restored.zxid() > 9 << 28);
     assert_eq!(write(&mut restored, lock(1)), Err(Error::SessionExpired));
@@ -203,10 +204,7 @@ fn the_rate_admits_a_burst_of_one_second() {
 #[test]
 fn an_ip_acl_matches_its_network() {
     let caller = Caller {
-        ids: vec![Id {
-            scheme: "ip".into(),
-            id: "10.1.2.3".into(),
-        }],
+        ids: vec![Id::new("ip", "10.1.2.3")],
         ..Caller::default()
     };
     for (id, matches) in [

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// `GET` returns a [`KvList`]. The routes that change the store are below it.
 pub const PATH: &str = "/shoal/v1/kv";
 
+/// A longer value is sent as Base64, because JSON escapes can make a string six times as long.
+const TEXT_BYTES: usize = 1 << 20;
+
 /// A node, and its descendants down to the requested depth.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KvList {
@@ -17,6 +20,19 @@ pub struct KvList {
     pub revision: i64,
     /// The `offset` of the next page, if there is one.
     pub next: Option<usize>,
+    /// The size and the limits of the whole store. Only an admin without a prefix sees them.
+    pub store: Option<KvStore>,
+}
+
+/// The size and the limits of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KvStore {
+    /// The size that the quota limits.
+    pub bytes: u64,
+    /// The `kv_quota` of this master.
+    pub quota_bytes: u64,
+    /// The cluster's format level. Level 3 adds `sasl` ACLs and values above 1 MiB.
+    pub format_level: u32,
 }
 
 /// A node of the store.
@@ -52,7 +68,7 @@ pub struct KvNode {
     pub acl: Vec<KvAcl>,
 }
 
-/// A value. Responses use `text` for valid UTF-8.
+/// A value. Responses use `text` for valid UTF-8 of up to 1 MiB.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum KvValue {
@@ -66,8 +82,8 @@ impl KvValue {
     /// The value with these bytes.
     pub fn of(bytes: &[u8]) -> KvValue {
         match std::str::from_utf8(bytes) {
-            Ok(text) => KvValue::Text(text.to_owned()),
-            Err(_) => KvValue::Base64(STANDARD.encode(bytes)),
+            Ok(text) if text.len() <= TEXT_BYTES => KvValue::Text(text.to_owned()),
+            Ok(_) | Err(_) => KvValue::Base64(STANDARD.encode(bytes)),
         }
     }
 
@@ -85,7 +101,7 @@ impl KvValue {
 pub struct KvAcl {
     /// The sum of read 1, write 2, create 4, delete 8 and admin 16.
     pub permissions: i32,
-    /// `world`, `digest` or `ip`.
+    /// `world`, `digest`, `ip` or `sasl`.
     pub scheme: String,
     /// The identity in that scheme.
     pub id: String,
