@@ -2,8 +2,10 @@
 
 import os
 import socket
+import ssl
 import subprocess
 import tempfile
+import tomllib
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -26,10 +28,10 @@ def dial(address: str) -> socket.socket:
     return socket.create_connection((host, int(port)), timeout=15)
 
 
-def word(address: str, command: str) -> str:
+def word(address: str, command: str, tls: ssl.SSLContext | None = None) -> str:
     """The answer to a four-letter word, or an empty string."""
     try:
-        with dial(address) as link:
+        with dial(address) as plain, tls.wrap_socket(plain, server_hostname=address.split(":")[0]) if tls else plain as link:
             link.sendall(command.encode())
             return link.makefile().read()
     except OSError:
@@ -41,6 +43,7 @@ class Servers(ABC):
         self.directory = Path(tempfile.mkdtemp(dir=os.environ["TEST_DIR"]))
         self.addresses = [f"127.0.0.{index + 1}:{port}" for index in range(size)]
         self.hosts = ",".join(self.addresses)
+        self._tls: ssl.SSLContext | None = None
 
     @abstractmethod
     def kill(self, index: int) -> None: ...
@@ -58,11 +61,11 @@ class Servers(ABC):
         return self
 
     def wait(self) -> None:
-        until("every server", lambda: all("Mode: " in word(address, "srvr") for address in self.addresses))
+        until("every server", lambda: all("Mode: " in word(address, "srvr", self._tls) for address in self.addresses))
 
     def leader(self) -> int:
         def leaders() -> list[int]:
-            return [index for index, it in enumerate(self.addresses) if "Mode: leader" in word(it, "srvr")]
+            return [index for index, it in enumerate(self.addresses) if "Mode: leader" in word(it, "srvr", self._tls)]
 
         return until("a leader", leaders)[0]
 
@@ -93,8 +96,9 @@ class Servers(ABC):
 class ZooKeeper(Servers):
     """The main class runs without `zkServer.sh`, which would enable JMX."""
 
-    def __init__(self, size: int, port: int) -> None:
+    def __init__(self, size: int, port: int, java_flags: list[str] = JAVA_FLAGS) -> None:
         super().__init__(size, port)
+        self._java_flags = java_flags
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         peers = [f"server.{it + 1}=127.0.0.{it + 1}:{port + 700}:{port + 1700}" for it in range(size) if size > 1]
         for index in range(size):
@@ -109,7 +113,7 @@ class ZooKeeper(Servers):
 
     def start(self, index: int) -> None:
         properties = ["extendedTypesEnabled=true", f"DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"]
-        command = ["java", *JAVA_FLAGS, *(f"-Dzookeeper.{it}" for it in properties), "-cp", JARS]
+        command = ["java", *self._java_flags, *(f"-Dzookeeper.{it}" for it in properties), "-cp", JARS]
         command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", f"{self.directory}/{index}/zoo.cfg"]
         self._processes[index] = subprocess.Popen(command, group=FIRST_GROUP + index)
 
@@ -134,10 +138,12 @@ class Shoal(Servers):
         environment = os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()}
         self._dev = start_dev(SHOAL, flags, self.directory / "dev.log", environment)
         self._context = {"SHOAL_CONTEXT": str(self.data / "admin.toml")} if "--tls" in flags else {}
+        if settings.get("zookeeper_tls"):
+            self._tls = ssl.create_default_context(cadata=tomllib.loads((self.data / "admin.toml").read_text())["ca"])
 
-    def run(self, *arguments: str | Path) -> str:
+    def run(self, *arguments: str | Path, status: int = 0) -> str:
         done = subprocess.run([SHOAL, *arguments], env=os.environ | self._context, capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode == status, done.stdout + done.stderr
         return done.stdout
 
     def kill(self, index: int) -> None:
