@@ -37,6 +37,7 @@ class Op(IntEnum):
     MULTI_READ = 22
     AUTH = 100
     SET_WATCHES = 101
+    SASL = 102
     GET_EPHEMERALS = 103
     COUNT_CHILDREN = 104
     SET_WATCHES2 = 105
@@ -74,7 +75,7 @@ class Event(NamedTuple):
 
 
 def encode(value: object) -> bytes:
-    """A tuple is a record, and `None` is a null buffer."""
+    """A tuple is a record, a `bytearray` is already encoded, and `None` is a null buffer."""
     match value:
         case None:
             return encode(-1)
@@ -86,6 +87,8 @@ def encode(value: object) -> bytes:
             return encode(value.encode())
         case bytes():
             return encode(len(value)) + value
+        case bytearray():
+            return bytes(value)
         case list():
             return encode((len(value), *value))
         case tuple():
@@ -123,6 +126,8 @@ class Reader:
                 return self.string(), self.stat()
             case Op.EXISTS | Op.SET_DATA | Op.SET_ACL:
                 return self.stat()
+            case Op.SASL:
+                return self.buffer()
             case Op.GET_DATA:
                 return self.buffer(), self.stat()
             case Op.GET_ACL:
@@ -195,7 +200,7 @@ class Connection:
                 assert xid == expected, f"the reply to {op.name} is out of order"
                 assert not 0 < zxid < self.zxid, f"the zxid decreases in the reply to {op.name}"
                 self.zxid = max(self.zxid, zxid)
-                received.append(Reply(error, None if error else frame.body(op)))
+                received.append(Reply(error, None if error and op != Op.SASL else frame.body(op)))
             assert not frame.rest, f"{frame.rest!r} follows {received[-1]}"
         return received
 
