@@ -3,6 +3,7 @@
 Usage: scheduler.py MASTER TASKS LOG [PRINCIPAL SECRET]
 
 Each task appends its id to LOG. A task is launched again only after the master has reported it as lost.
+FAILOVER_TIMEOUT in the environment sets that field. A line on standard input starts a reconciliation.
 """
 
 import json
@@ -82,7 +83,8 @@ class Batch(Scheduler):
 
 
 def main(master, count, log, principal=None, secret=None):
-    framework = mesos_pb2.FrameworkInfo(user="", name="libmesos", failover_timeout=600, checkpoint=True)
+    framework = mesos_pb2.FrameworkInfo(user="", name="libmesos", checkpoint=True)
+    framework.failover_timeout = float(os.environ.get("FAILOVER_TIMEOUT", "600"))
     batch = Batch(int(count), log)
     if principal:
         framework.principal = principal
@@ -91,9 +93,10 @@ def main(master, count, log, principal=None, secret=None):
     else:
         driver = MesosSchedulerDriver(batch, framework, master)
     driver.start()
-    report("stopped", status=mesos_pb2.Status.Name(driver.join()))
+    threading.Thread(target=lambda: report("stopped", status=mesos_pb2.Status.Name(driver.join()))).start()
     # The driver sends TEARDOWN asynchronously, so the process stays until its standard input is closed.
-    sys.stdin.read()
+    while sys.stdin.readline():
+        batch.reconcile(driver)
     os._exit(0)
 
 

@@ -2,11 +2,14 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::mpsc;
 use std::thread;
 
+use md5::{Digest as _, Md5};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use shoal_fixture::secure::{FIRST, SecureCluster};
 
 use crate::cluster::Cluster;
 use crate::wait::{check, seconds, until};
@@ -38,25 +41,48 @@ impl Driver {
         }
     }
 
-    /// Posts a message to `NAME@ADDRESS` and returns the status.
-    fn post(&self, to: &str, name: &str, fields: &[Vec<u8>]) -> u16 {
-        let (process, address) = to.split_once('@').expect("a pid has an address");
+    fn write(&self, mut stream: &TcpStream, process: &str, name: &str, fields: &[Vec<u8>]) {
         let body = fields.concat();
         let head = format!(
             "POST /{process}/mesos.internal.{name}Message HTTP/1.1\r\nHost: \r\nLibprocess-From: {}\r\n\
-             Connection: close\r\nContent-Length: {}\r\n\r\n",
+             Content-Length: {}\r\n\r\n",
             self.pid,
             body.len()
         );
-        let mut stream = TcpStream::connect(address).expect("the node listens");
         stream
             .write_all(&[head.as_bytes(), &body].concat())
             .expect("the node reads");
+    }
+
+    /// Posts a message to `NAME@ADDRESS` on a new connection, and returns the status.
+    fn post(&self, to: &str, name: &str, fields: &[Vec<u8>]) -> u16 {
+        let (process, address) = to.split_once('@').expect("a pid has an address");
+        let stream = TcpStream::connect(address).expect("the node listens");
+        self.write(&stream, process, name, fields);
         let mut answer = String::new();
-        stream
-            .read_to_string(&mut answer)
+        BufReader::new(stream)
+            .read_line(&mut answer)
             .expect("the node answers");
         answer[9..12].parse().expect("a response has a status")
+    }
+
+    /// Runs CRAM-MD5 as the principal `batch`, from a new actor, and expects its last message.
+    fn authenticate(&self, stream: &TcpStream, secret: &str, expected: &str) {
+        let actor = Driver::listen("authenticatee");
+        let write = |name, value: &str| actor.write(stream, "master", name, &[field(1, value)]);
+        write("Authenticate", &self.pid);
+        write("AuthenticationStart", "CRAM-MD5");
+        let step = actor.expect("AuthenticationStep");
+        let mut key = [0_u8; 64];
+        key[..secret.len()].copy_from_slice(secret.as_bytes());
+        let keyed = |pad: u8| Md5::new().chain_update(key.map(|byte| byte ^ pad));
+        let inner = keyed(0x36).chain_update(get(&step, 1)).finalize();
+        let digest: [u8; 16] = keyed(0x5c).chain_update(inner).finalize().into();
+        write(
+            "AuthenticationStep",
+            &format!("batch {:032x}", u128::from_be_bytes(digest)),
+        );
+        actor.expect(expected);
     }
 
     fn send(&self, to: &str, name: &str, fields: &[Vec<u8>]) {
@@ -303,6 +329,75 @@ fn a_cluster_with_tls_serves_no_v0_driver() {
     assert_eq!(
         Driver::listen("scheduler").post(&master, "RegisterFramework", &register),
         400
+    );
+    cluster.end();
+}
+
+#[test]
+fn the_gateway_lends_its_token_only_to_an_authenticated_connection() {
+    let mut cluster = SecureCluster::start(1, 0);
+    let [context, credentials] =
+        ["batch.toml", "credentials.json"].map(|it| cluster.path(it).display().to_string());
+    cluster.run(&[
+        "token",
+        "create",
+        "batch",
+        "--role=deployer",
+        "--allow-root",
+        "--context-file",
+        &context,
+    ]);
+    let known = json!({"credentials": [{"principal": "batch", "secret": "right"}]});
+    std::fs::write(&credentials, known.to_string()).unwrap();
+    std::fs::set_permissions(&credentials, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let address = format!("{}:5055", cluster.address(FIRST));
+    let mut command = cluster.command(&["mesos-gateway", "--listen", &address]);
+    command.args(["--context", &context, "--credentials", &credentials]);
+    cluster.spawn("gateway", command);
+    let stream = until("the gateway listens", seconds(20), || {
+        TcpStream::connect(&address).map_err(|why| why.to_string())
+    });
+
+    let (driver, register) = (
+        Driver::listen("scheduler"),
+        [field(1, framework_info(None))],
+    );
+    driver.authenticate(&stream, "wrong", "AuthenticationFailed");
+    driver.write(&stream, "master", "RegisterFramework", &register);
+    assert!(
+        driver
+            .expect("FrameworkError")
+            .ends_with(b"is not authenticated")
+    );
+    driver.authenticate(&stream, "right", "AuthenticationCompleted");
+    driver.write(&stream, "master", "RegisterFramework", &register);
+    let framework = field(1, get(&driver.expect("FrameworkRegistered"), 1));
+    driver.expect("ResourceOffers");
+
+    // The framework survives a teardown from another connection, and a restart of its master.
+    driver.send(
+        &format!("master@{address}"),
+        "UnregisterFramework",
+        std::slice::from_ref(&framework),
+    );
+    cluster.stop(FIRST, Signal::KILL);
+    driver.expect("RescindResourceOffer");
+    driver.write(
+        &stream,
+        "master",
+        "ReconcileTasks",
+        &[framework, field(2, id(1, "t"))],
+    );
+    cluster.restart(FIRST);
+    let status = decode("TaskStatus", get(get(&driver.expect("StatusUpdate"), 1), 4));
+    assert_eq!(status["state"], "TASK_LOST");
+    assert!(cluster.log("gateway").contains("on another connection"));
+
+    assert!(cluster.stop("gateway", Signal::TERM).success());
+    assert!(
+        driver
+            .expect("FrameworkError")
+            .ends_with(b"the gateway has stopped")
     );
     cluster.end();
 }
