@@ -23,7 +23,7 @@ def check(holds: object, problem: str) -> None:
         raise CheckError(problem)
 
 
-def until(what: str, probe: Callable[[], T], seconds: float = TIMEOUT_SECONDS) -> T:
+def until(what: str, probe: Callable[[], T], seconds: float = TIMEOUT_SECONDS, pause: float = 0.1) -> T:
     """Polls until the probe returns a true value. A `CheckError` counts as false."""
     deadline = time.monotonic() + seconds
     while True:
@@ -34,7 +34,7 @@ def until(what: str, probe: Callable[[], T], seconds: float = TIMEOUT_SECONDS) -
         except CheckError as error:
             last = str(error)
         check(time.monotonic() < deadline, f"timed out waiting until {what}: {last}")
-        time.sleep(0.1)
+        time.sleep(pause)
 
 
 def spawn(
