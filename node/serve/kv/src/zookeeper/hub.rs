@@ -61,7 +61,7 @@ pub(super) struct Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.hub.sockets.borrow_mut().remove(&self.conn);
-self.hub.traffic.borrow_mut().close(self.conn);
+        self.hub.traffic.borrow_mut().close(self.conn);
         self.hub
             .server
             .borrow_mut()
@@ -81,7 +81,7 @@ impl Hub {
             )),
             settings,
             traffic: RefCell::default(),
-sockets: RefCell::default(),
+            sockets: RefCell::default(),
             connected: Notify::new(),
         }
     }
