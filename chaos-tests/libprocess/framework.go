@@ -46,7 +46,7 @@ type (
 	executorDriver  = executor.ExecutorDriver
 )
 
-type launcher struct{ launched bool }
+type launcher struct{ launched, reading bool }
 
 func (*launcher) Registered(schedulerDriver, *mesos.FrameworkID, *mesos.MasterInfo) {
 	report("registered", "")
@@ -60,6 +60,8 @@ func (*launcher) Error(_ schedulerDriver, message string)                       
 
 func (l *launcher) ResourceOffers(driver schedulerDriver, offers []*mesos.Offer) {
 	if l.launched {
+		_, err := driver.DeclineOffer(offers[0].Id, &mesos.Filters{})
+		must(err)
 		return
 	}
 	l.launched = true
@@ -71,6 +73,10 @@ func (l *launcher) ResourceOffers(driver schedulerDriver, offers []*mesos.Offer)
 	task.Executor = util.NewExecutorInfo(executorID, util.NewCommandInfo("exec "+program+" -logtostderr"))
 	_, err = driver.LaunchTasks([]*mesos.OfferID{offers[0].Id}, []*mesos.TaskInfo{task}, &mesos.Filters{})
 	must(err)
+	if l.reading {
+		return
+	}
+	l.reading = true
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); must(err) {
 			if lines.Text() == "kill" {
@@ -82,7 +88,11 @@ func (l *launcher) ResourceOffers(driver schedulerDriver, offers []*mesos.Offer)
 	}()
 }
 
-func (*launcher) StatusUpdate(_ schedulerDriver, status *mesos.TaskStatus) {
+func (l *launcher) StatusUpdate(_ schedulerDriver, status *mesos.TaskStatus) {
+	// The driver can repeat its registration, which rescinds the first offer.
+	if status.GetReason() == mesos.TaskStatus_REASON_INVALID_OFFERS {
+		l.launched = false
+	}
 	report(status.GetState().String(), status.GetMessage())
 }
 
