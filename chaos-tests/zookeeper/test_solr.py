@@ -30,13 +30,12 @@ def solr_on(cluster: Shoal) -> Iterator[None]:
         "-DzkCredentialsProvider=org.apache.solr.common.cloud.DigestZkCredentialsProvider",
         "-DzkCredentialsInjector=org.apache.solr.common.cloud.VMParamsZkCredentialsInjector",
         f"-DzkDigestCredentialsFile={credentials}",
-        "-Dsolr.metrics.jvm.enabled=false",
     ]
     environment = os.environ | {
         "ZK_HOST": f"{cluster.hosts}/solr",
         "SOLR_OPTS": " ".join(options),
         "SOLR_JAVA_HOME": str(TOOLS / "solr/lib/jvm"),
-        "SOLR_HOST_ADVERTISE": "127.0.0.1",
+        "SOLR_HOST": "127.0.0.1",
         "SOLR_HEAP": "256m",
         "GC_TUNE": "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData",
         "SOLR_SECURITY_MANAGER_ENABLED": "false",
