@@ -94,16 +94,6 @@ impl Connection {
         self.queue.push_back(request);
     }
 
-    /// The requests that have no reply yet.
-    pub fn outstanding(&self) -> usize {
-        self.queue.len()
-            + match &self.pending {
-                Some(Pending::Writes(writes)) => writes.len(),
-                Some(Pending::Connect { .. } | Pending::Sync(..) | Pending::Close(_)) => 1,
-                None => 0,
-            }
-    }
-
     /// Whether its next step is to send writes.
     pub fn wants_to_write(&self) -> bool {
         self.can_advance()

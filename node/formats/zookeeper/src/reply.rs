@@ -34,7 +34,7 @@ pub(crate) struct Written {
 /// The code on the wire.
 pub(crate) fn code_of(error: Error) -> i32 {
     match error {
-        Error::RateExceeded | Error::ShareExceeded => Error::QuotaExceeded.into(),
+        Error::ShareExceeded => Error::QuotaExceeded.into(),
         error => error.into(),
     }
 }

@@ -226,13 +226,6 @@ impl Server {
         self.watches.count()
     }
 
-    /// The requests of a connection that have no reply yet.
-    pub fn outstanding(&self, conn: Conn) -> usize {
-        self.connections
-            .get(&conn)
-            .map_or(0, Connection::outstanding)
-    }
-
     /// The number of connections that wait for the write rate.
     pub fn throttled_count(&self) -> usize {
         self.pacer.waiting.len()
