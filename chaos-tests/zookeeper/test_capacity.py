@@ -68,8 +68,8 @@ def measure(server: Servers) -> dict[str, int]:
 @pytest.mark.timeout(1200)
 @pytest.mark.skipif(not SHOAL, reason="needs Shoal: it compares the two")
 def test_a_million_nodes_take_less_memory_than_in_zookeeper(capsys: pytest.CaptureFixture[str]) -> None:
-    # Debian's service passes no heap or collector flag.
-    with ZooKeeper(1, 2281, java_flags=[]) as zookeeper:
+    # The heap limit of Apache's start script. Without one, the heap grows with the machine's memory.
+    with ZooKeeper(1, 2281, java_flags=["-Xmx1000m"]) as zookeeper:
         theirs = measure(zookeeper)
     with Shoal(1) as shoal:
         ours = measure(shoal)
