@@ -128,7 +128,12 @@ fn translate(job: &Field<'_>) -> (Kind, String, Value) {
     };
     let mut ports = Ports::new(job, kind);
     let container = container::convert(job);
-    let processes = processes::convert(&job.get("task"), &container["image"], &mut ports);
+    let processes = processes::convert(
+        &job.get("task"),
+        job.get("role").text(),
+        &container["image"],
+        &mut ports,
+    );
     let policy = policy::convert(job, kind, &mut ports);
     let mut native = Value::Object(pruned(merged(merged(container, processes), policy)));
     ports.declare(job, &mut native);

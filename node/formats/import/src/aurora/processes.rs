@@ -69,7 +69,12 @@ fn option(parent: &Field<'_>, key: &str, default: u64) -> Option<String> {
         .map(|it| format!("{key}={it}"))
 }
 
-pub(super) fn convert<'a>(task: &Field<'a>, image: &Value, ports: &mut Ports<'a>) -> Value {
+pub(super) fn convert<'a>(
+    task: &Field<'a>,
+    role: Option<&str>,
+    image: &Value,
+    ports: &mut Ports<'a>,
+) -> Value {
     let list = task.get("processes");
     let fields = list.elements();
     if fields.len() > TASK_ENTRIES || fields.is_empty() && image.is_null() {
@@ -99,7 +104,9 @@ pub(super) fn convert<'a>(task: &Field<'a>, image: &Value, ports: &mut Ports<'a>
     } else {
         "cd \"$MESOS_SANDBOX\" && exec bash"
     };
-    let env = json!({ "BASH_ENV": (all.len() > 1).then_some("$MESOS_SANDBOX/.thermos_profile") });
+    let user = role.filter(|_| !all.is_empty());
+    let profile = (all.len() > 1).then_some("$MESOS_SANDBOX/.thermos_profile");
+    let env = json!({ "BASH_ENV": profile, "USER": user, "LOGNAME": user });
     let is_sequence = all
         .windows(2)
         .all(|pair| pair[1].after.contains(pair[0].name));

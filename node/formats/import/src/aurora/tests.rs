@@ -56,6 +56,7 @@ fn a_service_keeps_its_policies_and_names_the_rest() {
         json!(["max 2 per hostname", r"rack !~ r1|r2\.b"])
     );
     assert_eq!(service["init"].as_array().unwrap().len(), 1);
+    assert_eq!(service["env"]["USER"], service["user"].as_str().unwrap());
     assert_eq!(service["health"]["failures"], 2);
     assert_eq!(service["update"]["min_healthy"], "50%");
     let keys = Vec::from_iter(report.warnings.iter().filter_map(|it| it.split('`').nth(1)));
