@@ -130,8 +130,12 @@ pub struct InstanceId {
 impl InstanceId {
     /// The id in the form of Marathon: the service's path, and what looks like a UUID.
     pub fn name(self, service: &ServiceId) -> String {
-        let path = service.as_str().trim_start_matches('/').replace('/', "_");
-        format!("{path}.instance-{}", uuid(self.service, self.number))
+        let mut name = String::with_capacity(service.as_str().len() + 64);
+        let path = service.as_str().trim_start_matches('/').chars();
+        name.extend(path.map(|it| if it == '/' { '_' } else { it }));
+        name.push_str(".instance-");
+        push_uuid(&mut name, self.service, self.number);
+        name
     }
 
     /// The id of its task.
@@ -139,7 +143,7 @@ impl InstanceId {
     /// # Errors
     /// [`IdError`] if the path is too long.
     pub fn task_id(self, service: &ServiceId) -> Result<TaskId, IdError> {
-        TaskId::new(&format!("{}._app.1", self.name(service)))
+        TaskId::new(&(self.name(service) + "._app.1"))
     }
 
     /// The instance that an id made by [`InstanceId::name`] or [`InstanceId::task_id`] names.
@@ -161,12 +165,21 @@ pub(crate) fn parts(id: &str) -> (&str, Option<&str>) {
 
 /// Two numbers in the form of a UUID.
 pub fn uuid(high: u64, low: u64) -> String {
-    let digits = format!("{high:016x}{low:016x}");
-    let (a, rest) = digits.split_at(8);
-    let (b, rest) = rest.split_at(4);
-    let (c, rest) = rest.split_at(4);
-    let (d, e) = rest.split_at(4);
-    format!("{a}-{b}-{c}-{d}-{e}")
+    let mut text = String::with_capacity(36);
+    push_uuid(&mut text, high, low);
+    text
+}
+
+fn push_uuid(text: &mut String, high: u64, low: u64) {
+    let bytes = high.to_be_bytes().into_iter().chain(low.to_be_bytes());
+    for (at, byte) in bytes.enumerate() {
+        if matches!(at, 4 | 6 | 8 | 10) {
+            text.push('-');
+        }
+        for digit in [byte >> 4, byte & 0xf] {
+            text.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
+        }
+    }
 }
 
 /// The numbers that [`uuid`] wrote.
