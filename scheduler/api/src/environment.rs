@@ -65,32 +65,55 @@ impl Environment {
             .filter_map(move |(own, value)| (own == name).then_some(value))
     }
 
-    /// `None` if the variables are too different from the base.
-    fn based_on(base: &List<Variable>, variables: &[(Text<'_>, Text<'_>)]) -> Option<Environment> {
-        if base.len() != variables.len() {
+    /// The values that differ from those of a similar environment, for [`Environment::patched`]. `None` if the names
+    /// differ, or too many bytes do.
+    pub fn diff(&self, similar: &Environment) -> Option<String> {
+        differences(similar.iter(), self.iter())
+    }
+
+    /// A copy with the values of a [diff](Environment::diff). It shares the memory of the other values.
+    #[must_use]
+    pub fn patched(&self, diff: &str) -> Environment {
+        let (mut own, mut new) = (self.differences.split('\0'), diff.split('\0'));
+        let mut merged = String::with_capacity(self.differences.len() + diff.len());
+        for _ in self.base.iter() {
+            let mut fields = [new.next(), own.next()].into_iter().flatten();
+            merged.push_str(fields.find(|it| it.starts_with('=')).unwrap_or_default());
+            merged.push('\0');
+        }
+        Environment {
+            base: self.base.clone(),
+            differences: merged.trim_end_matches('\0').into(),
+        }
+    }
+}
+
+/// The value of [`Environment::differences`] that turns `base` into `variables`, unless they are too different.
+fn differences<'a>(
+    base: impl ExactSizeIterator<Item = (&'a str, &'a str)>,
+    variables: impl ExactSizeIterator<Item = (&'a str, &'a str)>,
+) -> Option<String> {
+    if base.len() != variables.len() {
+        return None;
+    }
+    let mut differences = String::with_capacity(DIFFERENCE_BYTES);
+    let mut room = DIFFERENCE_BYTES;
+    for ((base_name, base_value), (name, value)) in base.zip(variables) {
+        if base_name != name {
             return None;
         }
-        let mut differences = String::with_capacity(DIFFERENCE_BYTES);
-        let mut room = DIFFERENCE_BYTES;
-        for ((base_name, base_value), (Text(name), Text(value))) in base.iter().zip(variables) {
-            if **base_name != **name {
+        if base_value != value {
+            room = room.checked_sub(value.len())?;
+            if value.contains('\0') {
                 return None;
             }
-            if **base_value != **value {
-                room = room.checked_sub(value.len())?;
-                if value.contains('\0') {
-                    return None;
-                }
-                differences.push('=');
-                differences.push_str(value);
-            }
-            differences.push('\0');
+            differences.push('=');
+            differences.push_str(value);
         }
-        Some(Environment {
-            base: base.clone(),
-            differences: differences.trim_end_matches('\0').into(),
-        })
+        differences.push('\0');
     }
+    differences.truncate(differences.trim_end_matches('\0').len());
+    Some(differences)
 }
 
 impl From<Vec<Variable>> for Environment {
@@ -152,7 +175,13 @@ fn shared(variables: &[(Text<'_>, Text<'_>)]) -> Environment {
     let key = first.bytes().map(usize::from).chain([variables.len()]);
     RECENT.with_borrow_mut(|recent| {
         let base = &mut recent[text::place_of(key, BASES)];
-        Environment::based_on(base, variables).unwrap_or_else(|| {
+        let known = base.iter().map(|(name, value)| (&**name, &**value));
+        let wanted = variables.iter().map(|(name, value)| (&*name.0, &*value.0));
+        let similar = differences(known, wanted).map(|differences| Environment {
+            base: base.clone(),
+            differences: differences.as_str().into(),
+        });
+        similar.unwrap_or_else(|| {
             let own: Environment = (variables.iter())
                 .map(|(name, value)| (text::recent(&name.0), text::recent(&value.0)))
                 .collect();
@@ -189,7 +218,7 @@ mod tests {
     fn earlier_environments_never_affect_the_contents_or_the_encoding() {
         let long = "x".repeat(DIFFERENCE_BYTES);
         let values = ["", "=", "==é", "é", "\0", "a\0=b", &long];
-        let mut dice = Dice::new(1);
+        let (mut dice, mut previous, mut patches) = (Dice::new(1), Environment::default(), 0);
         for _ in 0..20_000 {
             let variables = (0..dice.below(5)).map(|_| {
                 let name = if dice.chance(950) { "A" } else { "B" };
@@ -202,6 +231,12 @@ mod tests {
                 postcard::to_allocvec(&environment),
                 postcard::to_allocvec(&variables)
             );
+            if let Some(diff) = environment.diff(&previous) {
+                assert_eq!(previous.patched(&diff), environment);
+                patches += 1;
+            }
+            previous = environment;
         }
+        assert!(patches > 1_000, "{patches}");
     }
 }
