@@ -15,6 +15,7 @@ mod secrets;
 mod storage;
 mod upgrade;
 
+use std::collections::VecDeque;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -106,6 +107,7 @@ struct Session {
     hello: Hello,
     fence: Fence,
     pieces: Vec<FilePiece>,
+    updates: VecDeque<StatusUpdate>,
 }
 
 fn identity(node: u128, roles: u32) -> Identity {
@@ -190,6 +192,7 @@ impl Life {
                 hello: *hello,
                 fence,
                 pieces: Vec::new(),
+                updates: VecDeque::new(),
             };
             let welcome = MasterMessage::Welcome {
                 cluster: ClusterId(9),
@@ -268,30 +271,27 @@ impl Session {
             .unwrap();
     }
 
-    /// Takes the next message in; an update comes back.
-    async fn next(&mut self) -> Option<StatusUpdate> {
+    /// Receives the next message.
+    async fn next(&mut self) {
         match read(&mut self.connection).await {
-            AgentMessage::Update(update) => Some(update),
-            AgentMessage::FilePiece { piece, .. } => {
-                self.pieces.push(piece.unwrap());
-                None
-            }
-            AgentMessage::Pong => None,
+            AgentMessage::Update(update) => self.updates.push_back(update),
+            AgentMessage::Updates(updates) => self.updates.extend(updates),
+            AgentMessage::FilePiece { piece, .. } => self.pieces.push(piece.unwrap()),
+            AgentMessage::Pong => {}
             other => panic!("unexpected: {other:?}"),
         }
     }
 
     async fn update(&mut self) -> StatusUpdate {
         loop {
-            // Agents leave a master that says nothing.
-            let next = tokio::time::timeout(Duration::from_secs(3), self.next());
-            let Ok(next) = next.await else {
-                self.say(MasterMessage::Ping).await;
-                continue;
-            };
-            if let Some(update) = next {
+            if let Some(update) = self.updates.pop_front() {
                 self.durable(&update).await;
                 return update;
+            }
+            // Agents leave a master that says nothing.
+            let next = tokio::time::timeout(Duration::from_secs(3), self.next());
+            if next.await.is_err() {
+                self.say(MasterMessage::Ping).await;
             }
         }
     }

@@ -9,6 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{FrameworkId, Principal, Role};
 
+/// The id of the built-in framework of services.
+pub const SERVICES_FRAMEWORK: &str = "shoal-services";
+/// The id of the built-in framework of `shoal run`.
+pub const RUNS_FRAMEWORK: &str = "shoal-runs";
+
 /// What a framework understands, in the terms of Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Capability {

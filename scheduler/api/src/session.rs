@@ -88,14 +88,29 @@ pub enum AgentMessage {
     VolumeTrashed(VolumeKey),
     /// An encoded [`crate::overrides::Override`]. Repeated until a site plan contains it.
     Override(Bytes),
+    /// Consecutive updates of one task. A master commits them together, so that none overtakes another.
+    Updates(Vec<StatusUpdate>),
 }
 
 impl AgentMessage {
+    /// The status updates of an `Update` or an `Updates` message.
+    pub fn updates(&self) -> &[StatusUpdate] {
+        if let AgentMessage::Updates(updates) = self {
+            return updates;
+        }
+        let AgentMessage::Update(update) = self else {
+            return &[];
+        };
+        std::slice::from_ref(update)
+    }
+
     /// The oldest protocol that has this message. An agent sends nothing newer than its session's protocol.
     pub fn protocol(&self) -> Protocol {
         match self {
             AgentMessage::Update(update) if update.source.pid().is_some() => Protocol(2),
-            AgentMessage::Override(_) | AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
+            AgentMessage::Override(_)
+            | AgentMessage::Updates(_)
+            | AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
             AgentMessage::Hello(_)
             | AgentMessage::Update(_)
             | AgentMessage::Pong

@@ -35,7 +35,14 @@ fn few(updates: &[StatusUpdate]) -> usize {
         fits
     };
     let fitting = updates.iter().take(UPDATES_PER_COMMAND).take_while(fits);
-    fitting.count()
+    let count = fitting.count();
+    // Commands can overtake each other, and the ledger ignores an update that is older than one that it has.
+    let is_boundary = |at: &usize| {
+        updates
+            .get(*at)
+            .is_none_or(|it| it.task != updates[at - 1].task)
+    };
+    (1..=count).rfind(is_boundary).unwrap_or(count)
 }
 
 impl Master {
@@ -66,12 +73,8 @@ impl Master {
         };
         match message {
             AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
-            AgentMessage::Update(mut update) => {
-                if level1::stores_no_pids(self.state.level()) {
-                    update.source = update.source.without_pid();
-                }
-                self.updates.entry((agent, epoch)).or_default().push(update);
-            }
+            AgentMessage::Update(update) => self.queue_updates(agent, epoch, [update]),
+            AgentMessage::Updates(updates) => self.queue_updates(agent, epoch, updates),
             AgentMessage::Pong => {}
             // The agent knows a newer session than this one: this one is over.
             AgentMessage::Stale { .. } => self.drop_session(conn),
@@ -108,6 +111,21 @@ impl Master {
                 });
                 self.submit_repeated(LedgerCommand::Offers(command));
             }
+        }
+    }
+
+    fn queue_updates(
+        &mut self,
+        agent: AgentId,
+        epoch: Epoch,
+        updates: impl IntoIterator<Item = StatusUpdate>,
+    ) {
+        let queue = self.updates.entry((agent, epoch)).or_default();
+        for mut update in updates {
+            if level1::stores_no_pids(self.state.level()) {
+                update.source = update.source.without_pid();
+            }
+            queue.push(update);
         }
     }
 
@@ -336,9 +354,21 @@ impl Master {
     }
 
     pub(crate) fn update_durable(&mut self, agent: AgentId, task: TaskKey, sequence: u64) {
-        if let Some(conn) = self.sessions.conn_of(agent) {
-            self.tell_agent(conn, MasterMessage::UpdateDurable { task, sequence });
+        let Some(conn) = self.sessions.conn_of(agent) else {
+            return;
+        };
+        // A confirmation covers all earlier updates of its task.
+        if let Some(Output::ToAgent { conn: to, message }) = self.outputs.back_mut()
+            && let MasterMessage::UpdateDurable {
+                task: last,
+                sequence: highest,
+            } = message
+            && (*to, &*last) == (conn, &task)
+        {
+            *highest = sequence.max(*highest);
+            return;
         }
+        self.tell_agent(conn, MasterMessage::UpdateDurable { task, sequence });
     }
 
     /// Reports that came since the last poll go into the ledger, one command per session.

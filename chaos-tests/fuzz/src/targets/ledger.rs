@@ -398,6 +398,11 @@ pub(super) fn said_by_agent(message: AgentMessage) {
             epoch,
             updates: vec![update],
         },
+        AgentMessage::Updates(updates) => OffersCommand::TaskStatus {
+            agent,
+            epoch,
+            updates,
+        },
         AgentMessage::Restarting { back_within } => OffersCommand::SessionClosed {
             agent,
             epoch,

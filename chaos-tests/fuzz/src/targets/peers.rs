@@ -316,6 +316,10 @@ fn agent_messages() -> Vec<Vec<u8>> {
         AgentMessage::Hello(Box::new(samples::hello(true))),
         AgentMessage::Update(samples::update(1, TaskState::Running)),
         AgentMessage::Update(samples::update(2, TaskState::Failed)),
+        AgentMessage::Updates(vec![
+            samples::update(1, TaskState::Starting),
+            samples::update(2, TaskState::Running),
+        ]),
         AgentMessage::Pong,
         AgentMessage::Stale {
             fence: samples::fence(),

@@ -367,7 +367,9 @@ impl Cluster {
     /// not run, which is written nowhere and needs not be.
     fn check_written(&mut self, host: Host, message: &AgentMessage) {
         let updates: Vec<&StatusUpdate> = match message {
-            AgentMessage::Update(update) => vec![update],
+            AgentMessage::Update(_) | AgentMessage::Updates(_) => {
+                message.updates().iter().collect()
+            }
             AgentMessage::Hello(hello) => hello.tasks.iter().flat_map(|t| &t.updates).collect(),
             AgentMessage::Pong
             | AgentMessage::Stale { .. }
@@ -398,7 +400,7 @@ impl Cluster {
 
     /// A planted bug: an update is confirmed as soon as a master hears it.
     pub(super) fn confirm_early(&mut self, stream: StreamNumber, message: &AgentMessage) {
-        if let AgentMessage::Update(update) = message {
+        for update in message.updates() {
             let durable = MasterMessage::UpdateDurable {
                 task: update.task.clone(),
                 sequence: update.sequence,

@@ -117,8 +117,10 @@ impl Lanes {
                 }
             }
             self.command(host);
-        } else if let AgentMessage::Update(update) = message {
-            self.updated(host, &update);
+        } else {
+            for update in message.updates() {
+                self.updated(host, update);
+            }
         }
     }
 

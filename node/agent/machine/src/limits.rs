@@ -72,6 +72,9 @@ pub const RECEIPTS: usize = 4096;
 pub const RESEND_FIRST: Duration = Duration::from_secs(10);
 /// The longest delay between retries of a status update. Source: Mesos.
 pub const RESEND_MAX: Duration = Duration::from_secs(600);
+/// How long TASK_STARTING of a service or a run waits for TASK_RUNNING; it is then sent alone. Ours: a burst of launches
+/// takes about this long, and a master pings an agent that does not answer a launch within a second.
+pub const START_HOLD: Duration = Duration::from_millis(250);
 /// Timeout for connecting to a master. Ours.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a master's response to the agent's hello. Ours.

@@ -16,7 +16,7 @@ pub(crate) enum Timer {
     Attempt,
     /// The master has been silent for too long.
     Silence,
-    /// The head of a task's updates goes out again.
+    /// The head of a task's updates goes out again, or after its hold.
     Resend(TaskKey),
     /// A task gets its next signal.
     Kill(TaskKey),
@@ -55,6 +55,11 @@ impl Timers {
         self.stop(&timer);
         self.at.insert(timer.clone(), at);
         self.order.insert((at, timer));
+    }
+
+    /// Whether there is such a deadline.
+    pub fn is_set(&self, timer: &Timer) -> bool {
+        self.at.contains_key(timer)
     }
 
     /// Takes a deadline away.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::framework::{RUNS_FRAMEWORK, SERVICES_FRAMEWORK};
 use shoal_api::session::AgentMessage;
 use shoal_api::task::Exit;
 use shoal_api::{
@@ -139,6 +140,25 @@ pub(crate) struct Flight {
     pub wait: Duration,
 }
 
+/// Whether the first update of a task may still wait for the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hold {
+    Allowed,
+    Over,
+}
+
+/// Whether a first update may wait, so that it shares a commit with TASK_RUNNING.
+///
+/// An external framework must acknowledge it before it gets the next one, which is faster while the process starts. The
+/// run of a job is repeated elsewhere if its start is not reported.
+fn may_hold(first: &StatusUpdate) -> bool {
+    !first.state.is_terminal()
+        && matches!(
+            first.task.framework.as_str(),
+            SERVICES_FRAMEWORK | RUNS_FRAMEWORK
+        )
+}
+
 /// The answer to a command about a task that this agent does not know: it will never run here.
 ///
 /// It lives no longer than the session, as the master repeats the command in the next one.
@@ -188,8 +208,12 @@ impl Agent {
         }
     }
 
-    /// Sends the head of a task's updates if it is on disk and not under way.
+    /// Sends a task's updates that are on disk, unless earlier ones await their confirmation.
     pub(crate) fn send_head(&mut self, task: &TaskKey) {
+        self.send_updates(task, Hold::Allowed);
+    }
+
+    fn send_updates(&mut self, task: &TaskKey, hold: Hold) {
         let Some(connection) = self.session.open().filter(|_| !is_lane_task(task)) else {
             return;
         };
@@ -203,7 +227,8 @@ impl Agent {
         let Some(head) = standing.pending.front().filter(|u| u.sequence <= written) else {
             return;
         };
-        if standing.assignment.spec.local_run().is_some() {
+        let spec = &standing.assignment.spec;
+        if spec.local_run().is_some() {
             // The ledger hears of it by its pin.
             return;
         }
@@ -211,12 +236,33 @@ impl Agent {
         if runtime.flight.is_some_and(|f| f.sequence >= head.sequence) {
             return;
         }
+        // The updates of executors and of pins can be long and many.
+        let goes_alone = runtime.hosted || spec.local_job().is_some();
+        let ready = standing
+            .pending
+            .iter()
+            .take_while(|u| u.sequence <= written);
+        let mut ready: Vec<StatusUpdate> = ready
+            .take(if goes_alone { 1 } else { usize::MAX })
+            .cloned()
+            .collect();
+        let sequence = ready.last().map_or(head.sequence, |last| last.sequence);
+        if hold == Hold::Allowed && sequence == 1 && !goes_alone && may_hold(head) {
+            let timer = Timer::Resend(task.clone());
+            if !self.timers.is_set(&timer) {
+                self.timers.set(timer, self.now + limits::START_HOLD);
+            }
+            return;
+        }
         runtime.flight = Some(Flight {
-            sequence: head.sequence,
+            sequence,
             wait: limits::RESEND_FIRST,
         });
-        let message = AgentMessage::Update(head.clone());
-        self.counters.updates_sent += 1;
+        self.counters.updates_sent += ready.len() as u64;
+        let message = match ready.len() {
+            1 => AgentMessage::Update(ready.remove(0)),
+            _ => AgentMessage::Updates(ready),
+        };
         self.output(Output::Send {
             connection,
             message,
@@ -249,11 +295,11 @@ impl Agent {
             .map(|(task, _)| task.clone())
             .collect();
         for task in waiting {
-            self.send_head(&task);
+            self.send_updates(&task, Hold::Over);
         }
     }
 
-    /// An update had no answer for too long.
+    /// An update had no answer for too long, or has been held long enough.
     pub(crate) fn resend(&mut self, task: &TaskKey) {
         let Some(connection) = self.session.open() else {
             return;
@@ -270,9 +316,9 @@ impl Agent {
             (&mut runtime.flight, head)
         };
         let Some(flight) = flight else {
-            return;
+            return self.send_updates(task, Hold::Over);
         };
-        // A hello may have carried more than the head; from here on it is the head alone.
+        // The unanswered message may have carried more than the head; from here on it is the head alone.
         flight.sequence = update.sequence;
         flight.wait = (flight.wait * 2).min(limits::RESEND_MAX);
         let again = self.now + flight.wait;

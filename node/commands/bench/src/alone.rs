@@ -1,6 +1,7 @@
 //! One agent as a node runs it, and the master that it has a session with: this process is both, so that nothing of a
 //! ledger is in what is measured.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -149,6 +150,7 @@ impl Home {
         let connection = tokio::time::timeout(PATIENCE, connections.recv()).await;
         let connection = connection.ok().flatten();
         let mut life = Life {
+            received: VecDeque::new(),
             executor,
             stopper,
             connection: connection.ok_or_else(|| failed("the agent did not open a session"))?,
@@ -248,6 +250,8 @@ pub struct Life {
     stopper: Stopper,
     connection: Connection,
     fence: Fence,
+    /// Updates that were received together with the last one returned.
+    received: VecDeque<StatusUpdate>,
     _serving: Stopper,
 }
 
@@ -305,16 +309,17 @@ impl Life {
     pub async fn update(&mut self) -> Result<StatusUpdate, Failure> {
         let started = Instant::now();
         while started.elapsed() < PATIENCE {
-            let Ok(heard) = tokio::time::timeout(PING, self.hear()).await else {
-                self.say(MasterMessage::Ping).await?;
-                continue;
-            };
-            if let AgentMessage::Update(update) = heard? {
+            if let Some(update) = self.received.pop_front() {
                 let (task, sequence) = (update.task.clone(), update.sequence);
                 self.say(MasterMessage::UpdateDurable { task, sequence })
                     .await?;
                 return Ok(update);
             }
+            let Ok(heard) = tokio::time::timeout(PING, self.hear()).await else {
+                self.say(MasterMessage::Ping).await?;
+                continue;
+            };
+            self.received.extend(heard?.updates().iter().cloned());
         }
         Err(failed("the agent sent no task status update"))
     }

@@ -19,9 +19,10 @@ const RESOURCES: &str = "cpus:16;mem:65536;disk:500000;ports:[31000-32000]";
 const SITE_EVERY: u32 = 10;
 /// The number of agents in each site.
 const SITE_AGENTS: u32 = 5;
-/// The sequence numbers of a task's two updates.
-pub const STARTED: u64 = 1;
-const KILLED: u64 = 2;
+/// The sequence numbers of a task's updates.
+const STARTING: u64 = 1;
+pub const STARTED: u64 = 2;
+const KILLED: u64 = 3;
 
 /// Connects the agents, and returns a counter of the tasks that the ledger has recorded as running.
 ///
@@ -65,11 +66,9 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
     loop {
         let reply = match hear(&mut connection).await? {
             MasterMessage::Ping => AgentMessage::Pong,
-            MasterMessage::Launch { assignment, .. } => {
-                update(assignment.key.clone(), STARTED, TaskState::Running)
-            }
+            MasterMessage::Launch { assignment, .. } => started(&assignment.key),
             MasterMessage::Kill { task, .. } | MasterMessage::KillAloud { task, .. } => {
-                update(task, KILLED, TaskState::Killed)
+                AgentMessage::Update(update(task, KILLED, TaskState::Killed))
             }
             MasterMessage::UpdateDurable { sequence, .. } => {
                 running.fetch_add(u32::from(sequence == STARTED), Ordering::Relaxed);
@@ -90,17 +89,25 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
     }
 }
 
-/// A status update of a simulated agent.
-pub fn update(task: TaskKey, sequence: u64, state: TaskState) -> AgentMessage {
-    AgentMessage::Update(StatusUpdate {
+/// What a real agent sends when the process of a service or a run has started.
+pub fn started(task: &TaskKey) -> AgentMessage {
+    AgentMessage::Updates(vec![
+        update(task.clone(), STARTING, TaskState::Starting),
+        update(task.clone(), STARTED, TaskState::Running),
+    ])
+}
+
+fn update(task: TaskKey, sequence: u64, state: TaskState) -> StatusUpdate {
+    let pid = 1_000 + (task.launch.0 % 30_000) as u32;
+    StatusUpdate {
         id: UpdateId((u128::from(task.launch.0) << 64) | u128::from(sequence)),
         task,
         sequence,
         state,
-        source: Source::Executor,
+        source: Source::Executor.with_pid(pid),
         reason: None,
         message: Arc::from(""),
         timestamp: shoal_host::clock::calendar(),
         exit: None,
-    })
+    }
 }

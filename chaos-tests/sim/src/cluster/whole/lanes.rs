@@ -207,7 +207,7 @@ impl Cluster {
 
     /// An agent sends a message to a master. The end of a pin frees its slots.
     pub(in crate::cluster) fn check_freed_slots(&mut self, host: Host, message: &AgentMessage) {
-        if let AgentMessage::Update(update) = message
+        if let Some(update) = message.updates().last()
             && update.state.is_terminal()
             && self.lanes.slots.remove(&update.task).is_some()
         {

@@ -388,8 +388,7 @@ impl World {
                             .flat_map(|task| task.updates)
                             .collect()
                     }
-                    AgentMessage::Update(update) => vec![update],
-                    _ => Vec::new(),
+                    other => other.updates().to_vec(),
                 };
                 for update in updates {
                     let (task, sequence) = (update.task, update.sequence);

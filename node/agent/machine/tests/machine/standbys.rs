@@ -274,9 +274,10 @@ impl World {
             Output::Probe { task, kind, .. } => return Some(self.probe(task, kind)),
             Output::Send {
                 connection,
-                message: AgentMessage::Update(update),
+                message: message @ (AgentMessage::Update(_) | AgentMessage::Updates(_)),
             } => {
-                let (task, sequence) = (update.task, update.sequence);
+                let update = message.updates().last()?;
+                let (task, sequence) = (update.task.clone(), update.sequence);
                 return Some(Input::Message {
                     connection,
                     message: MasterMessage::UpdateDurable { task, sequence },

@@ -39,10 +39,22 @@ impl ExecutorPids {
 }
 
 impl Driver {
-    /// Sends a message. An update gains its pid, unless the master is too old to decode that.
+    /// Sends a message, in a form that the master can decode. An update gains its pid.
     pub(super) fn send(&mut self, connection: ConnectionId, mut message: AgentMessage) {
-        if let AgentMessage::Update(update) = &mut message
-            && self.wires.protocol(connection) > Some(Protocol::FIRST)
+        let protocol = self.wires.protocol(connection);
+        let is_too_new = protocol < Some(message.protocol());
+        if let AgentMessage::Updates(updates) = &mut message {
+            if is_too_new {
+                for update in std::mem::take(updates) {
+                    self.send(connection, AgentMessage::Update(update));
+                }
+                return;
+            }
+            for update in updates {
+                self.executor_pids.add_to(&self.agent, update);
+            }
+        } else if let AgentMessage::Update(update) = &mut message
+            && protocol > Some(Protocol::FIRST)
         {
             self.executor_pids.add_to(&self.agent, update);
         }

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::task::Assignment;
-use shoal_api::{Attribute, AttributeValue, HostPort, Resources, TaskState};
+use shoal_api::{Attribute, AttributeValue, HostPort, Resources};
 use shoal_host::failure::Failure;
 use shoal_peer::Connection;
 use tokio::task::JoinSet;
 
 use crate::guest::{OPENING, Played, failed};
-use crate::runners::{STARTED, update};
+use crate::runners::{STARTED, started};
 use crate::tls::Tls;
 
 /// Room for 256 tasks of 0.25 CPUs, so that a cluster with 200 on each agent is 78% full.
@@ -135,8 +135,12 @@ impl Agent {
     fn handle(&mut self, message: MasterMessage) -> Option<AgentMessage> {
         if let MasterMessage::Launch { assignment, .. } = &message {
             self.launch(assignment);
-            return Some(update(assignment.key.clone(), STARTED, TaskState::Running));
-        } else if let MasterMessage::UpdateDurable { task, .. } = &message {
+            return Some(started(&assignment.key));
+        } else if let MasterMessage::UpdateDurable {
+            task,
+            sequence: STARTED,
+        } = &message
+        {
             self.fleet.tally().running += u64::from(self.starting.remove(&task.launch.0));
         } else if matches!(
             message,

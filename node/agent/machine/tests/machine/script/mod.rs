@@ -540,9 +540,10 @@ fn key(text: &str) -> TaskKey {
         origin: Origin(1),
         number: 0,
     };
-    let framework = match task.starts_with("run-") {
-        true => shoal_api::job::FRAMEWORK_ID,
-        false => "f",
+    let framework = match task.split_once('-') {
+        Some(("run", _)) => shoal_api::job::FRAMEWORK_ID,
+        Some(("web", _)) => shoal_api::framework::SERVICES_FRAMEWORK,
+        Some(_) | None => "f",
     };
     TaskKey {
         framework: FrameworkId::new(framework).unwrap(),

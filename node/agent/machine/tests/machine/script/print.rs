@@ -107,6 +107,10 @@ fn message(message: &AgentMessage) -> String {
             )
         }
         AgentMessage::Update(what) => format!("update {}", update(what)),
+        AgentMessage::Updates(all) => format!(
+            "updates {}",
+            Vec::from_iter(all.iter().map(update)).join(", ")
+        ),
         AgentMessage::Pong => "pong".to_owned(),
         AgentMessage::Stale { fence: ours } => format!("stale, at {}", fence(*ours)),
         AgentMessage::Room(Room::Free) => "the disk has room".to_owned(),
