@@ -45,6 +45,8 @@ pub(crate) struct Derived {
     pub(crate) used: Sorted<(FrameworkId, Role), Usage>,
     /// What the agents that are there have reserved for roles, by the role at the top.
     pub(crate) reserved: Sorted<Role, Quantities>,
+    /// The number of live tasks with each image.
+    pub(crate) images: Sorted<Arc<str>, u64>,
 }
 
 /// A task in the order of launches. It shares what the task's row holds: a key of its own would be as large as half
@@ -234,6 +236,9 @@ impl Derived {
         }
         if key.task.is_executor() {
             self.executors.insert((assignment.agent, key.clone()), ());
+        } else if let Some(image) = assignment.spec.image().filter(|_| row.holds()) {
+            let count = self.images.get(&image.name).map_or(1, |count| count + 1);
+            self.images.insert(Arc::clone(&image.name), count);
         }
         if !row.pending.is_empty() {
             self.waiting.insert(key.clone(), ());
@@ -257,7 +262,20 @@ impl Derived {
             self.waiting.remove(key);
         }
         if row.holds() {
-            self.give(&key.framework, &assignment.role, &assignment.spec.resources);
+            self.task_ended(key, assignment);
+        }
+    }
+
+    /// A task no longer holds its resources.
+    pub(crate) fn task_ended(&mut self, key: &TaskKey, assignment: &Assignment) {
+        self.give(&key.framework, &assignment.role, &assignment.spec.resources);
+        if let Some(image) = assignment.spec.image().filter(|_| !key.task.is_executor())
+            && let Some(count) = self.images.get_mut(&image.name)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.images.remove(&image.name);
+            }
         }
     }
 

@@ -14,6 +14,7 @@ use shoal_api::{
 use crate::notices;
 use crate::orders::DrainState;
 use crate::outcome::Refusal;
+use crate::quantities::Quantities;
 use crate::row::{
     AgentRow, CompletedFramework, CompletedTask, Connection, FrameworkRow, GoneAgent, OfferRow,
     OrdersRow, TaskRow,
@@ -194,6 +195,37 @@ impl Offers {
             .range((Bound::Included(least_key(framework)), Bound::Unbounded))
             .take_while(move |(key, _)| key.framework == own)
             .map(|(key, row)| TaskRef { key, row })
+    }
+
+    /// The number of live tasks and the sum of their scalar resources, without reading their rows.
+    pub fn live_tasks(&self) -> (u64, Quantities) {
+        let (mut count, mut sum) = (0, Quantities::new());
+        for (_, usage) in self.derived.used.iter() {
+            count += usage.holders;
+            sum.add(&usage.quantities.to_resources());
+        }
+        let executors = self
+            .derived
+            .executors
+            .iter()
+            .filter_map(|((_, key), ())| self.task(key));
+        let executors = executors
+            .filter(|row| row.holds())
+            .map(|row| &row.assignment.spec.resources);
+        for resources in self
+            .offers()
+            .map(|row| &row.offer.resources)
+            .chain(executors)
+        {
+            count -= 1;
+            sum.subtract(resources);
+        }
+        (count, sum)
+    }
+
+    /// The distinct images of live tasks.
+    pub fn images(&self) -> impl Iterator<Item = &str> {
+        self.derived.images.iter().map(|(name, _)| &**name)
     }
 
     /// An agent's tasks, in the order of their launches.

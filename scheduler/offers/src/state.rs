@@ -299,10 +299,8 @@ impl Offers {
             self.derived.waiting.insert(key.clone(), ());
         }
         if let Some(assignment) = ended {
-            let resources = &assignment.spec.resources;
-            self.derived
-                .give(&key.framework, &assignment.role, resources);
-            self.release(assignment.agent, resources);
+            self.derived.task_ended(key, &assignment);
+            self.release(assignment.agent, &assignment.spec.resources);
         }
         true
     }

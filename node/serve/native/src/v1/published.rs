@@ -57,6 +57,9 @@ pub(super) fn is_visible(state: &State, sight: &Sight, endpoint: &Endpoint) -> b
 
 /// Adds to each endpoint the agents that publish it.
 pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Vec<PublishedPort> {
+    if endpoints.is_empty() {
+        return Vec::new();
+    }
     let mut agents: Vec<_> = state.offers.agents().map(|(_, row)| row).collect();
     let floating = floating_addresses(state, hub);
     agents.sort_by_key(|row| {

@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Problem, Severity};
 
-use super::super::images::leader::needs;
-use super::super::images::records::ImageRecord;
+use super::super::images::records::{ImageRecord, id_in};
 use super::{Inspector, problem};
 
 impl Inspector<'_> {
     /// The images whose holders are all disconnected, and those that a task uses although they are not loaded.
     pub(super) fn image_problems(&self) -> Vec<Problem> {
         let (state, records) = (&self.view.state, ImageRecord::all(&self.view.state.records));
-        let used = needs(state)
+        let used = state
+            .offers
+            .images()
+            .filter_map(id_in)
             .filter(|_| self.sight.covers("/"))
-            .map(|(_, id)| (id.clone(), id));
+            .map(|id| (id.to_owned(), id.to_owned()));
         let visible = records
             .iter()
             .filter(|(_, it)| it.prefix.as_ref().is_none_or(|it| self.sight.covers(it)));

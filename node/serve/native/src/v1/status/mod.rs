@@ -20,11 +20,11 @@ mod volumes;
 pub mod watch;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
-use shoal_api::RunId;
+use shoal_api::{AgentId, RunId};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::placement::{Filter, Needs};
@@ -122,6 +122,8 @@ pub(super) struct Inspector<'a> {
     analyses: Cell<usize>,
     /// Built for the first service of a site.
     sites: OnceLock<BTreeMap<Arc<str>, Site<'a>>>,
+    /// The agents that have been disconnected for too long. Built for the first instance.
+    away: OnceLock<BTreeSet<AgentId>>,
 }
 
 impl<'a> Inspector<'a> {
@@ -133,6 +135,7 @@ impl<'a> Inspector<'a> {
             cluster: OnceLock::new(),
             analyses: Cell::new(0),
             sites: OnceLock::new(),
+            away: OnceLock::new(),
         }
     }
 
@@ -141,7 +144,12 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(nodes::no_leader(self.view));
         if self.sees_nodes() {
             let masters = nodes::masters(api, self.view);
-            overview.nodes = Some(nodes::describe(self.view, &masters, &mut overview.problems));
+            overview.nodes = Some(nodes::describe(
+                self.view,
+                self.sites(),
+                &masters,
+                &mut overview.problems,
+            ));
             overview.problems.extend(self.expiring_credentials(api));
             overview.problems.extend(self.unmanaged_tasks());
             overview.problems.extend(self.upgrade_problem());

@@ -1,11 +1,12 @@
 //! The problems of masters and agents.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use shoal_api::member::MemberStatus;
 use shoal_gossip_shell::tags;
 use shoal_host::telemetry::metrics::catalogue::conditions;
-use shoal_master::View;
+use shoal_master::{Site, View};
 use shoal_serve_core::state::Api;
 use shoal_v1::status::{Nodes, Problem, Severity};
 
@@ -55,7 +56,12 @@ pub(super) fn no_leader(view: &View) -> Option<Problem> {
 }
 
 /// Counts the nodes, and adds their problems.
-pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem>) -> Nodes {
+pub(super) fn describe(
+    view: &View,
+    sites: &BTreeMap<Arc<str>, Site<'_>>,
+    voters: &[Voter],
+    problems: &mut Vec<Problem>,
+) -> Nodes {
     let missing = voters.iter().filter(|voter| !voter.is_alive);
     let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
     let alive = voters.len() - missing.len();
@@ -79,8 +85,10 @@ pub(super) fn describe(view: &View, voters: &[Voter], problems: &mut Vec<Problem
     problems.extend(of_disks(voters));
     let (mut agents, mut groups) = (0, BTreeMap::<Unavailable, Vec<&str>>::new());
     // A dark site with work has a problem of its own, which stands for its agents.
-    let mut dark = view.state.sites();
-    dark.retain(|_, site| site.is_dark() && site.services.len() + site.jobs.len() > 0);
+    let dark = sites
+        .iter()
+        .filter(|(_, site)| site.is_dark() && site.services.len() + site.jobs.len() > 0);
+    let dark = BTreeMap::from_iter(dark);
     let mut in_the_dark = 0;
     for (id, row) in view.state.offers.agents() {
         agents += 1;

@@ -12,7 +12,7 @@ use shoal_builtin::services::{
 };
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
-use shoal_offers::Presence;
+use shoal_offers::{AgentRow, Presence};
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
@@ -248,8 +248,7 @@ impl<'a> Inspector<'a> {
 
     /// Whether an instance's agent is gone. The ledger keeps the instance as running until the agent's lease ends.
     fn is_lost(&self, row: &ServiceRow, placed: &Placed) -> bool {
-        let agent = self.view.state.offers.agent(placed.agent);
-        let is_away = agent.is_some_and(|agent| match agent.presence {
+        let is_away = |agent: &AgentRow| match agent.presence {
             Presence::Disconnected { since, restarting } => {
                 self.view.time.since(since) > restarting.unwrap_or(STATUS_RECONNECT)
             }
@@ -258,10 +257,17 @@ impl<'a> Inspector<'a> {
             | Presence::Full { .. }
             | Presence::ReadOnly { .. }
             | Presence::ShuttingDown { .. } => false,
+        };
+        let away = self.away.get_or_init(|| {
+            let agents = self.view.state.offers.agents();
+            agents
+                .filter(|(_, it)| is_away(it))
+                .map(|(id, _)| id)
+                .collect()
         });
         // The instances of a dark site most likely still run.
         let is_dark = || self.site_of(row).is_some_and(|(_, site)| site.is_dark());
-        placed.lost.is_some() || (is_away && !is_dark())
+        placed.lost.is_some() || (away.contains(&placed.agent) && !is_dark())
     }
 
     fn health_problem(

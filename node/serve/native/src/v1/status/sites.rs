@@ -16,7 +16,7 @@ use shoal_v1::status::{Problem, Severity};
 use super::{Inspector, problem};
 
 impl<'a> Inspector<'a> {
-    fn sites(&self) -> &BTreeMap<Arc<str>, Site<'a>> {
+    pub(super) fn sites(&self) -> &BTreeMap<Arc<str>, Site<'a>> {
         self.sites.get_or_init(|| self.view.state.sites())
     }
 

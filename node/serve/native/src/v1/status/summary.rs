@@ -48,26 +48,21 @@ fn capacity(state: &State) -> Capacity {
         *field(&mut sum.memory) += resources.scalar("mem").as_f64();
         *field(&mut sum.disk) += resources.scalar("disk").as_f64();
     };
-    for (_, agent) in state.offers.agents().filter(|(_, row)| row.is_connected()) {
-        add(&agent.info.resources, |it| &mut it.total);
-    }
-    let mut tasks = 0;
-    for task in state
-        .offers
-        .tasks()
-        .filter(|task| !task.row.reported.is_terminal())
-    {
-        tasks += 1;
-        let assignment = &task.row.assignment;
-        if state
-            .offers
-            .agent(assignment.agent)
-            .is_some_and(|row| row.is_connected())
-        {
-            add(&assignment.spec.resources, |it| &mut it.allocated);
+    let (tasks, mut allocated) = state.offers.live_tasks();
+    for (id, agent) in state.offers.agents() {
+        if agent.is_connected() {
+            add(&agent.info.resources, |it| &mut it.total);
+            continue;
+        }
+        for task in state.offers.tasks_of_agent(id).filter(|it| it.row.holds()) {
+            allocated.subtract(&task.row.assignment.spec.resources);
         }
     }
-    Capacity { tasks, ..sum }
+    add(&allocated.to_resources(), |it| &mut it.allocated);
+    Capacity {
+        tasks: tasks as usize,
+        ..sum
+    }
 }
 
 impl Inspector<'_> {
