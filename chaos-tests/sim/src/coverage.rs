@@ -10,7 +10,7 @@ use shoal_master::{CharterCommand, LedgerCommand, State};
 use shoal_offers::OffersCommand;
 
 /// The commands that are not variants of a serde enum.
-const OTHER_COMMANDS: [&str; 14] = [
+const OTHER_COMMANDS: [&str; 15] = [
     "Batch",
     "Drains::Start",
     "Drains::Refresh",
@@ -24,6 +24,7 @@ const OTHER_COMMANDS: [&str; 14] = [
     "Kv::Write",
     "LevelRaised",
     "PinsWanted",
+    "Placed",
     "Records",
 ];
 
@@ -99,7 +100,7 @@ fn missed<K: ToString>(all: &BTreeMap<K, bool>) -> Vec<String> {
 
 fn name(command: &LedgerCommand) -> String {
     let inner: &dyn Debug = match command {
-        LedgerCommand::Offers(inner) | LedgerCommand::Claim { accept: inner, .. } => inner,
+        LedgerCommand::Offers(inner) => inner,
         LedgerCommand::Runs(inner) => inner,
         LedgerCommand::Services(inner) => inner,
         LedgerCommand::Jobs(inner) => inner,
@@ -108,6 +109,7 @@ fn name(command: &LedgerCommand) -> String {
         LedgerCommand::Kv(inner) => inner,
         LedgerCommand::LevelRaised(_)
         | LedgerCommand::Batch(_)
+        | LedgerCommand::Placed(_)
         | LedgerCommand::Records(_)
         | LedgerCommand::PinsWanted(_) => {
             return variant(command);

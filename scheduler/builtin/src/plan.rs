@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shoal_api::call::{AgentName, Filters, Launch};
+use shoal_api::call::{AgentName, Launch};
 use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
 use shoal_api::secret::Secret;
@@ -23,10 +23,17 @@ pub struct Placement<Claim> {
     pub claims: Vec<Claim>,
     /// The tasks.
     pub launches: Vec<Launch>,
-    /// For what is left of the offer.
-    pub filters: Filters,
+    /// Further rows and their resources. [`crate::services::build_tasks`] moves them to `claims` and `launches`.
+    pub unbuilt: Vec<(Claim, Resources)>,
     /// What is done to the resources before; then there is at most one launch.
     pub changes: Vec<Change>,
+}
+
+impl<Claim> Placement<Claim> {
+    /// Whether it uses nothing of its offer.
+    pub fn is_empty(&self) -> bool {
+        self.launches.is_empty() && self.unbuilt.is_empty() && self.changes.is_empty()
+    }
 }
 
 /// What to answer, and what was left.
@@ -34,8 +41,7 @@ pub struct Placement<Claim> {
 pub struct Plan<Claim> {
     /// Offers to accept.
     pub placements: Vec<Placement<Claim>>,
-    /// Offers that nothing was found for.
-    pub declines: Vec<OfferId>,
+
     /// Searches that found no offer.
     pub unplaced: usize,
     /// Slots that were not looked at, because the plan is full.
@@ -57,7 +63,7 @@ impl<'a, Claim> Open<'a, Claim> {
     ) -> Vec<Self> {
         let open = offers.into_iter().filter_map(|offer| {
             let (agent, free) = (offer.agent, offer.resources.clone());
-            let (info, refuse) = (fleet.agent(agent)?, std::time::Duration::ZERO);
+            let info = fleet.agent(agent)?;
             Some(Open {
                 role: &offer.role,
                 target: Target { agent, info, free },
@@ -65,7 +71,7 @@ impl<'a, Claim> Open<'a, Claim> {
                     offer: offer.id,
                     claims: Vec::new(),
                     launches: Vec::new(),
-                    filters: Filters { refuse },
+                    unbuilt: Vec::new(),
                     changes: Vec::new(),
                 },
             })
@@ -95,7 +101,7 @@ impl<Claim> Default for Plan<Claim> {
     fn default() -> Plan<Claim> {
         Plan {
             placements: Vec::new(),
-            declines: Vec::new(),
+
             unplaced: 0,
             deferred: 0,
         }
@@ -103,19 +109,15 @@ impl<Claim> Default for Plan<Claim> {
 }
 
 impl<Claim> Plan<Claim> {
-    /// Accepts the offers that have tasks or changes, and declines the others.
+    /// Accepts the offers that have tasks or changes.
     pub(crate) fn finish(mut self, open: Vec<Open<'_, Claim>>) -> Self {
-        for Open { placement, .. } in open {
-            match placement.launches.is_empty() && placement.changes.is_empty() {
-                true => self.declines.push(placement.offer),
-                false => self.placements.push(placement),
-            }
-        }
+        let all = open.into_iter().map(|it| it.placement);
+        self.placements.extend(all.filter(|it| !it.is_empty()));
         self
     }
 }
 
-/// Places the waiting slots, oldest run first. Every offer whose agent is known is in the plan exactly once.
+/// Places the waiting slots, oldest run first.
 pub fn plan<'a>(
     runs: &Runs,
     fleet: &'a dyn Fleet,

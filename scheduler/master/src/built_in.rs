@@ -3,12 +3,13 @@
 //! What lives here are the rules that join modules. What deliberately does not: runs and services themselves, and how
 //! offers are answered for them (`lead`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::call::{AgentName, Filters, Subscribe};
+use shoal_api::framework::{RUNS_FRAMEWORK, SERVICES_FRAMEWORK};
 use shoal_api::job::JobRunId;
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::site::PINS_FRAMEWORK;
@@ -16,7 +17,7 @@ use shoal_api::{
     AgentId, FormatLevel, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot,
     Source, StreamId, TaskId, TaskKey, TaskState,
 };
-use shoal_builtin::services::{Claim, Consequence, Moment, Seen};
+use shoal_builtin::services::{Claim, Consequence, Moment, Seen, Trigger};
 use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
 use shoal_ledger::StateHash;
 use shoal_offers::{Effect, OffersCommand};
@@ -28,12 +29,12 @@ use crate::{level1, level2};
 
 /// The framework of one-off runs; its offers are answered where the leader is.
 pub fn runs_framework() -> FrameworkId {
-    FrameworkId::new("shoal-runs").expect("the id is well formed")
+    FrameworkId::new(RUNS_FRAMEWORK).expect("the id is well formed")
 }
 
 /// The framework of services; its offers are answered where the leader is, too.
 pub fn services_framework() -> FrameworkId {
-    FrameworkId::new("shoal-services").expect("the id is well formed")
+    FrameworkId::new(SERVICES_FRAMEWORK).expect("the id is well formed")
 }
 
 /// The framework of jobs; the same holds for it.
@@ -46,7 +47,7 @@ pub fn is_built_in(framework: &FrameworkId) -> bool {
     let id = framework.as_str();
     matches!(
         id,
-        "shoal-runs" | "shoal-services" | "shoal-jobs" | PINS_FRAMEWORK
+        RUNS_FRAMEWORK | SERVICES_FRAMEWORK | "shoal-jobs" | PINS_FRAMEWORK
     )
 }
 
@@ -61,6 +62,16 @@ pub const RUNS_STREAM: StreamId = StreamId(0);
 pub const SERVICES_STREAM: StreamId = StreamId(1);
 /// The stream of jobs.
 pub const JOBS_STREAM: StreamId = StreamId(2);
+/// The stream of a built-in framework.
+pub(crate) fn stream_of(framework: &FrameworkId) -> StreamId {
+    match framework.as_str() {
+        SERVICES_FRAMEWORK => SERVICES_STREAM,
+        "shoal-jobs" => JOBS_STREAM,
+        PINS_FRAMEWORK => crate::edge::PINS_STREAM,
+        _ => RUNS_STREAM,
+    }
+}
+
 /// Who holds it: no node has this id.
 pub const RUNS_HOLDER: NodeId = NodeId(0);
 
@@ -281,13 +292,15 @@ impl Join<'_> {
                 return;
             }
             // Once for all that was heard of a service, as it looks at each of its instances.
-            let Some(service) = touched.pop_first() else {
+            let Some((service, trigger)) = touched.pop_first() else {
                 if self.run_gate_jobs() {
                     continue;
                 }
                 return;
             };
-            self.change_services(|services, now, out| services.settle(service, now, out));
+            self.change_services(|services, now, out| {
+                services.settle_after(trigger, service, now, out)
+            });
         }
     }
 
@@ -296,23 +309,20 @@ impl Join<'_> {
         &mut self,
         framework: FrameworkId,
         status: TaskStatus,
-        touched: &mut BTreeSet<u64>,
+        touched: &mut BTreeMap<u64, Trigger>,
     ) {
-        let stream = match framework.as_str() {
-            "shoal-services" => {
-                touched.extend(self.observe_instance(&status));
-                SERVICES_STREAM
+        match framework.as_str() {
+            SERVICES_FRAMEWORK => {
+                if let Some((service, trigger)) = self.observe_instance(&status) {
+                    let greatest = touched.entry(service).or_insert(trigger);
+                    *greatest = trigger.max(*greatest);
+                }
             }
-            "shoal-jobs" => {
-                self.observe_job(&status);
-                JOBS_STREAM
-            }
-            PINS_FRAMEWORK => crate::edge::PINS_STREAM,
-            _ => {
-                self.observe_run(&status);
-                RUNS_STREAM
-            }
-        };
+            "shoal-jobs" => self.observe_job(&status),
+            PINS_FRAMEWORK => {}
+            _ => self.observe_run(&status),
+        }
+        let stream = stream_of(&framework);
         if let (Some(update), Some(agent)) = (status.update, status.agent) {
             // Refused if it was settled meanwhile, which is as good.
             let _ = self.offers(OffersCommand::Acknowledged {
@@ -339,7 +349,7 @@ impl Join<'_> {
     }
 
     /// Gives back the service that is to be settled after that, if one is.
-    fn observe_instance(&mut self, status: &TaskStatus) -> Option<u64> {
+    fn observe_instance(&mut self, status: &TaskStatus) -> Option<(u64, Trigger)> {
         let instance = InstanceId::parse(&status.task)?;
         let seen = Seen {
             task: &status.task,
@@ -351,6 +361,7 @@ impl Join<'_> {
         };
         let (now, mut told) = (self.moment(), Vec::new());
         let services = &mut self.state.services;
+        let trigger = services.trigger(instance, status.state);
         if status.reason == Some(Reason::HealthCheckStatusUpdated) {
             services.examined(instance, &seen, now, &mut told);
         }
@@ -361,7 +372,7 @@ impl Join<'_> {
         };
         let matters = services.observe(instance, &seen, now, &mut told);
         self.follow_up(told);
-        matters.then_some(instance.service)
+        matters.then_some((instance.service, trigger))
     }
 
     fn observe_job(&mut self, status: &TaskStatus) {
@@ -513,7 +524,9 @@ pub(crate) enum Claims {
 impl Claims {
     pub(crate) fn read(framework: &FrameworkId, claim: &Bytes) -> Claims {
         match framework.as_str() {
-            "shoal-services" => Claims::Instances(postcard::from_bytes(claim).unwrap_or_default()),
+            SERVICES_FRAMEWORK => {
+                Claims::Instances(postcard::from_bytes(claim).unwrap_or_default())
+            }
             "shoal-jobs" => Claims::Runs(postcard::from_bytes(claim).unwrap_or_default()),
             _ => Claims::Slots(postcard::from_bytes(claim).unwrap_or_default()),
         }

@@ -1,5 +1,4 @@
-//! What only a leader does: stamp and pack commands, allocate, answer offers for the built-in
-//! framework, and end what ran out of time.
+//! What only a leader does: stamp and pack commands, allocate, and end what ran out of time.
 //!
 //! All its state is soft: a new leader recomputes it from the ledger.
 
@@ -8,34 +7,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::Serialize;
+
 use shoal_api::job::JobRunId;
-use shoal_api::operation::{Operation, Step};
+use shoal_api::offer::Offer;
 use shoal_api::ring::Ring;
 use shoal_api::{
-    AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, StreamId,
-    Timestamp,
+    AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, Timestamp,
 };
-use shoal_builtin::services::{Moment, place};
-use shoal_builtin::{JobsCommand, Placement, Plan, ServicesCommand};
+
+use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_ledger::ModuleNumber;
 use shoal_offers::allocator::{Allocator, Explanation, limits};
 use shoal_offers::{
     AgentOrder, DrainState, Effect, MaintenanceCommand, OffersCommand, RemovalCause, RescindCause,
 };
 
-use crate::built_in::{
-    RUNS_STREAM, SERVICES_STREAM, is_built_in, runs_framework, services_framework,
-};
+use crate::built_in::is_built_in;
 use crate::charter::CharterCommand;
 use crate::drains::Supervisor;
 use crate::guests::Guests;
 use crate::leases::Leases;
 use crate::limits::COMMAND_BYTES;
 use crate::master::Master;
+use crate::placing::Round;
 use crate::proposals::{Decision, Waiter};
 use crate::queue::Queue;
-use crate::state::{LedgerCommand, Outcome, State, claim_of};
+use crate::state::{LedgerCommand, Outcome, State};
 
 /// How often the leader looks at what is due by the clock. Ours.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
@@ -54,7 +51,8 @@ pub(crate) struct Lead {
     pub(crate) kv_expiry: shoal_kv::Expiry,
     allocator: Option<Allocator>,
     dice: Dice,
-    promised: BTreeMap<RequestId, Vec<AgentId>>,
+    /// The agents that return to the allocator when a command has been applied.
+    pub(crate) promised: BTreeMap<RequestId, Vec<AgentId>>,
     removing: BTreeSet<FrameworkId>,
     /// Drained agents that are being marked gone.
     going: BTreeSet<AgentId>,
@@ -63,8 +61,7 @@ pub(crate) struct Lead {
     base: Instant,
     look: Instant,
     look_seldom: Instant,
-    placing: usize,
-    built_in_dirty: bool,
+    pub(crate) round: Round,
     founding: bool,
     /// The highest format level that this leader has proposed.
     pub(crate) proposed_level: FormatLevel,
@@ -99,8 +96,7 @@ impl Lead {
             base: Instant::ZERO,
             look: now,
             look_seldom: now,
-            placing: 0,
-            built_in_dirty: true,
+            round: Round::new(),
             founding: false,
             proposed_level: FormatLevel::FIRST,
             ticking: false,
@@ -116,14 +112,32 @@ impl Lead {
         self.base + now.since(self.since)
     }
 
-    /// Whether an accept or a decline of a built-in framework has yet to be applied.
-    pub(crate) fn is_placing(&self) -> bool {
-        self.placing > 0
+    /// Returns the agents of held offers to the allocator.
+    pub(crate) fn release(&mut self, agents: impl IntoIterator<Item = AgentId>) {
+        if let Some(allocator) = &mut self.allocator {
+            allocator.settled(
+                agents
+                    .into_iter()
+                    .inspect(|_| self.round.has_released = true),
+            );
+        }
     }
 
-    /// Has the offers of the built-in frameworks answered again.
-    pub(crate) fn look_at_offers(&mut self) {
-        self.built_in_dirty = true;
+    /// The same, and filters the offers as a committed decline would.
+    pub(crate) fn decline(&mut self, offers: &[Offer], refuse: Duration, now: Instant) {
+        if let Some(allocator) = &mut self.allocator {
+            for it in offers {
+                allocator.declined(
+                    &it.framework,
+                    &it.role,
+                    it.agent,
+                    &it.resources,
+                    refuse,
+                    now,
+                );
+            }
+        }
+        self.release(offers.iter().map(|offer| offer.agent));
     }
 
     /// Why a framework is offered what it is offered; `None` before this leadership has begun.
@@ -159,7 +173,7 @@ impl Lead {
                 allocator.touch(*agent);
             }
             Effect::FrameworkChanged { framework } => {
-                self.built_in_dirty |= is_built_in(framework);
+                self.round.is_due |= is_built_in(framework);
                 allocator.framework_changed(framework);
             }
             Effect::FrameworkGone { framework } => {
@@ -182,11 +196,11 @@ impl Lead {
             } => allocator.hoarded(framework, *agent, resources, now),
             Effect::RolesChanged => allocator.roles_changed(),
             Effect::Revived { framework, roles } => {
-                self.built_in_dirty |= is_built_in(framework);
+                self.round.is_due |= is_built_in(framework);
                 allocator.revived(framework, roles);
             }
             Effect::Notice { framework, .. } => {
-                self.built_in_dirty |= is_built_in(framework);
+                self.round.is_due |= is_built_in(framework);
             }
             Effect::AgentRunsChanged { .. }
             | Effect::AgentRoom { .. }
@@ -245,8 +259,8 @@ impl Master {
             self.supervise_edge();
         }
         self.fire_jobs();
-        self.place_built_in();
         self.allocate();
+        self.place_built_in();
     }
 
     /// The first act of a leadership; true once it is done.
@@ -401,15 +415,17 @@ impl Master {
         let Some(allocator) = &mut lead.allocator else {
             return;
         };
+        lead.round.has_released = false;
         let due = allocator.next_deadline().is_some_and(|due| due <= self.now);
         if !due && !allocator.is_wanted() || !self.proposals.has_room() {
             return;
         }
-        let plan = allocator.allocate(self.now, &self.state.offers);
+        let mut plan = allocator.allocate(self.now, &self.state.offers);
+        self.stats.offers += plan.offers.len() as u64;
+        lead.round.hold(&self.state, &mut plan.offers);
         if plan.offers.is_empty() {
             return;
         }
-        self.stats.offers += plan.offers.len() as u64;
         let agents: Vec<AgentId> = plan.agents().collect();
         let command = LedgerCommand::Offers(OffersCommand::OffersMade {
             offers: plan.offers,
@@ -430,7 +446,7 @@ impl Master {
         self.decide_encoded(command.encode(), decision)
     }
 
-    fn decide_encoded(
+    pub(crate) fn decide_encoded(
         &mut self,
         command: (ModuleNumber, Bytes),
         decision: Decision,
@@ -450,94 +466,20 @@ impl Master {
         outcome: &Outcome,
     ) {
         let Some(lead) = &mut self.lead else { return };
+        if let (Some(agents), Some(allocator)) =
+            (lead.promised.remove(&request), &mut lead.allocator)
+        {
+            allocator.settled(agents);
+        }
         match decision {
-            Decision::Offers => {
-                if let (Some(agents), Some(allocator)) =
-                    (lead.promised.remove(&request), &mut lead.allocator)
-                {
-                    allocator.settled(agents);
-                }
-            }
-            Decision::BuiltIn => {
-                lead.placing = lead.placing.saturating_sub(1);
-                lead.built_in_dirty = true;
-            }
+            Decision::BuiltIn => lead.round.applied(),
             // Who came back just then may stay away another time. What is asked twice is refused once.
             Decision::Removal if matches!(outcome, Outcome::Offers(Err(_))) => {
                 lead.removing.clear();
                 lead.going.clear();
             }
             Decision::Tick => lead.ticking = false,
-            Decision::Removal | Decision::Other => {}
-        }
-    }
-
-    /// Answers the offers of the built-in frameworks.
-    fn place_built_in(&mut self) {
-        let Some(lead) = &mut self.lead else { return };
-        if !lead.built_in_dirty || lead.placing > 0 || !self.proposals.has_room() {
-            return;
-        }
-        lead.built_in_dirty = false;
-        let time = lead.ledger_time(self.now);
-        if self.state.runs.is_waiting() {
-            let framework = runs_framework();
-            let offers = self.state.offers.offers_of(&framework);
-            let offers: Vec<_> = offers.map(|row| &row.offer).collect();
-            let plan = shoal_builtin::plan(&self.state.runs, &self.state.fleet(), offers);
-            self.answer_offers(&framework, RUNS_STREAM, plan);
-        }
-        if self.state.services.asks() {
-            let framework = services_framework();
-            let rows = &self.state.offers;
-            let offers = rows.offers_of(&framework).map(|row| &row.offer);
-            let fleet = self.state.fleet();
-            let now = Moment {
-                level: self.state.level(),
-                ..Moment::new(time, self.wall)
-            }
-            .with(&fleet);
-            let plan = place(&self.state.services, now, offers);
-            self.answer_offers(&framework, SERVICES_STREAM, plan);
-        }
-        self.place_jobs();
-        self.place_pins();
-    }
-
-    /// Submits an accept or a decline of a built-in framework. No offer is answered until it has been applied.
-    pub(crate) fn decide_placement(&mut self, command: LedgerCommand) {
-        if self.decide(command, Decision::BuiltIn).is_some()
-            && let Some(lead) = &mut self.lead
-        {
-            lead.placing += 1;
-        }
-    }
-
-    pub(crate) fn answer_offers<C: Serialize>(
-        &mut self,
-        framework: &FrameworkId,
-        stream: StreamId,
-        plan: Plan<C>,
-    ) {
-        // A full plan is followed by another, which may use the other offers. A decline would filter them for 5 s.
-        let keeps_rest = plan.deferred > 0 && !plan.placements.is_empty();
-        for placement in plan.placements {
-            let command = accept(framework, stream, placement);
-            if self.decide_encoded(command, Decision::BuiltIn).is_some()
-                && let Some(lead) = &mut self.lead
-            {
-                lead.placing += 1;
-            }
-        }
-        if !plan.declines.is_empty() && !keeps_rest {
-            let command = OffersCommand::Declined {
-                framework: framework.clone(),
-                stream,
-                offers: plan.declines,
-                filters: shoal_api::call::Filters::default(),
-            };
-            // Until then they look as if they were still out, and the next plan would use them.
-            self.decide_placement(LedgerCommand::Offers(command));
+            Decision::Offers | Decision::Removal | Decision::Other => {}
         }
     }
 
@@ -611,60 +553,4 @@ impl Master {
             self.tell_agent(conn, shoal_api::session::MasterMessage::Move { peer });
         }
     }
-}
-
-/// The accept of a placement, with as many of its launches as an entry holds: the others wait for the next offers.
-fn accept<C: Serialize>(
-    framework: &FrameworkId,
-    stream: StreamId,
-    mut placement: Placement<C>,
-) -> (ModuleNumber, Bytes) {
-    if !placement.changes.is_empty() {
-        return accept_with_changes(framework, stream, placement);
-    }
-    loop {
-        let accept = OffersCommand::Accepted {
-            framework: framework.clone(),
-            stream,
-            offers: vec![Ok(placement.offer)],
-            launches: placement.launches.clone(),
-            filters: placement.filters,
-            claim: None,
-        };
-        let claim = claim_of(&placement.claims);
-        let command = LedgerCommand::Claim { claim, accept }.encode();
-        let half = placement.launches.len() / 2;
-        if command.1.len() <= COMMAND_BYTES || half == 0 {
-            return command;
-        }
-        placement.launches.truncate(half);
-        placement.claims.truncate(half);
-    }
-}
-
-/// The accept of a placement that changes what resources are reserved for before it launches.
-fn accept_with_changes<C: Serialize>(
-    framework: &FrameworkId,
-    stream: StreamId,
-    placement: Placement<C>,
-) -> (ModuleNumber, Bytes) {
-    let claim = claim_of(&placement.claims);
-    let changes = placement.changes.into_iter().map(|change| {
-        Step::Operation(Operation {
-            id: None,
-            change: Ok(change),
-            allocated: None,
-        })
-    });
-    let launches = placement.launches.into_iter();
-    let launches = launches.map(|launch| Step::Launch(Box::new(launch)));
-    let command = OffersCommand::Operated {
-        framework: framework.clone(),
-        stream,
-        offers: vec![Ok(placement.offer)],
-        steps: changes.chain(launches).collect(),
-        filters: placement.filters,
-        claim: Some(claim),
-    };
-    LedgerCommand::Offers(command).encode()
 }

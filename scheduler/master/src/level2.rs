@@ -27,3 +27,8 @@ pub(crate) fn ignores_agent_names(level: FormatLevel) -> bool {
 pub(crate) fn ignores_placement_demands(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether the offers of services, jobs and runs are committed before the leader answers them.
+pub(crate) fn replicates_built_in_offers(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

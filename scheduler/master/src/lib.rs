@@ -44,6 +44,8 @@ pub mod networks;
 mod orphans;
 pub mod peer;
 mod pins;
+pub mod placed;
+mod placing;
 mod preemption;
 mod proposals;
 mod propose;

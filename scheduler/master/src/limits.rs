@@ -43,6 +43,9 @@ pub const ENTRIES_IN_FLIGHT: usize = 64;
 pub const ENTRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(2);
 /// Queued commands at which the leader proposes an entry without waiting for [`ENTRY_PAUSE`]. Ours.
 pub const COMMANDS_WORTH_ENTRY: usize = 512;
+/// Uncommitted commands with placements of services; further ones are built later. Ours: one is written while another is
+/// applied, and heartbeats pass between them.
+pub const SLICES_IN_FLIGHT: usize = 2;
 /// Commands queued at the leader; further ones are dropped and retried. Ours.
 pub const QUEUED_AT_LEADER: usize = 262_144;
 /// Commands in one batch forwarded to the leader. Ours.

@@ -279,7 +279,10 @@ impl Master {
         let tick = self.quorum.next_deadline().filter(|_| !is_due);
         let tick = tick.unwrap_or(self.housekeeping);
         let lead = self.lead.as_ref();
-        let entry = lead.and_then(|lead| lead.queue.next_deadline());
+        let entry = lead.and_then(|lead| match lead.round.has_released {
+            true => Some(self.now),
+            false => lead.queue.next_deadline(),
+        });
         Some(
             tick.min(entry.unwrap_or(Instant::NEVER))
                 .min(self.next_job().unwrap_or(Instant::NEVER)),

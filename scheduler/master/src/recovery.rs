@@ -11,7 +11,7 @@ use shoal_api::{
     AgentId, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
 };
 use shoal_builtin::Services;
-use shoal_builtin::services::{Claim, Fate, Orphan, Seen};
+use shoal_builtin::services::{Claim, Fate, Orphan, Seen, Trigger};
 use shoal_offers::{Effect, Standing, TaskRef, TaskRow};
 
 use crate::built_in::{
@@ -176,7 +176,11 @@ impl Join<'_> {
     }
 
     /// Observes the quiet tasks, after the status updates of the hello. Adds the services to settle to `touched`.
-    pub(crate) fn finish_reports(&mut self, quiet: Vec<Quiet>, touched: &mut BTreeSet<u64>) {
+    pub(crate) fn finish_reports(
+        &mut self,
+        quiet: Vec<Quiet>,
+        touched: &mut BTreeMap<u64, Trigger>,
+    ) {
         for one in quiet {
             let row = one.key.and_then(|key| self.state.offers.task(&key));
             let mut findings = row.map(TaskRow::findings).unwrap_or_default();
@@ -195,7 +199,7 @@ impl Join<'_> {
             self.change_services(|services, now, out| {
                 services.presume_well(one.instance, &seen, now, out);
             });
-            touched.insert(one.instance.service);
+            touched.insert(one.instance.service, Trigger::Other);
         }
         if self.state.services.hold().is_some() {
             self.change_services(Services::release_hold);

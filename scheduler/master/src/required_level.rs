@@ -21,10 +21,8 @@ impl LedgerCommand {
     /// The lowest level at which every master can decode and apply this command.
     pub fn required_level(&self) -> FormatLevel {
         match self {
-            LedgerCommand::Offers(command)
-            | LedgerCommand::Claim {
-                accept: command, ..
-            } => of_offers(command),
+            LedgerCommand::Offers(command) => of_offers(command),
+            LedgerCommand::Placed(_) => FormatLevel(3),
             LedgerCommand::Runs(command) => of_runs(command),
             LedgerCommand::Services(command) => of_services(command),
             LedgerCommand::Jobs(command) => of_jobs(command),

@@ -19,10 +19,11 @@ use crate::charter::Charter;
 use crate::drains::Drains;
 use crate::edge::PINS_MODULE;
 use crate::format::Format;
+use crate::placed::PLACED_MODULE;
 use crate::state::State;
 
 /// The number and the name of every module.
-pub const MODULES: [(ModuleNumber, &str); 12] = [
+pub const MODULES: [(ModuleNumber, &str); 13] = [
     (Outcomes::NUMBER, "outcomes"),
     (Offers::NUMBER, "offers"),
     (Runs::NUMBER, "runs"),
@@ -35,6 +36,7 @@ pub const MODULES: [(ModuleNumber, &str); 12] = [
     (PINS_MODULE, "pins"),
     (Kv::NUMBER, "kv"),
     (BATCH_MODULE, "batch"),
+    (PLACED_MODULE, "placed"),
 ];
 
 const _: () = {

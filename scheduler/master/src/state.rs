@@ -37,6 +37,7 @@ use crate::event::{Event, What};
 use crate::format::Format;
 use crate::input::Refused;
 use crate::narrate::{Cue, Story};
+use crate::placed::{PLACED_MODULE, Placed};
 use crate::{level1, life};
 
 /// A command with its type.
@@ -44,13 +45,6 @@ use crate::{level1, life};
 pub enum LedgerCommand {
     /// Agents, frameworks, offers, tasks.
     Offers(OffersCommand),
-    /// The same, claiming rows of a built-in framework: refused whole if one does not wait.
-    Claim {
-        /// The rows, in the order of the launches; see [`claim_of`].
-        claim: Bytes,
-        /// The accept.
-        accept: OffersCommand,
-    },
     /// One-off runs.
     Runs(RunsCommand),
     /// Services.
@@ -71,11 +65,12 @@ pub enum LedgerCommand {
     Kv(shoal_kv::Action),
     /// Changes that take effect together or not at all.
     Batch(Vec<Step>),
+    /// Offers to a built-in framework, and their acceptance.
+    Placed(Placed),
 }
 
 impl LedgerCommand {
-    /// Reads a command back; an accept that claims slots comes back as the accept. `None` if the bytes
-    /// are no command of this version.
+    /// Reads a command back. `None` if the bytes are no command of this version.
     pub fn decode(module: ModuleNumber, body: &Bytes) -> Option<LedgerCommand> {
         LedgerCommand::decode_at(FormatLevel::NEWEST, module, body)
     }
@@ -99,6 +94,7 @@ impl LedgerCommand {
                 .action
                 .map(LedgerCommand::Kv),
             BATCH_MODULE => decoded(level, body).map(LedgerCommand::Batch),
+            PLACED_MODULE => Placed::decode(body).map(LedgerCommand::Placed),
             ModuleNumber(_) => None,
         };
         // The release of that level cannot decode a newer command, and all replicas must agree.
@@ -109,29 +105,6 @@ impl LedgerCommand {
     pub fn encode(self) -> (ModuleNumber, Bytes) {
         match self {
             LedgerCommand::Offers(command) => (Offers::NUMBER, command.encode()),
-            LedgerCommand::Claim { claim, accept } => {
-                let OffersCommand::Accepted {
-                    framework,
-                    stream,
-                    offers,
-                    launches,
-                    filters,
-                    claim: _,
-                } = accept
-                else {
-                    unreachable!("only an accept claims slots");
-                };
-                let claim = Some(claim);
-                let accept = OffersCommand::Accepted {
-                    framework,
-                    stream,
-                    offers,
-                    launches,
-                    filters,
-                    claim,
-                };
-                (Offers::NUMBER, accept.encode())
-            }
             LedgerCommand::Runs(command) => (Runs::NUMBER, encoded(&command)),
             LedgerCommand::Services(command) => (Services::NUMBER, encoded(&command)),
             LedgerCommand::Jobs(command) => (Jobs::NUMBER, encoded(&command)),
@@ -142,6 +115,7 @@ impl LedgerCommand {
             LedgerCommand::PinsWanted(roles) => (PINS_MODULE, encoded(&roles)),
             LedgerCommand::Kv(action) => (Kv::NUMBER, action.into_bytes()),
             LedgerCommand::Batch(steps) => (BATCH_MODULE, encoded(&steps)),
+            LedgerCommand::Placed(placed) => (PLACED_MODULE, placed.encode()),
         }
     }
 }
@@ -156,7 +130,7 @@ fn decoded<T: DeserializeOwned>(level: FormatLevel, body: &[u8]) -> Option<T> {
     (rest.is_empty() || level1::ignores_trailing_bytes(level)).then_some(command)
 }
 
-fn encoded<T: Serialize>(value: &T) -> Bytes {
+pub(crate) fn encoded<T: Serialize>(value: &T) -> Bytes {
     let mut out = Vec::with_capacity(64);
     append_postcard(value, &mut out);
     Bytes::from(out)
@@ -235,7 +209,7 @@ pub struct State {
     /// The memory that the next ones share.
     room: BytesMut,
     /// Services that wait to be reconciled after a series of status updates. Empty between entries.
-    pub(crate) unsettled: std::collections::BTreeSet<u64>,
+    pub(crate) unsettled: std::collections::BTreeMap<u64, shoal_builtin::services::Trigger>,
 }
 
 /// The room for encoding that is kept between outcomes. Ours: most are smaller.
@@ -495,14 +469,17 @@ pub(crate) struct Join<'a> {
 impl Join<'_> {
     fn apply(&mut self, command: Option<LedgerCommand>) -> Outcome {
         let mut before = self.state.queued();
-        if let Some(LedgerCommand::Offers(OffersCommand::Accepted { .. })) = command {
+        if let Some(
+            LedgerCommand::Offers(OffersCommand::Accepted { .. }) | LedgerCommand::Placed(_),
+        ) = command
+        {
             before.job_queue = None;
         }
         let mut ticks = false;
         let links = command.as_ref().is_some_and(crate::named::names_volumes);
         let outcome = match command {
             Some(LedgerCommand::Offers(command)) => self.apply_offers_command(command),
-            Some(LedgerCommand::Claim { .. }) => unreachable!("a claim is decoded as its accept"),
+            Some(LedgerCommand::Placed(placed)) => self.apply_placed(placed),
             Some(LedgerCommand::Runs(command)) => self.apply_runs(command),
             Some(LedgerCommand::Services(command)) => {
                 ticks = matches!(
@@ -586,7 +563,7 @@ impl Join<'_> {
         result
     }
 
-    fn apply_offers_command(&mut self, mut command: OffersCommand) -> Outcome {
+    pub(crate) fn apply_offers_command(&mut self, mut command: OffersCommand) -> Outcome {
         if of_built_in(self.header.level(), &command) {
             let why = "the built-in framework is the cluster's own";
             return Outcome::Offers(Err(Refusal::InvalidFramework(Arc::from(why))));

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use shoal_api::job::{Delivery, JobRunId, JobSpec, Overlap};
 use shoal_api::member::MemberStatus;
+use shoal_api::offer::Offer;
 use shoal_api::{AgentId, AgentInfo, FormatLevel, Instant, NodeId, Timestamp};
-use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::{self, Stage};
+use shoal_builtin::{JobsCommand, Plan};
 
-use crate::built_in::{JOBS_STREAM, jobs_framework};
 use crate::master::Master;
 use crate::proposals::Decision;
 use crate::state::LedgerCommand;
@@ -187,15 +187,9 @@ impl Master {
         }
     }
 
-    /// Answers the offers for runs that wait. What an agent offers that is not heard of goes back.
-    pub(crate) fn place_jobs(&mut self) {
-        if !self.state.jobs.is_waiting() {
-            return;
-        }
-        let framework = jobs_framework();
-        let rows = &self.state.offers;
-        let offers = rows.offers_of(&framework).map(|row| &row.offer);
-        let (heard, unheard): (Vec<_>, Vec<_>) = offers.partition(|offer| self.hears(offer.agent));
+    /// Plans the runs that wait. It leaves out the offers of agents that this leader does not hear.
+    pub(crate) fn plan_jobs(&self, offers: &[Offer]) -> Plan<JobRunId> {
+        let heard = offers.iter().filter(|offer| self.hears(offer.agent));
         let level_of = |agent: &AgentInfo| {
             // An agent of a remote site is not in the masters' gossip.
             let process = self.members.process(agent.node);
@@ -204,9 +198,7 @@ impl Master {
                 process.level
             })
         };
-        let mut plan = jobs::place(&self.state.jobs, &self.state.fleet(), heard, level_of);
-        plan.declines.extend(unheard.iter().map(|offer| offer.id));
-        self.answer_offers(&framework, JOBS_STREAM, plan);
+        jobs::place(&self.state.jobs, &self.state.fleet(), heard, level_of)
     }
 
     /// When a leader has a job to name.

@@ -10,6 +10,7 @@ use shoal_api::task::TaskState;
 use shoal_api::{Command, Index, Instant, Plants, Room, RunSpec, Timestamp};
 use shoal_builtin::RunsCommand;
 use shoal_ledger::{Entry, Header};
+use shoal_master::placed::{Accept, Placed};
 use shoal_master::{CharterCommand, LedgerCommand, State};
 use shoal_offers::allocator::NewOffer;
 use shoal_offers::{DisconnectCause, Lent, OffersCommand, RemovalCause, RescindCause};
@@ -211,11 +212,35 @@ fn commands() -> Vec<LedgerCommand> {
     let mut all: Vec<LedgerCommand> = offers.map(LedgerCommand::Offers).collect();
     all.push(LedgerCommand::Runs(RunsCommand::Create(Box::new(run()))));
     all.push(LedgerCommand::Runs(RunsCommand::Kill(shoal_api::RunId(1))));
+    all.push(LedgerCommand::Placed(placed()));
     all.push(LedgerCommand::Charter(CharterCommand::LifeBegan {
         incarnation: shoal_api::id::Incarnation(99),
         keep: None,
     }));
     all
+}
+
+/// The tasks of [`accept`], for the framework of runs.
+fn placed() -> Placed {
+    let (agent, row) = state().offers.agents().next().expect("an agent");
+    let offer = NewOffer {
+        framework: shoal_master::runs_framework(),
+        role: shoal_api::Role::any(),
+        agent,
+        resources: row.free.clone(),
+    };
+    let OffersCommand::Accepted { launches, .. } = accept(state()) else {
+        unreachable!("the sample is an accept");
+    };
+    let (claim, changes) = (Bytes::new(), Vec::new());
+    Placed(vec![(
+        offer,
+        Accept {
+            claim,
+            changes,
+            launches,
+        },
+    )])
 }
 
 /// Agents and frameworks come and go.

@@ -16,8 +16,7 @@ use crate::limits::PLACEMENTS_PER_PLAN;
 use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Search, role_in};
 use crate::plan::{Open, Plan};
 
-/// Plans for `offers` as the ledger stands. Every offer whose agent is known is in the plan exactly once. `level_of`
-/// gives the newest format level that an agent can decode.
+/// Plans for `offers` as the ledger stands. `level_of` gives the newest format level that an agent can decode.
 pub fn place<'a>(
     jobs: &Jobs,
     fleet: &'a dyn Fleet,

@@ -253,7 +253,7 @@ pub(super) fn place(
                 own.and_then(|own| come_back(service, home, own)).is_some()
             }
             None => {
-                let unused = |one: &Open<'_>| one.placement.launches.is_empty();
+                let unused = |one: &Open<'_>| one.placement.is_empty();
                 let found = search.find(open, &mut rules, service.2, |_, one| unused(one));
                 found.is_some_and(|(at, _)| {
                     let (agent, info) = (open[at].target.agent, settle_in(service, &mut open[at]));
@@ -335,7 +335,7 @@ fn come_back<'a>(
     needed.add(&resize.growth).ok()?;
     // An accept with changes cannot be split, so it has one launch.
     if !open.is_open_to(&spec.holding.role)
-        || (!resize.changes.is_empty() && !open.placement.launches.is_empty())
+        || (!resize.changes.is_empty() && !open.placement.is_empty())
     {
         return None;
     }

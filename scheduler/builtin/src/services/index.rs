@@ -241,6 +241,7 @@ impl Services {
         let keys = (service, 0)..(service + 1, 0);
         self.indexes.active.remove_range(&keys);
         self.indexes.ranges.remove(&service);
+        self.steady.remove(&service);
     }
 
     /// Gives every instance and home an index. Called when the ledger leaves format level 1; restarts nothing.
@@ -325,6 +326,7 @@ impl Services {
         let homes = homes.filter(|id| !self.homes.contains(id));
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
+        let services = services.chain(self.steady.iter().map(|(service, _)| service));
         let services = services.filter(|service| !self.names.contains(service));
         let ids = instances.chain(homes).map(|id| format!("{id:?}"));
         ids.chain(services.map(u64::to_string)).next()

@@ -67,3 +67,8 @@ pub fn lacks_overrides(level: FormatLevel) -> bool {
 pub(super) fn ignores_failing_agents(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether every report of a running instance reconciles all instances of its service.
+pub(super) fn reconciles_all_progress(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

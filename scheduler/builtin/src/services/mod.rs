@@ -47,6 +47,7 @@ mod scale;
 mod secret_fallback;
 mod settle;
 mod site;
+mod steady;
 mod steps;
 mod system;
 #[cfg(test)]
@@ -91,7 +92,7 @@ pub use named::NamedVolumes;
 pub use observe::Seen;
 pub use orphans::Orphan;
 use partial::Reach;
-pub use plan::{Claim, INDEX_VARIABLE, place, places};
+pub use plan::{Claim, INDEX_VARIABLE, build_tasks, place, places};
 pub(crate) use plan::{choose_ports, with_ports};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
@@ -107,6 +108,7 @@ use row::{Count, Due, Mark, Named, RootRow};
 pub use scale::{Leaning, Measurement, Resized, ScaleRow};
 pub use secret_fallback::{SecretFallback, secrets_of};
 pub use site::Standby;
+pub use steady::Trigger;
 pub use trash::TrashMoves;
 pub use unknown::Unmanaged;
 
@@ -346,6 +348,8 @@ pub struct Services {
     gates: gates::Gates,
     gate_runs: gates::GateRuns,
     failures: avoid::FailureTable,
+    /// See [`steady`].
+    steady: Table<u64, Mark>,
 }
 
 impl Default for Services {
@@ -374,6 +378,7 @@ impl Default for Services {
             gates: Table::new(section(39)),
             gate_runs: Table::new(section(40)),
             failures: Table::new(section(50)),
+            steady: Table::new(section(54)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
         }
     }
@@ -649,6 +654,7 @@ impl Module for Services {
             .with(self.gate_runs.hash())
             .with(self.failures.hash())
             .with(self.overrides.hash())
+            .with(self.steady.hash())
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -681,6 +687,7 @@ impl Module for Services {
         self.gate_runs.write_unless_empty(1, writer);
         self.failures.write_unless_empty(1, writer);
         self.overrides.write_unless_empty(1, writer);
+        self.steady.write_unless_empty(1, writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
@@ -720,6 +727,7 @@ impl Module for Services {
             gates: Table::read_or_empty(section(39), 1, snapshot)?,
             gate_runs: Table::read_or_empty(section(40), 1, snapshot)?,
             failures: Table::read_or_empty(section(50), 1, snapshot)?,
+            steady: Table::read_or_empty(section(54), 1, snapshot)?,
             dark: Services::default().dark.filled(VERSION, snapshot)?,
         })
     }

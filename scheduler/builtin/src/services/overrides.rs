@@ -218,7 +218,7 @@ mod tests {
     use shoal_api::{Resources, ServiceSpec, TaskState};
 
     use super::super::tests::{World, id, spec};
-    use super::super::{Others, ServiceChange, Wanted, place};
+    use super::super::{Others, ServiceChange, Wanted};
     use super::*;
 
     fn release(config: u64) -> ServiceSpec {
@@ -266,11 +266,7 @@ mod tests {
     }
 
     fn next_fallback(world: &World) -> Option<Fallback> {
-        let plan = place(
-            &world.services,
-            world.now.with(&world.agents),
-            &world.offers(),
-        );
+        let plan = world.plan();
         let Launch::Task { spec, .. } = &plan.placements[0].launches[0] else {
             panic!("it has no sidecar")
         };

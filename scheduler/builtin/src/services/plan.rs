@@ -19,9 +19,9 @@ use shoal_api::{
 
 use super::preemption::Kept;
 use super::{Context, ServiceRow, Services, homes, networks, pods};
-use crate::limits::PLACEMENTS_PER_PLAN;
+use crate::limits::{PLACEMENTS_MOST, PLACEMENTS_PER_OFFER, PLACEMENTS_PER_PLAN};
 use crate::placement::{Candidate, Needs, Search, Target};
-use crate::plan::Plan;
+use crate::plan::{Placement, Plan};
 use crate::spread::Spread;
 
 /// Where an agent finds its instances, if nothing else is said.
@@ -44,7 +44,7 @@ pub struct Claim {
 /// An offer on its way through a plan.
 pub(super) type Open<'a> = crate::plan::Open<'a, Claim>;
 
-/// Plans for `offers` as the ledger stands. Every offer whose agent is known is in the plan exactly once.
+/// Plans for `offers` as the ledger stands. A plan can be large, so it leaves most tasks [unbuilt](build_tasks).
 pub fn place<'a>(
     services: &Services,
     now: Context<'a>,
@@ -52,19 +52,20 @@ pub fn place<'a>(
 ) -> Plan<Claim> {
     let (mut plan, mut open) = (Plan::default(), Open::all(offers, now.fleet));
     let (mut placed, mut search) = (0, Search::new(&open));
+    let limit = (PLACEMENTS_PER_OFFER * open.len()).clamp(PLACEMENTS_PER_PLAN, PLACEMENTS_MOST);
     // Of one service and one definition, all ask for the same.
     let line = services.line(now.time);
     let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
     for (id, row, mut definition) in line {
         definition.delegation = services.delegation((id, row), definition.configured, *now);
-        if placed >= PLACEMENTS_PER_PLAN {
+        if placed >= limit {
             plan.deferred += 1;
             break;
         }
         let spec = definition.spec;
         let tasks = spec.containers().len().max(1);
         if spec.is_resident() {
-            let most = PLACEMENTS_PER_PLAN.saturating_sub(placed) / tasks;
+            let most = PLACEMENTS_PER_PLAN.min(limit - placed) / tasks;
             let (service, bound) = ((id, row, definition), (most, &mut plan));
             placed += tasks * homes::place(services, service, (&mut open, &mut search), now, bound);
             continue;
@@ -80,8 +81,8 @@ pub fn place<'a>(
         let avoided = services.avoided_agents((row, definition), &filter, targets, now);
         let mut awaited = services.awaited_agents(row, spec, now);
         awaited.retain(|it| !avoided.contains(&it.agent));
-        for (instance, definition) in services.pending(row, definition) {
-            if placed + tasks > PLACEMENTS_PER_PLAN {
+        for (instance, _) in services.pending(row, definition) {
+            if placed + tasks > limit {
                 plan.deferred += 1;
                 break;
             }
@@ -101,19 +102,39 @@ pub fn place<'a>(
             };
             let chosen = &mut open[at];
             chosen.target.take(&fit, &mut filter);
-            let (place, ports) = ((chosen.target.agent, chosen.target.info), fit.ports);
-            if let Some(launch) = launch(id, definition, instance, &ports, fit.resources, place) {
-                chosen.placement.launches.push(launch);
-                chosen.placement.claims.push(Claim {
-                    instance,
-                    ports,
-                    home: None,
-                });
-                placed += tasks;
-            }
+            let claim = Claim {
+                instance,
+                ports: fit.ports,
+                home: None,
+            };
+            chosen.placement.unbuilt.push((claim, fit.resources));
+            placed += tasks;
         }
     }
     plan.finish(open)
+}
+
+/// Builds the unbuilt tasks of a placement on `agent`. Returns false if it has dropped an instance that no longer waits.
+pub fn build_tasks(
+    services: &Services,
+    now: Context<'_>,
+    agent: AgentId,
+    placement: &mut Placement<Claim>,
+) -> bool {
+    let (mut is_current, info) = (true, now.fleet.agent(agent));
+    for (claim, resources) in std::mem::take(&mut placement.unbuilt) {
+        let (instance, ports) = (claim.instance, &claim.ports);
+        let Some(((id, definition), info)) = services.pending_definition(instance, now).zip(info)
+        else {
+            is_current = false;
+            continue;
+        };
+        if let Some(launch) = launch(id, definition, instance, ports, resources, (agent, info)) {
+            placement.launches.push(launch);
+            placement.claims.push(claim);
+        }
+    }
+    is_current
 }
 
 /// What an instance that waits is to run.
@@ -167,28 +188,40 @@ impl Services {
         &self,
         now: Instant,
     ) -> impl Iterator<Item = (&ServiceId, &ServiceRow, Definition<'_>)> {
-        self.waiting(now).flat_map(|(id, row)| {
-            let goal = &row.goal;
-            let newest = Definition {
-                spec: &goal.spec,
-                version: goal.version,
-                configured: goal.configured,
-                index: None,
-                delegation: None,
-            };
-            let former = goal.former.as_ref().map(|former| Definition {
-                spec: &former.spec,
-                version: former.version,
-                configured: former.configured,
-                index: None,
-                delegation: None,
-            });
-            [newest]
-                .into_iter()
-                .chain(former)
-                .map(move |one| (id, row, one))
-        })
+        let all = self.waiting(now);
+        all.flat_map(|(id, row)| definitions_of(row).map(move |one| (id, row, one)))
     }
+
+    /// The service and the definition of an instance, if it is pending.
+    fn pending_definition(
+        &self,
+        instance: InstanceId,
+        now: Context<'_>,
+    ) -> Option<(&ServiceId, Definition<'_>)> {
+        let pending = self.instance(instance).filter(|it| it.placed().is_none())?;
+        let (id, row) = self.service_of(instance)?;
+        let mut definition = definitions_of(row).find(|it| it.configured == pending.configured)?;
+        definition.index = self.index_of(instance);
+        definition.delegation = self.delegation((id, row), definition.configured, *now);
+        Some((id, definition))
+    }
+}
+
+/// The newest definition of a service, and the one that it replaces.
+fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definition<'_>> {
+    let goal = &row.goal;
+    let former = goal.former.as_ref();
+    let former = former.map(|it| (&it.spec, it.version, it.configured));
+    let all = [(&goal.spec, goal.version, goal.configured)]
+        .into_iter()
+        .chain(former);
+    all.map(|(spec, version, configured)| Definition {
+        spec,
+        version,
+        configured,
+        index: None,
+        delegation: None,
+    })
 }
 
 /// The ports that an instance gets out of what is free, and which of these are of the machine.

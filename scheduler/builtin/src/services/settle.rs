@@ -12,12 +12,23 @@ use super::rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
 use super::row::{Due, Mark};
 use super::{
     Consequence, Context, Counter, Fate, Goal, InstanceRow, Moment, Placed, ServiceRow, Services,
-    Stage, balance, level1,
+    Stage, Trigger, balance, level1,
 };
 
 impl Services {
     /// Brings a service to where it should be, and the deployments that wait for it on.
     pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        self.settle_after(Trigger::Other, service, now, out);
+    }
+
+    /// As [`Services::settle`], without the steps that the trigger cannot affect.
+    pub fn settle_after(
+        &mut self,
+        trigger: Trigger,
+        service: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
         if self.is_on_hold(*now) {
             return;
         }
@@ -26,7 +37,9 @@ impl Services {
             self.judge(service, now, out);
             self.begin_batch(service, now);
         }
-        self.keep(service, now, out);
+        if trigger == Trigger::Other || !self.is_steady(service) {
+            self.keep(service, now, out);
+        }
         self.advance_with(service, now, out);
     }
 
@@ -118,6 +131,7 @@ impl Services {
         });
         actions.stop.extend(strays.map(|member| member.id));
         drop(active);
+        self.mark_steady(service, &members, *now);
         let drops_pending = actions.stop.iter().any(|id| self.queue.contains(id));
         for id in actions.stop {
             self.end(id, out);

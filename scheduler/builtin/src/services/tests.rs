@@ -220,9 +220,17 @@ impl World {
         };
         let mut out = Vec::new();
         let instance = InstanceId::parse(task).unwrap();
+        let trigger = self.services.trigger(instance, state);
         if self.services.observe(instance, &seen, self.now, &mut out) {
-            self.services
-                .settle(instance.service, self.now.with(&self.agents), &mut out);
+            let (service, now) = (instance.service, self.now.with(&self.agents));
+            let (mut full, mut expected) = (self.services.clone(), out.clone());
+            full.settle(service, now, &mut expected);
+            self.services.settle_after(trigger, service, now, &mut out);
+            assert_eq!(out, expected, "skipping the reconciliation changes nothing");
+            assert!(
+                full.instances_of(service)
+                    .eq(self.services.instances_of(service))
+            );
         }
         self.follow(out);
     }
@@ -297,11 +305,22 @@ impl World {
             .collect()
     }
 
+    /// The plan for [`World::offers`], with all tasks built.
+    pub(super) fn plan(&self) -> crate::Plan<Claim> {
+        let (offers, now) = (self.offers(), self.now.with(&self.agents));
+        let mut plan = place(&self.services, now, &offers);
+        for placement in &mut plan.placements {
+            let offer = offers.iter().find(|it| it.id == placement.offer).unwrap();
+            build_tasks(&self.services, now, offer.agent, placement);
+        }
+        plan
+    }
+
     /// Places what waits, each agent offering all it has once.
     pub(super) fn claim(&mut self) -> Vec<Arc<str>> {
         let offers = self.offers();
         let agents = self.agents.clone();
-        let plan = place(&self.services, self.now.with(&agents), &offers);
+        let plan = self.plan();
         let mut tasks = Vec::new();
         for placement in plan.placements {
             assert!(self.services.can_claim(&placement.claims));

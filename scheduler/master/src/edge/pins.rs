@@ -134,7 +134,7 @@ impl Master {
     pub(super) fn keep_pins(&mut self, state: &State, sites: &BTreeMap<Arc<str>, Site<'_>>) {
         let Some(lead) = &mut self.lead else { return };
         // An accept in flight is not in `state`, so its pins would look missing.
-        if state.services.hold().is_some() || lead.is_placing() {
+        if state.services.hold().is_some() || lead.round.is_active() {
             return;
         }
         let mut changes = Changes::default();
@@ -161,7 +161,7 @@ impl Master {
         }
         let roles = pins.missing.keys().map(|(_, role)| role.clone());
         let roles: BTreeSet<Role> = roles.collect();
-        lead.look_at_offers();
+        lead.round.is_due = true;
         self.ask_for_pin_offers(roles, !changes.kill.is_empty());
         for key in changes.kill.into_iter().take(PIN_KILLS) {
             let kill = OffersCommand::Kill {
@@ -234,7 +234,7 @@ impl Master {
             });
         }
         for command in commands {
-            self.decide_placement(LedgerCommand::Offers(command));
+            self.decide_placement(command);
         }
     }
 }

@@ -28,6 +28,7 @@ mod files;
 mod fleet;
 mod hoarding;
 mod long;
+mod placing;
 mod restore;
 mod silence;
 mod subscriptions;

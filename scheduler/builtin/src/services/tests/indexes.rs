@@ -129,8 +129,7 @@ fn a_replacement_inherits_the_index_and_a_scale_up_fills_gaps() {
 fn a_task_gets_its_index_in_the_environment() {
     let mut world = World::new(1);
     world.set(&[("/web", spec(2, 1))]).unwrap();
-    let offers = world.offers();
-    let plan = place(&world.services, world.now.with(&world.agents), &offers);
+    let plan = world.plan();
     let values = plan.placements[0].launches.iter().map(|launch| {
         let Launch::Task { spec, .. } = launch else {
             panic!("{launch:?}");
