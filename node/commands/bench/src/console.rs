@@ -1,5 +1,6 @@
 //! The time and size of the responses that the console's views load from a large cluster.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -54,15 +55,31 @@ const VIEWS: [(&str, &str, &str); 11] = [
 /// The cluster does not start or does not run the tasks, or a request fails.
 pub(super) async fn run(flags: &ConsoleFlags) -> Result<Measured, Failure> {
     shoal_host::descriptors::raise();
+    let tenth = ConsoleFlags {
+        agents: flags.agents.div_ceil(10),
+        tasks: flags.tasks.div_ceil(10),
+        services: flags.services.div_ceil(10),
+        jobs: flags.jobs.div_ceil(10),
+        ..flags.clone()
+    };
+    let small = async |cluster: &Cluster| glance(flags, populate(&tenth, cluster).await?).await;
+    let small = Plan::masters(1).run(&flags.cluster, small).await?;
     let mut figures = None;
     let measure = async |cluster: &Cluster| {
-        let master = cluster.nodes().first().expect("a cluster has a node");
-        let running = runners::connect(flags.agents, &master.peer).await?;
-        populate(flags, &master.http).await?;
-        until_running(&running, flags.tasks).await?;
-        figures = Some(measure(flags, &master.http).await?);
+        let master = populate(flags, cluster).await?;
+        let mut all = measure(flags, master).await?;
+        let large = glance(flags, master).await?;
+        for (at, name) in ["console.status", "console.first_view"]
+            .into_iter()
+            .enumerate()
+        {
+            all.push(
+                Figure::new(name, large[at], "ms").beside("a tenth of the cluster", small[at]),
+            );
+        }
+        figures = Some(all);
         if flags.keep {
-            let url = format!("http://{}/", master.http);
+            let url = format!("http://{master}/");
             shoal_cli::say(format_args!(
                 "the console is at {url}; press Ctrl-C to stop the cluster and print the figures"
             ));
@@ -95,7 +112,16 @@ fn instances(flags: &ConsoleFlags) -> u32 {
     flags.tasks / 5 / flags.services
 }
 
-async fn populate(flags: &ConsoleFlags, master: &HostPort) -> Result<(), Failure> {
+/// Starts the agents and the tasks, and returns the master's address.
+async fn populate<'a>(flags: &ConsoleFlags, cluster: &'a Cluster) -> Result<&'a HostPort, Failure> {
+    let node = cluster.nodes().first().expect("a cluster has a node");
+    let running = runners::connect(flags.agents, &node.peer).await?;
+    submit(flags, &node.http).await?;
+    until_running(&running, flags.tasks).await?;
+    Ok(&node.http)
+}
+
+async fn submit(flags: &ConsoleFlags, master: &HostPort) -> Result<(), Failure> {
     let each = instances(flags);
     let service = json!({ "command": "./serve", "instances": each, "cpus": 1, "memory": "2GiB" });
     let job = json!({ "command": "./report", "schedule": "0 3 1 1 *" });
@@ -145,12 +171,41 @@ async fn until_running(running: &AtomicU32, wanted: u32) -> Result<(), Failure> 
     Ok(())
 }
 
-async fn measure(flags: &ConsoleFlags, master: &HostPort) -> Result<Vec<Figure>, Failure> {
+fn client() -> Result<Client, Failure> {
     let options = Options {
         proxies: Proxies::never(),
         ..Options::default()
     };
-    let client = Client::new(options).map_err(failed)?;
+    Client::new(options).map_err(failed)
+}
+
+/// The median times of `shoal status` and of the request for the console's first view, in milliseconds.
+async fn glance(flags: &ConsoleFlags, master: &HostPort) -> Result<[f64; 2], Failure> {
+    let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+    command
+        .args(["status", "--addr", &master.to_string()])
+        .env_clear();
+    let rounds = flags.rounds;
+    let time_status = move || {
+        let times = (0..rounds).map(|_| {
+            let started = Instant::now();
+            let output = command.output().map_err(failed)?;
+            match output.stdout.is_empty() {
+                true => Err(failed(String::from_utf8_lossy(&output.stderr))),
+                false => Ok(milliseconds(started.elapsed())),
+            }
+        });
+        times.collect::<Result<Vec<f64>, Failure>>()
+    };
+    let times = tokio::task::spawn_blocking(time_status)
+        .await
+        .map_err(failed)??;
+    let (overview, _) = load(&client()?, master, "overview", rounds).await?;
+    Ok([median(&times), overview])
+}
+
+async fn measure(flags: &ConsoleFlags, master: &HostPort) -> Result<Vec<Figure>, Failure> {
+    let client = client()?;
     let reference = "the unpaged task list";
     let (all_time, all_size) = load(&client, master, "tasks", flags.rounds).await?;
     let mut figures = Vec::new();
