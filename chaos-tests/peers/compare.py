@@ -1,15 +1,17 @@
-"""Compares Shoal with Nomad, etcd and Serf. `run` provides the namespaces and the programs.
+"""Compares Shoal with Nomad, Docker Swarm, etcd and Serf. `run` provides the namespaces and the programs.
 
-Usage: compare.py SHOAL_BINARY [nomad|etcd|serf]...
+Usage: compare.py SHOAL_BINARY [nomad|swarm|etcd|serf]...
 """
 
 import base64
 import contextlib
 import http.client
 import json
+import shutil
 import statistics
 import subprocess
 import sys
+import tarfile
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -56,6 +58,17 @@ plugin "raw_exec" {{
 }}
 """
 
+# Swarm's routing mesh needs IPVS, which not every kernel has, so the port is published on the task's host.
+COMPOSE = """
+version: "3.8"
+services:
+  web:
+    image: probe:1
+    command: [/busybox, httpd, -f, -p, "80", -h, /]
+    ports: [{{target: 80, published: {port}, mode: host}}]
+    deploy: {{endpoint_mode: dnsrr}}
+"""
+
 
 def call(host: str, port: int, method: str, path: str, body: object = None, timeout: float = 30) -> Any:
     with contextlib.closing(http.client.HTTPConnection(host, port, timeout=timeout)) as connection:
@@ -80,10 +93,23 @@ def until(what: str, holds: Callable[[], object], pause: float = 0.1) -> None:
     raise TimeoutError(f"{what}: {last}")
 
 
-def pss(process: Process) -> float:
+def pss_of(directory: Path) -> float:
     """In MiB."""
-    lines = Path(f"/proc/{process.pid}/smaps_rollup").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+    lines = (directory / "smaps_rollup").read_text().splitlines()
+    return sum(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+
+
+def pss(process: Process) -> float:
+    return pss_of(Path(f"/proc/{process.pid}"))
+
+
+def pss_named(*prefixes: str) -> float:
+    """The sum over the processes in this PID namespace whose names begin with a prefix."""
+    total = 0.0
+    for directory in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+            total += pss_of(directory) if (directory / "comm").read_text().startswith(prefixes) else 0
+    return total
 
 
 def report(what: str, unit: str, peer: str, ours: Sequence[float], theirs: Sequence[float]) -> None:
@@ -182,6 +208,71 @@ def nomad(host: Machine) -> None:
         report(f"request to {count} running", "ms", "Nomad", own, other)
 
 
+def succeeds(*command: object) -> bool:
+    """Raises OSError with the output of a command that fails."""
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise OSError(f"{command}: {done.stdout}{done.stderr}")
+    return True
+
+
+def start_swarm(host: Machine) -> list[object]:
+    """Starts a swarm of one manager, and returns the command of its client."""
+    data = host.directory / "docker"
+    data.mkdir()
+    (data / "daemon.json").write_text(json.dumps({"deprecated-key-path": str(data / "key.json")}))
+    socket = f"--host=unix://{data}/socket"
+    # Without the variable, the engine asks a registry for the image before each task.
+    host.start(
+        *("env", "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1", "dockerd", socket, f"--config-file={data}/daemon.json"),
+        *(f"--data-root={data}/data", f"--exec-root={data}/run", f"--pidfile={data}/pid", "--cgroup-parent=/swarm-peer"),
+    )
+    docker: list[object] = ["docker", f"--config={data}", socket]
+    until("Docker", lambda: succeeds(*docker, "version"))
+    succeeds(*docker, "swarm", "init", "--advertise-addr", HOSTS[0])
+    return docker
+
+
+def time_answer(file: Path, port: int, *deploy: object) -> float:
+    """Milliseconds from the start of the deploying command until the service answers on its published port."""
+    file.write_text(COMPOSE.format(port=port))
+    began = time.monotonic()
+    succeeds(*deploy)
+    until("the first answer", lambda: call(HOSTS[0], port, "GET", "/answer", timeout=1), 0.002)
+    return (time.monotonic() - began) * 1e3
+
+
+def swarm(host: Machine) -> None:
+    """One node each, as manager and worker. Each deployment is a new project with its own network and a loaded image."""
+    docker, work = start_swarm(host), host.directory
+    (work / "answer").write_text("true")
+    with tarfile.open(work / "root.tar", "w", dereference=True) as root:
+        root.add(shutil.which("busybox") or "busybox", "busybox")
+        root.add(work / "answer", "answer")
+    succeeds(*docker, "import", work / "root.tar", "probe:1")
+    succeeds(*docker, "save", "--output", work / "image.tar", "probe:1")
+    # Both gossip on port 7946 by default. Shoal's other ports move with its HTTP port.
+    address, resources = f"{HOSTS[0]}:6050", "cpus:100;mem:16384;disk:1024;ports:[31000-32000]"
+    host.start(SHOAL, "dev", "--data", work / "shoal", "--http", address, "--resources", resources)
+    until("Shoal", lambda: call(HOSTS[0], 6050, "GET", "/state")["activated_slaves"])
+    succeeds(SHOAL, "image", "load", "--addr", address, work / "image.tar")
+
+    def report_memory(what: str) -> None:
+        time.sleep(10)
+        report(what, "MiB", "Swarm", [pss_named("shoal")], [pss_named("docker", "containerd")])
+
+    report_memory("idle node, PSS")
+    own, other = [], []
+    for number in range(ROUNDS):
+        file = work / f"shop{number}" / "compose.yaml"
+        file.parent.mkdir()
+        own.append(time_answer(file, 31100 + number, SHOAL, "apply", "--addr", address, file))
+        deploy = ("stack", "deploy", "--resolve-image=never", "--compose-file", file, file.parent.name)
+        other.append(time_answer(file, 31200 + number, *docker, *deploy))
+    report("Compose file to first answer", "ms", "Swarm", own, other)
+    report_memory(f"node with {ROUNDS} projects, PSS")
+
+
 class Store:
     """Three servers of a replicated store."""
 
@@ -261,7 +352,7 @@ def serf(host: Machine) -> None:
 
 
 def main() -> None:
-    comparisons = {it.__name__: it for it in (nomad, etcd, serf)}
+    comparisons = {it.__name__: it for it in (nomad, swarm, etcd, serf)}
     for name in sys.argv[2:] or comparisons:
         with machine() as host:
             comparisons[name](host)
