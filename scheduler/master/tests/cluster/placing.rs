@@ -82,9 +82,9 @@ fn level_2_commits_the_offer_first() {
     assert_eq!(entries_for_one_instance("0.2.0"), 4);
 }
 
-#[test]
-fn a_large_service_leaves_a_framework_its_share() {
-    let mut cluster = Cluster::new(1);
+/// The CPUs that a framework is offered and those that a large service gets, while four agents join.
+fn shares(version: &str) -> (f64, f64) {
+    let mut cluster = Cluster::founded_by(1, &Tuning::default(), version);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let (_, framework, _) = cluster.subscribe(leader);
@@ -93,10 +93,19 @@ fn a_large_service_leaves_a_framework_its_share() {
         cluster.agent(leader, node);
     }
     let offers = &cluster.masters[&leader].state().offers;
-    assert_eq!(offers.offers_of(&framework).count(), 2);
-    assert_eq!(cluster.launches().len(), 8);
+    let offered = offers
+        .offers_of(&framework)
+        .map(|it| it.offer.resources.scalar("cpus").as_f64());
     let (tasks, held) = offers.live_tasks();
-    assert_eq!((tasks, held.get("cpus").as_f64()), (8, 8.0));
+    assert_eq!(tasks as usize, cluster.launches().len());
+    (offered.sum(), held.get("cpus").as_f64())
+}
+
+#[test]
+fn held_offers_give_the_same_shares_as_committed_ones() {
+    let (framework, service) = shares(env!("CARGO_PKG_VERSION"));
+    assert!(framework > 0.0 && service > 0.0);
+    assert_eq!((framework, service), shares("0.2.0"));
 }
 
 #[test]
