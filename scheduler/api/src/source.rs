@@ -171,7 +171,9 @@ impl Source {
                 raw: Bytes::new(),
             })),
             Source::Ran(_) => Source::Agent,
-            Source::Process(process) => self.without_pid().brief().with_pid(process.pid),
+            Source::Process(process) if matches!(process.source, ExecutorSource::Told(_)) => {
+                self.without_pid().brief().with_pid(process.pid)
+            }
             other => other.clone(),
         }
     }

@@ -236,7 +236,11 @@ fn is_reportable(state: TaskState) -> bool {
 
 /// Keeps one status per distinct consecutive state: a repeated state replaces the last.
 pub(crate) fn keep_status(row: &mut TaskRow, report: &Report) {
-    let report = brief(report);
+    let mut report = brief(report);
+    // Consecutive reports usually have equal sources, which then share one allocation.
+    if let Some(last) = (row.statuses.last()).filter(|last| last.source == report.source) {
+        report.source = last.source.clone();
+    }
     match row.statuses.last_mut() {
         Some(last) if last.state == report.state => *last = report,
         Some(_) | None => {
