@@ -171,7 +171,12 @@ impl Source {
                 raw: Bytes::new(),
             })),
             Source::Ran(_) => Source::Agent,
-            Source::Process(process) if matches!(process.source, ExecutorSource::Told(_)) => {
+            Source::Process(process)
+                if matches!(
+                    process.source,
+                    ExecutorSource::Told(_) | ExecutorSource::Measured(_)
+                ) =>
+            {
                 self.without_pid().brief().with_pid(process.pid)
             }
             other => other.clone(),
@@ -186,6 +191,17 @@ fn networks_of(measured: &Measured) -> &[Joined] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_decoded_pid_without_an_executor_is_not_stored() {
+        let measured = Arc::new(Measured {
+            executor: None,
+            used: Used::default(),
+        });
+        let source = ExecutorSource::Measured(Arc::clone(&measured));
+        let decoded = Source::Process(Arc::new(ProcessSource { pid: 41, source }));
+        assert_eq!(decoded.brief(), Source::Measured(measured));
+    }
 
     #[test]
     fn a_pid_changes_nothing_else_about_a_source() {
