@@ -47,9 +47,14 @@ cat >schemathesis.toml <<'END'
 include-path-regex = "^/shoal/v1/lane"
 checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "503"]
 END
+cat >hooks.py <<'END'
+import schemathesis
+
+schemathesis.serializer.alias("application/x-tar", "application/octet-stream")
+END
 
 status=0
-"$schemathesis" run https://127.0.0.1:5050/shoal/v1/openapi.json --tls-verify ca.pem \
+SCHEMATHESIS_HOOKS=hooks "$schemathesis" run https://127.0.0.1:5050/shoal/v1/openapi.json --tls-verify ca.pem \
   --header "Authorization: Bearer $(setting token)" --generation-with-security-parameters false \
   --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance \
   "${excluded[@]/#/--exclude-path=/shoal/v1/}" --max-redirects 0 --request-timeout 30 \
