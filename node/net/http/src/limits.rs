@@ -29,6 +29,9 @@ pub const HTTP_HEAD: Duration = Duration::from_secs(65);
 pub const HTTP_IDLE: Duration = Duration::from_secs(60 * 60);
 /// How long a request body may take to arrive. Longer: 408.
 pub const HTTP_BODY: Duration = Duration::from_secs(20);
+/// How long input is discarded after the last response, so that a client that is still sending can read it. Longer:
+/// the connection is reset.
+pub const HTTP_LINGER: Duration = Duration::from_secs(5);
 /// Bytes in a request's body. More: 413. Ours: an accept of 10 000 small tasks fits.
 pub const HTTP_BODY_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes in a small body, which does not count toward [`HTTP_BODIES_BYTES`]. The connection limit bounds their total.

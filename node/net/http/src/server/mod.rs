@@ -247,14 +247,20 @@ where
 {
     let pace = Arc::clone(seat.pace());
     let paced = Paced::new(stream, Arc::clone(&pace));
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
         let pace = Arc::clone(&pace);
+        let has_body = !request.body().is_end_stream();
         let answered = pace.turn(Phase::Busy).then(|| answer(request));
         async move {
             let reply = match answered {
                 Some(answered) => pace::with(Arc::clone(&pace), offload::scope(answered)).await,
                 None => evicted(),
             };
+            if has_body {
+                // hyper ends the connection if a dropped body has not arrived. It says `Connection: close`
+                // only if it notices that before it gets the response.
+                tokio::task::yield_now().await;
+            }
             let next = match reply.status() {
                 // The connection is somebody else's from here on, who knows when it is to end.
                 StatusCode::SWITCHING_PROTOCOLS => Phase::Busy,

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
@@ -272,6 +272,8 @@ pub struct Paced<S> {
     timer: Pin<Box<Sleep>>,
     /// The end of the stream was withheld from the reader until its request is answered.
     is_end_withheld: bool,
+    /// The write side is shut down, and `timer` limits how long input is discarded.
+    is_lingering: bool,
 }
 
 impl<S> Paced<S> {
@@ -283,6 +285,7 @@ impl<S> Paced<S> {
             pace,
             timer,
             is_end_withheld: false,
+            is_lingering: false,
         }
     }
 
@@ -352,7 +355,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Paced<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -379,8 +382,24 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
         flushed
     }
 
+    /// Waits until the client closes too. Closing a socket with unread input resets the connection, and a client that
+    /// is still sending a refused body would get a write error instead of the response.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        if !self.is_lingering {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(context))?;
+            self.is_lingering = true;
+            let deadline = Instant::now() + limits::HTTP_LINGER;
+            self.timer.as_mut().reset(deadline);
+        }
+        let mut discarded = [0; 4096];
+        while self.timer.as_mut().poll(context).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
+            if read.is_err() || buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -307,3 +307,36 @@ async fn a_held_connection_stays_open_and_its_last_requests_are_handled() {
     client.served.await.unwrap();
     assert_eq!((handled.len(), held.is_open()), (2, false));
 }
+
+const UPLOAD: &[u8] = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n";
+
+#[tokio::test(start_paused = true)]
+async fn a_response_before_the_body_announces_the_close() {
+    let mut client = Client::idle();
+    client.stream.write_all(UPLOAD).await.unwrap();
+    let start = Instant::now();
+    let response = client.last_words().await;
+    assert!(response.contains("connection: close\r\n"), "{response}");
+    about(start, limits::HTTP_LINGER);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ignored_body_that_has_arrived_keeps_the_connection() {
+    let mut client = Client::idle();
+    let request = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n{}";
+    client.stream.write_all(request).await.unwrap();
+    let length = client.stream.read(&mut [0; 4096]).await.unwrap();
+    assert!(length > 0);
+    client.ask().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_can_finish_sending_an_ignored_body() {
+    let mut client = Client::idle();
+    client.stream.write_all(UPLOAD).await.unwrap();
+    client.stream.write_all(&vec![0; 100_000]).await.unwrap();
+    client.stream.shutdown().await.unwrap();
+    let start = Instant::now();
+    assert!(client.last_words().await.starts_with("HTTP/1.1 200 "));
+    about(start, Duration::ZERO);
+}
