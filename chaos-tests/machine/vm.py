@@ -27,6 +27,12 @@ KERNEL_OPTIONS = (
 )
 
 
+def has_kvm() -> bool:
+    """Some cloud machines have /dev/kvm without hardware virtualization. A stock kernel does not boot there."""
+    flags = Path("/proc/cpuinfo").read_text().split()
+    return os.access("/dev/kvm", os.W_OK) and ("vmx" in flags or "svm" in flags)
+
+
 def format_disk(disk: Path, size: str, *options: str) -> None:
     disk.unlink(missing_ok=True)
     subprocess.run(["mke2fs", "-q", "-t", "ext4", *options, disk, size], check=True, stdout=subprocess.DEVNULL)
@@ -62,10 +68,9 @@ class Machine:
     def boot(self) -> None:
         if self.pid():
             return
-        has_kvm = os.access("/dev/kvm", os.W_OK)
         command = [
             QEMU, "-nodefaults", "-no-reboot", "-display", "none", "-m", "2G",
-            "-accel", "kvm" if has_kvm else "tcg", "-smp", "2",
+            "-accel", "kvm" if has_kvm() else "tcg", "-smp", "2",
             "-daemonize", "-pidfile", f"{self.directory}/pid", "-serial", "file:console",
             "-kernel", f"{self.image}/kernel",
             "-append", KERNEL_OPTIONS,
