@@ -111,8 +111,8 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
         return;
     }
     let place = Place::new("n", "roles = [\"master\"]\nbootstrap_expect = 1\n");
-    // The first segment of the log fits, and no second one.
-    let mut node = start(&place, "44m", "24M", "1 2");
+    // The first segment of the log fits, and no second one. The rest holds the snapshots that a pause between orders causes.
+    let mut node = start(&place, "55m", "24M", "1 2");
     node.until(&["leading=true"]);
     let mut acknowledged = Vec::new();
     let refusal = loop {
