@@ -256,6 +256,7 @@ where
                 Some(answered) => pace::with(Arc::clone(&pace), offload::scope(answered)).await,
                 None => evicted(),
             };
+            pace.expect_input(has_body && reply.status() != StatusCode::REQUEST_TIMEOUT);
             if has_body {
                 // hyper ends the connection if a dropped body has not arrived. It says `Connection: close`
                 // only if it notices that before it gets the response.

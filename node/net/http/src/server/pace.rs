@@ -92,6 +92,8 @@ pub struct Pace {
     /// The number of [`super::Held`] guards.
     pub(super) holds: AtomicUsize,
     is_closed: AtomicBool,
+    /// The body of the last request may still be arriving.
+    expects_input: AtomicBool,
     local: OnceLock<SocketAddr>,
 }
 
@@ -104,6 +106,7 @@ impl Pace {
             evicted: Notify::new(),
             holds: AtomicUsize::new(0),
             is_closed: AtomicBool::new(false),
+            expects_input: AtomicBool::new(false),
             local: OnceLock::new(),
         };
         pace.state.store(pace.packed(Phase::New), Ordering::Relaxed);
@@ -129,6 +132,10 @@ impl Pace {
 
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn expect_input(&self, is_expected: bool) {
+        self.expects_input.store(is_expected, Ordering::Relaxed);
     }
 
     fn is_held(&self) -> bool {
@@ -382,11 +389,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Paced<S> {
         flushed
     }
 
-    /// Waits until the client closes too. Closing a socket with unread input resets the connection, and a client that
-    /// is still sending a refused body would get a write error instead of the response.
+    /// After a request with a body, waits until the client closes too. Closing a socket with unread input resets the
+    /// connection, and a client that is still sending would get a write error instead of the response.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_lingering {
             ready!(Pin::new(&mut self.stream).poll_shutdown(context))?;
+            if !self.pace.expects_input.load(Ordering::Relaxed) {
+                return Poll::Ready(Ok(()));
+            }
             self.is_lingering = true;
             let deadline = Instant::now() + limits::HTTP_LINGER;
             self.timer.as_mut().reset(deadline);
