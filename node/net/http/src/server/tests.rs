@@ -48,6 +48,7 @@ impl Client {
     async fn last_words(mut self) -> String {
         let mut said = Vec::new();
         self.stream.read_to_end(&mut said).await.expect("it closes");
+        drop(self.stream);
         self.served.await.expect("the server does not panic");
         String::from_utf8(said).expect("it is text")
     }
@@ -315,8 +316,11 @@ async fn a_response_before_the_body_announces_the_close() {
     let mut client = Client::idle();
     client.stream.write_all(UPLOAD).await.unwrap();
     let start = Instant::now();
-    let response = client.last_words().await;
+    let mut response = String::new();
+    client.stream.read_to_string(&mut response).await.unwrap();
     assert!(response.contains("connection: close\r\n"), "{response}");
+    about(start, Duration::ZERO);
+    client.served.await.unwrap();
     about(start, limits::HTTP_LINGER);
 }
 
