@@ -144,8 +144,8 @@ impl Master {
             || !self.is_known()
             || self.status.leader.is_none()
             || self.stands_aside()
-            // A new cluster gets its format level when it is bootstrapped.
-            || (hello.info.is_confined() && self.state.charter.identity().is_none())
+            // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
+            || self.state.charter.identity().is_none()
             // It obeys a newer life of the cluster: this master's is over, or not yet applied here.
             || (hello.cluster == Some(self.config.cluster)
                 && hello.fence.incarnation > self.state.incarnation())

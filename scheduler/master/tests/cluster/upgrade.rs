@@ -389,3 +389,30 @@ fn a_restored_ledger_stays_at_level_1() {
     );
     assert_eq!(cluster.levels(), [FormatLevel::FIRST]);
 }
+
+#[test]
+fn agents_wait_until_the_cluster_is_bootstrapped() {
+    let mut cluster = Cluster::new(3);
+    // Without gossip, the leader waits for the versions of the other masters.
+    let ids = [1, 2, 3].map(RaftId);
+    for id in ids {
+        let master = Master::new(config(id.0), cluster.now, shoal_quorum::found(&ids));
+        cluster.masters.insert(id, master.unwrap());
+    }
+    while !cluster.masters.values().any(|it| it.leadership().leading) {
+        cluster.run(Duration::from_millis(50));
+    }
+    cluster.run(Duration::from_millis(300));
+    let leader = cluster.leader();
+    let early = cluster.agent(leader, 100);
+    assert_eq!(cluster.masters[&leader].state().charter.identity(), None);
+    let refusal = MasterMessage::Refused(shoal_api::session::SessionRefusal::Unavailable);
+    assert_eq!(cluster.to_agents, [(leader, early, refusal)]);
+
+    cluster.run(Duration::from_secs(60));
+    cluster.agent(leader, 100);
+    let state = cluster.masters[&leader].state();
+    let (agent, row) = state.offers.agents().next().unwrap();
+    assert_eq!(agent.origin, state.origin());
+    assert_eq!(row.incarnation, Incarnation(1));
+}
