@@ -142,7 +142,7 @@ apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => 
     lane: { api: { ...SMALL, slots: 1 } },
   });
   await cluster.post("jobs/api/run");
-  await cluster.until("status/api", ({ problems }) => problems.some(({ kind }) => kind === "job"));
+  await cluster.until("status/api", ({ problems }) => problems.some((it) => it.condition === "job_failed"));
   await cluster.post("jobs/api/rerun");
   await cluster.post("jobs/api/backfill", { from: Date.UTC(2019, 11) / 1000, to: Date.UTC(2020, 1) / 1000 });
   for (const route of ["api/disable", "api/enable", "pause", "resume", "api/kill", "api/remove"]) await cluster.post(`jobs/${route}`);
