@@ -78,6 +78,11 @@ impl DrainsKeepMinimum {
                 stopped = Some(id);
             }
         }
+        // After a restore, the entry of an agent's hello adopts instances that are healthy already.
+        let adopted = after.services.instances_of(service.number);
+        let adopted = adopted.filter(|(id, _)| before.services.instance(*id).is_none());
+        let adopted = adopted.filter_map(|(_, row)| row.placed());
+        healthy += adopted.filter(|placed| placed.serves()).count() as u32;
         let (minimum, _) = service.goal.bounds();
         match stopped.filter(|_| healthy < minimum) {
             None => Ok(()),
