@@ -320,4 +320,10 @@ pub enum SessionRefusal {
     /// its tasks and dials again.
     #[error("the agent's machine is down for maintenance")]
     MachineDown,
+    /// The ledger was restored to a format level that cannot merge the agent's reservations or volumes. The agent
+    /// keeps its tasks and retries. Only agents of level 3 receive this.
+    #[error(
+        "the restored ledger admits this agent's reservations and volumes only after `shoal upgrade finalize`"
+    )]
+    NotFinalized,
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::trash::VolumeKey;
-use shoal_api::{AgentId, Epoch, Fence, Plant, Room, Source, StatusUpdate, TaskKey, Terms};
+use shoal_api::{
+    AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey, Terms,
+};
 use shoal_offers::{Desired, Lent, OffersCommand, Presence, Refusal};
 
 use crate::input::{Conn, Output};
@@ -159,7 +161,7 @@ impl Master {
                 theirs,
                 ours: self.config.cluster,
             })
-        } else if hello.info.is_confined() && self.state.level() == shoal_api::FormatLevel::FIRST {
+        } else if hello.info.is_confined() && self.state.level() == FormatLevel::FIRST {
             let why = "remote sites need format level 2; run `shoal upgrade finalize` first";
             Some(SessionRefusal::Invalid(why.into()))
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
@@ -168,7 +170,7 @@ impl Master {
             // It has nothing to end, so a replica that lags does no harm, and the log is spared.
             Some(SessionRefusal::MachineDown)
         } else {
-            None
+            self.refusal_until_finalized(&hello)
         };
         if let Some(refusal) = refusal {
             self.tell_agent(conn, MasterMessage::Refused(refusal));
@@ -189,6 +191,24 @@ impl Master {
             master: self.config.node,
         };
         self.submit(LedgerCommand::Offers(command), Waiter::Session(conn));
+    }
+
+    /// A restore can lower the format level, whose rules may then refuse what an agent already runs. That agent
+    /// must retry until the upgrade is finalized: the ledger's own refusal would make it exit.
+    fn refusal_until_finalized(&self, hello: &Hello) -> Option<SessionRefusal> {
+        let state = &self.state;
+        let waits = (state.offers).needs_newest_level(
+            hello,
+            state.level(),
+            state.incarnation(),
+            state.origin(),
+        );
+        waits.then(
+            || match FormatLevel::of_agent(&hello.info.version) >= FormatLevel(3) {
+                true => SessionRefusal::NotFinalized,
+                false => SessionRefusal::Unavailable,
+            },
+        )
     }
 
     pub(crate) fn refuse_session(&mut self, conn: Conn) {

@@ -10,8 +10,11 @@ use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, Amount, Epoch, Reason, Resources, TaskKey, TaskState, Timestamp, Value};
-use shoal_ledger::Sealed;
+use shoal_api::{
+    AgentId, Amount, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, Plants, Reason,
+    RequestId, Resources, TaskKey, TaskState, Timestamp, Value,
+};
+use shoal_ledger::{Header, Sealed};
 
 use crate::apply::Context;
 use crate::effect::Effect;
@@ -38,6 +41,8 @@ pub(crate) struct Merge {
     pub(crate) strangers: Vec<usize>,
     /// Whether launches that never reached the agent are dropped.
     drops_launches: bool,
+    /// Whether this is the agent's first session since a restore or a recovery.
+    restored: bool,
 }
 
 /// How a merge treats an agent's resources.
@@ -50,6 +55,38 @@ enum Fit {
 }
 
 impl Offers {
+    /// Whether a restored ledger would refuse an agent's resources at `level`, but accept them at the newest level.
+    pub fn needs_newest_level(
+        &self,
+        hello: &Hello,
+        level: FormatLevel,
+        incarnation: Incarnation,
+        origin: Origin,
+    ) -> bool {
+        let plan = |level: FormatLevel| {
+            let header = Header {
+                version: level.0,
+                time: Instant::ZERO,
+                wall: Timestamp::from_nanos(0),
+                principal: None,
+                request: RequestId::default(),
+                lowest: 0,
+            };
+            let context = Context {
+                index: Index(0),
+                position: 0,
+                header: &header,
+                incarnation,
+                origin,
+                plants: Plants::NONE,
+            };
+            self.plan_merge(&context, hello)
+        };
+        level < FormatLevel::NEWEST
+            && matches!(plan(level), Err(SessionRefusal::ResourcesShrunk(_)))
+            && plan(FormatLevel::NEWEST).is_ok_and(|merge| merge.restored)
+    }
+
     /// Checks a hello against the ledger.
     pub(crate) fn plan_merge(
         &self,
@@ -133,6 +170,7 @@ impl Offers {
             total,
             strangers,
             drops_launches,
+            restored,
         })
     }
 

@@ -551,7 +551,9 @@ impl Agent {
         match &refusal {
             // The next hello reports that those tasks have ended.
             SessionRefusal::ResourcesShrunk(_) if reported_dead => self.shed_dormant(),
-            SessionRefusal::Unavailable | SessionRefusal::Superseded(_) => {
+            SessionRefusal::Unavailable
+            | SessionRefusal::Superseded(_)
+            | SessionRefusal::NotFinalized => {
                 self.output(Output::Session(SessionChange::Refused(refusal)));
             }
             SessionRefusal::OtherCluster { .. }

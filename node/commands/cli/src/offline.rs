@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use shoal_api::{ClusterId, Incarnation, Timestamp};
+use shoal_api::{ClusterId, FormatLevel, Incarnation, Timestamp};
 use shoal_client::client::Client;
 use shoal_client::target::Target;
 use shoal_disk::{DataDirectory, recover};
@@ -83,6 +83,18 @@ pub fn contents(state: &State) -> String {
     let frameworks = state.offers.frameworks().count();
     let tasks = state.offers.tasks().filter(|task| task.row.holds()).count();
     format!("{agents} agents, {frameworks} frameworks, {tasks} tasks that have not ended")
+}
+
+/// The step that a restored ledger of an older format level needs, as a line; otherwise nothing.
+pub fn finalize_note(state: &State) -> String {
+    if state.level() == FormatLevel::NEWEST {
+        return String::new();
+    }
+    format!(
+        "The backup has format level {}. An agent whose reservations or volumes changed after it may reconnect \
+         only after `shoal upgrade finalize`.\n",
+        state.level()
+    )
 }
 
 /// How a master of the ledger answers.

@@ -20,7 +20,7 @@ use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 
 use crate::flags::RestoreFlags;
 use crate::list::confirm;
-use crate::offline::{Life, ago, contents, failed, refuse_living, settle};
+use crate::offline::{Life, ago, contents, failed, finalize_note, refuse_living, settle};
 use crate::output::{OutputForm, say};
 
 /// Restores.
@@ -184,10 +184,11 @@ fn tell(
          with --join; `shoal quorum promote NAME` makes each a voter.\nAgents reconnect automatically. Tasks \
          newer than the backup keep running and are shown as orphans. Tasks in the backup that no longer run are \
          not launched again.\nServices wait up to 60 s for the agents, then replace their orphans by a rolling \
-         update.\n",
+         update.\n{}",
         header.cluster,
         header.index,
         contents(&replayed.state),
+        finalize_note(&replayed.state),
     );
     confirm(form, &document, &text)
 }

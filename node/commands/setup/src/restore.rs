@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
-use shoal_cli::offline::{ago, contents, failed};
+use shoal_cli::offline::{ago, contents, failed, finalize_note};
 use shoal_cli::output::{OutputForm, calendar, printable};
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
@@ -241,12 +241,13 @@ impl Restored {
              These nodes are trusted again. Run `shoal cluster evict` for the lost masters, and for any node that you \
              evicted after the backup:\n{}\n\
              Nodes that joined after the backup are trusted too, unless the CA was rotated. `shoal cluster nodes` lists them.\n\
-             All join tokens are void. To add masters, run `shoal cluster token create --roles master,agent`.\n\n{}\n",
+             All join tokens are void. To add masters, run `shoal cluster token create --roles master,agent`.\n{}\n{}\n",
             calendar(Some(self.taken)),
             contents(state),
             self.report.context.display(),
             rows(&self.trusted_tokens),
             rows(&self.trusted_nodes),
+            finalize_note(state),
             self.report.status(self.launch),
         );
         let document = serde_json::to_value(self).expect("the paths are UTF-8");

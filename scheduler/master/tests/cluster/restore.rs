@@ -102,8 +102,12 @@ fn pod(config: u64) -> ServiceSpec {
 
 impl World {
     fn new() -> World {
+        World::of(Cluster::new(1))
+    }
+
+    fn of(cluster: Cluster) -> World {
         let mut world = World {
-            cluster: Cluster::new(1),
+            cluster,
             agents: Default::default(),
             first_state: TaskState::Running,
             fewest: usize::MAX,

@@ -16,12 +16,17 @@ const NEWEST: FormatLevel = FormatLevel::NEWEST;
 impl Cluster {
     /// Three masters at level 1 that are all upgraded.
     fn unfinalized() -> Cluster {
-        let mut cluster = Cluster::founded_by(3, &Tuning::default(), OLD);
+        Cluster::upgraded_from(OLD)
+    }
+
+    /// Three masters that are all upgraded, at the level of the given version.
+    pub(super) fn upgraded_from(version: &str) -> Cluster {
+        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
         cluster.run(Duration::from_secs(5));
         for id in 1..=3 {
             cluster.gossip(RaftId(id), NEW, Generation(1), MemberStatus::Alive);
         }
-        assert_eq!(cluster.levels(), [FormatLevel::FIRST; 3]);
+        assert_eq!(cluster.levels(), [FormatLevel::of_version(version); 3]);
         cluster
     }
 

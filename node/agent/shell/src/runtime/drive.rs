@@ -7,7 +7,7 @@ use shoal_agent::frames::Frames;
 use shoal_agent::{
     Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
 };
-use shoal_api::session::FileError;
+use shoal_api::session::{FileError, SessionRefusal};
 use shoal_api::trash::{OwnedVolume, VolumeKey};
 use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
@@ -714,6 +714,9 @@ fn report(change: &SessionChange) {
             tracing::info!(%master, %agent, "the session with a master is open");
         }
         SessionChange::Closed { why } => tracing::info!(why = &**why, "the session is closed"),
+        SessionChange::Refused(refusal @ SessionRefusal::NotFinalized) => {
+            tracing::warn!(%refusal, "cannot open a session with a master");
+        }
         SessionChange::Refused(refusal) => {
             tracing::info!(%refusal, "cannot open a session with a master");
         }

@@ -188,6 +188,38 @@ fn sized_volumes_keep_their_data_through_growth_additions_and_rollbacks() {
 }
 
 #[test]
+fn an_agent_with_a_resized_volume_waits_until_a_restored_level_2_is_finalized() {
+    let finalize = |world: &mut World| {
+        let leader = world.cluster.leader();
+        world.cluster.ask(leader, Request::FinalizeUpgrade);
+        world.pass(1);
+        assert_eq!(world.state().level(), FormatLevel::NEWEST);
+    };
+    let mut world = World::of(Cluster::upgraded_from("0.2.0"));
+    world.apply(sized(&[("data", 64)], 1));
+    let backup = world.backup();
+    finalize(&mut world);
+    world.apply(sized(&[("data", 8)], 2));
+    let before = copies(&world);
+    let owner = before.first().unwrap().0;
+    assert_eq!(disk(&world), (8, 8));
+
+    world.restore(backup);
+    assert_eq!(world.state().level(), FormatLevel(2));
+    world.connect(owner);
+    let told = std::mem::take(&mut world.cluster.to_agents);
+    let told = Vec::from_iter(told.into_iter().map(|(_, _, message)| message));
+    let refusal = shoal_api::session::SessionRefusal::NotFinalized;
+    assert_eq!(told, [MasterMessage::Refused(refusal)]);
+
+    finalize(&mut world);
+    world.connect(0);
+    world.connect(1);
+    world.pass(10);
+    assert_eq!((copies(&world), disk(&world)), (before, (64, 64)));
+}
+
+#[test]
 fn reverting_the_first_volume_moves_it_to_the_trash() {
     let mut world = World::new();
     world.apply(web(1, 1));

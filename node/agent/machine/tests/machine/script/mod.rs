@@ -302,6 +302,7 @@ fn master_message(command: &str, words: &Words<'_>) -> MasterMessage {
                 origin: Origin(1),
                 number: 0,
             }),
+            "unfinalized" => SessionRefusal::NotFinalized,
             "down" => SessionRefusal::MachineDown,
             "shrunk" => SessionRefusal::ResourcesShrunk(Arc::from("cpus")),
             other => panic!("{other}"),
