@@ -142,13 +142,17 @@ impl Sites {
             site.is_remote = dice.chance(500);
             site.period = any(dice, [25, 30, 45]) * SECOND;
             let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
+            let till = any(dice, shapes);
+            let controlled = any(dice, [Shape::Worker, Shape::DynamicPort]);
+            // A dynamic port may be the one that `till` requires, and its instances and standbys must always fit.
+            let controlled = match till == Shape::FixedPort {
+                true => Shape::Worker,
+                false => controlled,
+            };
             let shapes = [
-                ("till", any(dice, shapes)),
+                ("till", till),
                 ("sync", Shape::Worker),
-                (
-                    overrides::SERVICE,
-                    any(dice, [Shape::Worker, Shape::DynamicPort]),
-                ),
+                (overrides::SERVICE, controlled),
             ];
             for (name, shape) in shapes {
                 let counts = shape.counts(dice, site.hosts.len());
