@@ -55,11 +55,14 @@ pub(crate) struct Takeover {
 }
 
 /// Counts this member's takeovers for which no member was down. An instance that fails only after it has been healthy
-/// for a while would otherwise start and stop a standby without end.
+/// for a while would otherwise start and stop a standby without end. Takeovers without a stand-down between them count
+/// once: they cover one outage.
 #[derive(Debug, Default)]
 struct Flaps {
     configured: i64,
     count: u32,
+    /// Whether a takeover was counted since the last stand-down.
+    is_counted: bool,
     /// When the last of them began, or a standby of this member last served.
     served: Instant,
 }
@@ -70,7 +73,7 @@ impl Flaps {
             || self.served + limits::FLAP_HOLD < now
             || census.wanted == 0
         {
-            (self.configured, self.count) = (census.configured, 0);
+            (self.configured, self.count, self.is_counted) = (census.configured, 0, false);
         }
         let mut own = census
             .entries
@@ -83,9 +86,9 @@ impl Flaps {
             .entries
             .iter()
             .any(|it| it.member == MemberState::Down && it.counts());
-        self.count = self
-            .count
-            .saturating_add(u32::from(takes_over && !is_for_member));
+        if takes_over && !is_for_member && !self.is_counted {
+            (self.count, self.is_counted) = (self.count.saturating_add(1), true);
+        }
     }
 
     /// How long a standby must be surplus before it stands down.
@@ -228,6 +231,7 @@ impl Takeover {
             }
             healthy += usize::from(entry.is_healthy());
         }
+        self.flaps.is_counted &= stopping.is_empty();
         stopping
     }
 

@@ -513,6 +513,21 @@ fn a_standby_stays_after_its_third_takeover_for_an_instance_that_fails_slowly() 
 }
 
 #[test]
+fn three_takeovers_in_one_outage_do_not_delay_the_stand_down() {
+    let mut net = Net::new(&[&["standby-a", "standby-b", "standby-c"], &["a", "b", "c"]]);
+    for task in ["a", "b", "c"] {
+        net.set(1, process(task, State::Restarting));
+        net.expect(2 * AFTER, &[&format!("start standby-{task}")]);
+    }
+    for task in ["a", "b", "c"] {
+        net.set(1, process(task, State::Healthy));
+    }
+    let stops = ["stop standby-a", "stop standby-b", "stop standby-c"];
+    let requests = BTreeSet::from_iter(net.pass(4 * AFTER));
+    assert_eq!(Vec::from_iter(requests), stops);
+}
+
+#[test]
 fn the_last_member_takes_over_once_masters_allow_it_and_again_after_a_reboot() {
     let mut net = Net::new(&[&["standby"], &["one"], &[]]);
     net.dead.extend([1, 2]);
