@@ -50,6 +50,14 @@ impl Cluster {
         started.is_some_and(|started| *started + WARM_UP <= self.queue.now()) && !self.is_hung(task)
     }
 
+    /// Whether a running task is healthy. Without a check, its warm-up cannot be observed and does not count.
+    fn counts_as_healthy(&self, task: &Assignment) -> bool {
+        match task.spec.health_checks().next().is_some() || task.spec.check().is_some() {
+            true => self.is_healthy(&task.key),
+            false => !self.is_hung(&task.key),
+        }
+    }
+
     /// An agent stores a record.
     pub(in crate::cluster) fn site_records(&mut self, host: Host, record: &Record) {
         let Some(sites) = &mut self.sites else { return };
@@ -200,7 +208,7 @@ impl Cluster {
                         key: task.key.clone(),
                         is_standby: task.spec.is_standby(),
                         runs,
-                        is_healthy: runs && self.is_healthy(&task.key),
+                        is_healthy: runs && self.counts_as_healthy(task),
                     });
                 }
             }
