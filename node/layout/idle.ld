@@ -4,67 +4,122 @@ SECTIONS {
     .text._RINvCs*_20signal_hook_registry*
     .text._RINvCs*_4zmij*
     .text._RINvMCs*_4slog*
-    .text._RINvMCs*_8clap_lexNtB?_7RawArgs3newNtNtNtCs*_3std*
-    .text._RINvMNtCs*_10prometheus3vec*
+    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreINtNtB?_5gauge*
+    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreINtNtB?_7counter*
+    .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreNtNtB?_9histogram*
     .text._RINvMNtCs*_10prometheus7metrics*
-    .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6decodeNtNtNtNtB?_5proto2v19scheduler*
+    .text._RINvMNtCs*_11shoal_chaos5halts*
+    .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6decodeNtNtNtNtB?_5proto2v19scheduler4CallEB?_*
     .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6encodeNtNtNtNtB?_5proto2v19scheduler*
     .text._RINvMNtCs*_12nu_ansi_term*
-    .text._RINvMNtCs*_12shoal_master*
     .text._RINvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator7refreshNtNtB?_5state6OffersECs*_12shoal_master*
-    .text._RINvMNtCs*_16shoal_membership*
+    .text._RINvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator7settledINtNtNtNtCs*_4core4iter8adapters7inspect7InspectINtNtB??_3map3MapINtNtNtB??_5slice*
+    .text._RINvMNtCs*_15shoal_dataplane10supervisor*
+    .text._RINvMNtCs*_16shoal_membership4send*
+    .text._RINvMNtCs*_16shoal_membership6replay*
+    .text._RINvMNtCs*_4core3stre12trim_matchesAcj2_ECs*_10shoal_host*
+    .text._RINvMNtCs*_4core3stre12trim_matchesAcj2_ECs*_10shoal_http*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_auth*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_host*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_http*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_11shoal_mesos*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_client*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_config*
-    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_host*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_16shoal_serve_core*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_17shoal_agent_shell*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_18shoal_gossip_shell*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_3std*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_5hyper*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_9shoal_api*
-    .text._RINvMNtCs*_4core3stre12trim_matchesc*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvNtCs*_3url*
+    .text._RINvMNtCs*_4core4boolb*
+    .text._RINvMNtCs*_4core6optionINtB?_6OptionNtNtCs*_12shoal_config*
+    .text._RINvMNtCs*_4core6optionINtB?_6OptionNtNtCs*_5alloc*
+    .text._RINvMNtCs*_4core6optionINtB?_6OptionNtNtNtCs*_12shoal_config*
     .text._RINvMNtCs*_4core6optionINtB?_6OptionRNtNtCs*_12shoal_quorum*
-    .text._RINvMNtCs*_4core6result*
-    .text._RINvMNtCs*_5bytes*
+    .text._RINvMNtCs*_4core6optionINtB?_6Optiont*
+    .text._RINvMNtCs*_4core6resultINtB?_6ResultNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtCs*_5hyper5protoINtB?_11MessageHeadNtNtCs*_4http6status10StatusCodeE13into_responseNtNtNtB?_4body8incoming8IncomingECs*_7reqwest*
+    .text._RINvMNtCs*_7reqwest5errorNtB?_5Error9if_no_url*
     .text._RINvMNtCs*_9shoal_api4dice*
-    .text._RINvMNtNtCs*_12clap_builder4util8flat_map*
-    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtCs*_3std*
+    .text._RINvMNtCs*_9shoal_api4ringNtB?_4Ring3newINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdINtNtCs*_5alloc*
+    .text._RINvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdNtNtNtNtB?_6parser7matches11matched_arg10MatchedArgE12remove_entryeECs*_10shoal_node*
+    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtCs*_3std4path7PathBufECs*_10shoal_node*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtNtCs*_4core*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intob*
     .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoh*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionINtNtNtB?_7matches*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_12shoal_config*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_3std*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_5alloc*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_9shoal_cli*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtNtB??_3net*
+    .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6Optionb*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command20try_get_matches_fromINtNtNtNtCs*_4core*
-    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3arg*
+    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3argNtNtB?_3arg3ArgECs*_10shoal_node*
+    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3argNtNtB?_3arg3ArgECs*_12shoal_config*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3new*
-    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_j2_ECs*_10shoal_node*
-    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_ja_ECs*_10shoal_node*
-    .text._RINvMNtNtCs*_12shoal_config*
-    .text._RINvMNtNtCs*_12shoal_offers*
-    .text._RINvMNtNtCs*_18tracing_subscriber*
-    .text._RINvMNtNtCs*_3std4sync*
-    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
-    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtCs*_4core5slice*
+    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command4args*
+    .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers5value*
+    .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers5valueb*
+    .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers6gatherNCNvNtNtCs*_10shoal_node*
+    .text._RINvMNtNtCs*_12shoal_offers9allocator*
+    .text._RINvMNtNtCs*_18shoal_serve_native2v16pagingNtB?_6Paging4pageTNtNtCs*_9shoal_api*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtB?_14reentrant_lock*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtCs*_4core*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtCs*_5alloc*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtNtNtCs*_5alloc*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtB?_4path*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10prometheus*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10shoal_auth*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10shoal_host*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_5alloc*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_9shoal_api*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_9shoal_pki*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_10shoal_auth*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_13shoal_network*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_4core*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_5tokio*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_6rustix*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtNtCs*_10shoal_host*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockb*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_unchecked*
+    .text._RINvMNtNtCs*_4core5slice5asciiSh27eq_ignore_ascii_case_chunksKj10_ECs*_11shoal_mesos*
+    .text._RINvMNtNtCs*_4http3uri*
     .text._RINvMNtNtCs*_4raft*
     .text._RINvMNtNtCs*_5tokio6signal*
+    .text._RINvMNtNtCs*_5tokio7runtime7builder*
+    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvMs_NtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtCs*_10shoal_node*
-    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtNtCs*_10shoal_node8commands*
-    .text._RINvMNtNtNtCs*_3std4sync*
+    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtNtCs*_10shoal_node*
+    .text._RINvMNtNtCs*_7reqwest7connect7verboseNtB?_7Wrapper4wrapINtNtCs*_12hyper_rustls*
+    .text._RINvMNtNtCs*_8poly*
     .text._RINvMNtNtNtCs*_4ring*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedINtNtB?_4sync*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6cloned*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedINtNtB?_4sync3ArceEB??_NtB??_14Leaf*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_keeper*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtB?_3vec9into_iter8IntoIterTB??_B??_EEENtNtB?_5alloc6GlobalECs*_18shoal_serve_native*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6Stringy*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6Node*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_master*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api9framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_4core3net*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtB??_4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedReNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_16shoal_serve_core*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
@@ -72,69 +127,112 @@ SECTIONS {
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id8Stream*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr6IpAddr*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_5tokio*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
-    .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
-    .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder14encode_and_end*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedNtNtNtCs*_7reqwest*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder14encode_and_endNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder6encode*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCINvNtCs*_10shoal_http*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCINvNtCs*_10shoal_http*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_17shoal_agent_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_10shoal_node*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node4node*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node7systemd*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_11shoal_proxy*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_13shoal_upgrade*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_16shoal_serve_core*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_17shoal_serve_chaos*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_13shoal_network*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_16shoal_serve_edge*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime7context*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvNtCs*_10shoal_http*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCINvNtCs*_10shoal_http*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCNvNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtCs*_5tokio7runtime7context6scopedINtB?_6ScopedNtNtB?_9scheduler7ContextE4with*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskINtNtCs*_4core*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvNtCs*_12shoal_client*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_10shoal_node*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_17shoal_agent_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvCs*_13shoal_network*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMCs*_14shoal_floating*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_11shoal_chaos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_15shoal_dataplane*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtNtCs*_17shoal_agent_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_peer*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_17shoal_serve_mesos*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_13shoal_upgrade*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_agent_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_serve_mesos*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs0_NtCs*_10shoal_disk9directoryNtB?_13DataDirectory11renew_voter*
+    .text._RINvMs0_NtCs*_10shoal_disk9directoryNtB?_13DataDirectory4openNCNvMs_B?_NtB?_6Minted12from_entropy0ECs*_10shoal_node*
     .text._RINvMs0_NtCs*_10shoal_host*
     .text._RINvMs0_NtCs*_12shoal_images6layersNtB?_6Layers6remove*
-    .text._RINvMs0_NtNtCs*_12clap_builder*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2NtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_12clap_builder7builder7commandNtB?_7Command5about*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2NtNtB?_4name10HeaderNameECs*_7reqwest*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2RNtNtB?_4name*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_append2NtNtB?_4name10HeaderNameECs*_12shoal_client*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_append2NtNtB?_4name10HeaderNameECs*_5hyper*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_10shoal_http*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_17shoal_serve_mesos*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6insertNtNtB?_4name*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap7get_all*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches11try_get_one*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches12try_get_many*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_18shoal_serve_native*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_insert2NtNtB?_4name10HeaderNameECs*_7reqwest*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap12contains_keyNtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap12contains_keyNtNtB?_4name10HeaderNameECs*_5hyper*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap12contains_keyNtNtB?_4name10HeaderNameECs*_7reqwest*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_10shoal_http*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_7reqwest*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6insertNtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6removeNtNtB?_4name10HeaderNameECs*_5hyper*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap7get_allNtNtB?_4name*
+    .text._RINvMs0_NtNtNtCs*_10hyper_util*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_12shoal_config*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_3std4path7PathBufECs*_10shoal_node*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_9shoal_api8resource*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtNtCs*_4core*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onebECs*_10shoal_node*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onehECs*_10shoal_node*
-    .text._RINvMs0_NtNtNtCs*_5alloc11collections5btree10merge_iter*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches15try_remove_manyNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvMs0_NtNtNtCs*_5alloc11collections5btree10merge_iterINtB?_14MergeIterInnerINtNtB?_3set*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io12registration*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtCs*_3mio*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamEB?_*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3uds*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe6Sender*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe8Receiver*
-    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4Cell*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_18shoal_gossip_shell*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_7reqwest*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp8listener*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellINtNtB??_6option*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_18metrics_prometheus*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_18shoal_serve_native*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_5tokio*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_7reqwest*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellNtNtNtCs*_5hyper*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_5alloc2rc*
@@ -142,128 +240,162 @@ SECTIONS {
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageNtNtNtCs*_8arc_swap*
     .text._RINvMs0_NtNtNtNtCs*_5tokio*
     .text._RINvMs1_NtCs*_16shoal_membership*
-    .text._RINvMs1_NtCs*_9hashbrown*
-    .text._RINvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9from_listINtNtNtNtCs*_4core*
+    .text._RINvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapINtNtCs*_5alloc*
     .text._RINvMs1_NtNtCs*_12clap_builder*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvMs1_NtNtCs*_8arc_swap*
     .text._RINvMs2_NtCs*_12metrics_util*
+    .text._RINvMs2_NtCs*_12tracing_core*
     .text._RINvMs2_NtCs*_16shoal_membership*
-    .text._RINvMs2_NtCs*_3std*
+    .text._RINvMs2_NtCs*_3std2fsNtB?_4File4open*
     .text._RINvMs2_NtCs*_9once_cell*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api8resource9Resourcesj3d_EE4withNCINvMs4_B?_B?_15with_borrow_mutNCINvNtB??_4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEs0_0INtNtB?_6result6ResultB??_NtNtB??_5error5ErrorEE0B??_ECs*_12shoal_offers*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtCs*_8smol_str7SmolStrEE4withNCINvMs4_B?_B?_15with_borrow_mutNCINvXs0_NtCs*_9shoal_api4textNtB??_9FrameworkNtNtCs*_10serde_core2de7Visitor9visit_strNtNtCs*_8postcard5error5ErrorE0B??_E0B??_ECs*_12shoal_offers*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell4Cell*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtNtCs*_5alloc*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onINtNtCs*_4core*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onNCNvNtNtCs*_10shoal_node*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler14current_threadNtB??_13CurrentThread8block_onINtNtCs*_4core*
-    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler14current_threadNtB??_13CurrentThread8block_onNCNvNtNtCs*_10shoal_node*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCNvB?_12thread_rng_n0mEB??_*
-    .text._RINvMs2_NtNtCs*_5tokio4util*
-    .text._RINvMs2_NtNtCs*_5tokio7runtime4parkNtB?_16CachedParkThread8block_onINtNtCs*_4core*
+    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6Resultu*
+    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
     .text._RINvMs2_NtNtCs*_5tokio7runtime4parkNtB?_16CachedParkThread8block_onQINtNtNtB?_4sync*
+    .text._RINvMs2_NtNtCs*_7reqwest*
     .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
-    .text._RINvMs3_NtCs*_16shoal_membership*
+    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs3_NtCs*_16shoal_membership7keyringNtB?_7Keyring2ofINtNtCs*_5alloc*
     .text._RINvMs3_NtCs*_5alloc3stre7replacecECs*_12shoal_config*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
     .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTyINtNtB?_3vec*
-    .text._RINvMs4_NtCs*_9hashbrown*
-    .text._RINvMs4_NtNtNtNtCs*_5alloc*
+    .text._RINvMs4_NtNtCs*_7reqwest*
+    .text._RINvMs4_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api7service10Instance*
-    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_10shoal_node*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_12shoal_master*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_17shoal_controllers*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_17shoal_serve_chaos*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_18shoal_serve_native*
     .text._RINvMs5_NtNtCs*_12clap_builder7builder7commandNtB?_7Command19unroll_arg_requiresNCNvMNtNtB?_6parser*
     .text._RINvMs5_NtNtCs*_3std2io5errorNtB?_5Error3newReEB?_*
-    .text._RINvMs5_NtNtCs*_5tokio*
-    .text._RINvMs5_NtNtNtCs*_5hyper*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionINtNtCs*_5alloc*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_11shoal_proxy*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_13shoal_ingress*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtNtCs*_13shoal_network*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc3vec3VecNtNtCs*_10shoal_site*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc3vec3VecNtNtCs*_11shoal_proxy*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtNtNtCs*_5alloc*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_10shoal_site*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol6Routes*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol8Networks*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_17shoal_agent_shell*
+    .text._RINvMs5_NtNtNtCs*_5hyper5proto2h14connNtB?_5State14try_keep_aliveNtNtB?_4role6ClientECs*_7reqwest*
+    .text._RINvMs5_NtNtNtCs*_5hyper5proto2h14connNtB?_5State14try_keep_aliveNtNtB?_4role6Server*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTINtNtCs*_5alloc3vec*
-    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_4core*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_3vec*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtCs*_18metrics_prometheus*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6Stringy*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_7metrics*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_9shoal_api*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTReB?_EE14reserve_rehash*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTjINtNtNtCs*_3std*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyINtNtCs*_10prometheus*
-    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyINtNtCs*_5alloc*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyINtNtCs*_5alloc5boxed*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyNtNtCs*_10prometheus*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyu*
     .text._RINvMs7_Cs*_8hashring*
-    .text._RINvMs8_NtNtNtCs*_5alloc*
+    .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedNtNtCs*_12shoal_master*
+    .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api*
+    .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedTNtNtCs*_9shoal_api*
     .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB??_ECs*_10shoal_node*
     .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB?_ECs*_10shoal_node*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_gossip_shell*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10prometheus*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10prometheus*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0EB??_*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_client*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_serve_native*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3Ask*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api7session*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum5input*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_master*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdINtNtB?_3vec*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_16shoal_membership*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_master_shell*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership5table*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership6replay*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdReNtB??_4Leaf*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdINtNtB?_3vec*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdINtNtNtNtCs*_5tokio*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_10shoal_peer*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtB??_4time7InstantNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_quorum*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdTNtB??_5Index*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrINtNtB?_3vec*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutRNtNtCs*_9shoal_api2id4Name*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReINtNtB?_3vec3VecNtNtB?_6string*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReNtNtNtCs*_12shoal_config*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core3cmp*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7Instanty*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtB?_6string*
+    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtNtNtCs*_4core3ops5range9RangeFullE4nextNCNvXsj_NtB?_3setINtB??_9ExtractIfB??_B??_NCINvMsc_B??_INtB??_8BTreeSetB??_E6retainNCNvNtNtCs*_11shoal_agent*
+    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_11shoal_chaos*
+    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api2id*
     .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api3job*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE10apply_many*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE11handle_data*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12apply_update*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12handle_timer*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12send_message*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE13leave_cluster*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE15choose_and_sendQQINtNtB?_7runtime*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE18handle_self_update*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE20handle_apply_summary*
     .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE23adjust_connection_state*
+    .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E3newNtNtB?_7metrics4OptsReECs*_10shoal_host*
     .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E3newNtNtB?_7metrics4OptsReECs*_18metrics_prometheus*
     .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E3new*
-    .text._RINvMs_NtCs*_10shoal_disk*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtCs*_12shoal_master8networks4PoolECs*_18shoal_serve_native*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtCs*_12shoal_master9transfers*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtNtCs*_17shoal_controllers*
+    .text._RINvMs_NtCs*_12shoal_master8networksNtNtB?_5state*
     .text._RINvMs_NtCs*_4foca*
-    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper*
+    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6insertNtNtCs*_10tower_http*
+    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6insertNtNtNtNtNtCs*_10hyper_util*
+    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper3ext13informational15OnInformationalECs*_10shoal_node*
+    .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper3ext13informational15OnInformationalECs*_7reqwest*
     .text._RINvMs_NtCs*_4raft*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_4foca*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy5table*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12tracing_core*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_18shoal_certificates*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7Task*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_13shoal_network*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Node*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11Framework*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Task*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api4time*
+    .text._RINvMs_NtCs*_7reqwest7connect*
     .text._RINvMs_NtNtCs*_12clap_builder7builder3argNtB?_3Arg12value_parserINtNtB?_12value_parser20RangedI64ValueParserh*
     .text._RINvMs_NtNtCs*_12tracing_core*
     .text._RINvMs_NtNtCs*_18metrics_prometheus7storage7mutableNtB?_7Storage17register_external*
     .text._RINvMs_NtNtCs*_4raft*
+    .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder16header_sensitive*
+    .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder4bodyNtNtCs*_5bytes*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent4port12Connection*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio4sync7oneshot6SenderNtB??_6Answer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum5input*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_12shoal_master*
@@ -276,520 +408,896 @@ SECTIONS {
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id8Stream*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_12shoal_offers*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr6IpAddrINtNtB?_3map*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3Mutj*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtNtCs*_12shoal_offers*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7Instanty*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_5tokio4time7instant7Instanty*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutjNtNtNtNtNtNtCs*_3std*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutmINtNtB?_3vec*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyINtNtB?_4sync*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6Task*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutRNtNtCs*_9shoal_api*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrINtNtB?_3vec*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutINtNtB?_4sync*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutRNtNtCs*_9shoal_api*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutTNtNtCs*_9shoal_api*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
     .text._RINvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RINvMsa_NtCs*_10prometheus*
     .text._RINvMsa_NtCs*_9hashbrown*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E3gete*
+    .text._RINvMsa_NtNtNtCs*_10hyper_util*
+    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string*
+    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtB?_3set*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_E27bulk_build_from_sorted_iterINtNtB?_3vec3VecTB??_B??_EEECs*_18shoal_serve_native*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership2io*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_quorum*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6remove*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array4iter8IntoIterB??_Kj1_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_11shoal_mesos*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE3get*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4Rolej*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE3get*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE6remove*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTE6remove*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core3cmp*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapm*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmINtNtB?_3vec*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmj*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
     .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_offers*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
     .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_master*
     .text._RINvMsl_NtCs*_3std*
     .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_16shoal_membership*
     .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_9shoal_api*
-    .text._RINvMsm_NtCs*_4core5arrayANtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvMsm_NtCs*_4core5arrayARej3_7try_map*
+    .text._RINvMsm_NtCs*_4core5arrayARej2_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_7metrics*
+    .text._RINvMsm_NtCs*_4core5arrayARej3_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_7metrics*
+    .text._RINvMsm_NtCs*_4core5arrayARej4_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_5alloc*
+    .text._RINvMsm_NtCs*_4core5arrayARej4_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_7metrics*
+    .text._RINvMsm_NtCs*_4core5arrayARej4_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtNtCs*_10shoal_auth*
+    .text._RINvMsm_NtCs*_4core5arrayARej5_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitINtNtCs*_5alloc*
     .text._RINvMsm_NtCs*_4core5arrayARej6_7try_map*
     .text._RINvMsm_NtCs*_4core5arrayATNtNtCs*_16shoal_serve_core*
     .text._RINvMsm_NtCs*_4core5arrayATReINtNtB?_6option*
     .text._RINvMsq_NtCs*_5alloc*
-    .text._RINvMsq_NtNtCs*_4http*
-    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id6Node*
-    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvMsq_NtNtCs*_4http6header4nameNtB?_7HdrName11from_staticNCINvXs2_NtNtB?_3map16into_header_nameReNtB??_6Sealed10try_insertNtNtB?_5value11HeaderValueE0INtNtCs*_4core6result6ResultINtNtB??_6option6OptionB??_ENtB??_14MaxSizeReachedEECs*_18shoal_serve_native*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id7Offer*
     .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtNtCs*_4core*
+    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_10shoal_auth*
+    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_10shoal_host*
+    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_12shoal_client*
     .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher9next_back*
+    .text._RINvMsx_NtNtCs*_4http*
     .text._RINvNtCs*_10prometheus5value*
     .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtB?_5value*
-    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtCs*_12shoal_client6client*
-    .text._RINvNtCs*_10serde_json5value8to_valueRINtNtCs*_4core*
-    .text._RINvNtCs*_10serde_json5value8to_valueRINtNtCs*_5alloc3vec3VecNtNtB?_6string*
-    .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringEB?_*
+    .text._RINvNtCs*_10serde_json3ser18format_escaped_strQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_10shoal_auth*
+    .text._RINvNtCs*_10serde_json3ser27format_escaped_str_contentsQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_10shoal_node*
+    .text._RINvNtCs*_10serde_json3ser27format_escaped_str_contentsQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10serde_json3ser6to_vec*
+    .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_10serde_json5value5ValueECs*_10shoal_node*
+    .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_10serde_json5value5ValueECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_8shoal_v16quorum*
     .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringECs*_10shoal_node*
-    .text._RINvNtCs*_10shoal_http5reply7problemReB?_B?_ECs*_18shoal_serve_native*
-    .text._RINvNtCs*_10shoal_http5reply9unchanged*
-    .text._RINvNtCs*_10shoal_peer10connection3put*
-    .text._RINvNtCs*_12shoal_client6client9read_body*
-    .text._RINvNtCs*_12shoal_client6client9read_head*
-    .text._RINvNtCs*_12shoal_client6stream9read_lineINtNtNtNtCs*_3std2io8buffered9bufreader9BufReaderNtNtNtB?_3net3tcp9TcpStreamEEB?_*
-    .text._RINvNtCs*_12shoal_keeper8protocol5frame*
+    .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10shoal_http5reply9unchangedReB?_ECs*_10shoal_node*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_10shoal_node*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_18shoal_master_shell*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame6Answer*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeEB?_*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_10shoal_node*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_11shoal_trash4tree10if_present*
+    .text._RINvNtCs*_12shoal_images8resolved12downloads_of*
+    .text._RINvNtCs*_12shoal_keeper8protocol5frameNtB?_7RequestECs*_17shoal_agent_shell*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowu*
-    .text._RINvNtCs*_12tracing_core10dispatcher*
-    .text._RINvNtNtCs*_10shoal_host9telemetry7metrics*
+    .text._RINvNtCs*_12tracing_core10dispatcher11get_defaultb*
+    .text._RINvNtCs*_12tracing_core10dispatcher11get_defaultu*
+    .text._RINvNtCs*_15shoal_dataplane10supervisor6decode*
+    .text._RINvNtCs*_16shoal_serve_core5audit5begin*
+    .text._RINvNtCs*_16shoal_serve_core5route4find*
+    .text._RINvNtCs*_16shoal_serve_core6origin*
     .text._RINvNtCs*_16shoal_serve_core8identity*
-    .text._RINvNtCs*_3std2io10read_untilINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
-    .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeNtNtB?_2fs*
-    .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
+    .text._RINvNtCs*_3std2fs11remove_fileNtNtB?_4path7PathBufECs*_13shoal_network*
+    .text._RINvNtCs*_3std2fs5write*
+    .text._RINvNtCs*_3std2fs6rename*
+    .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeNtNtB?_2fs4FileEECs*_10shoal_host*
     .text._RINvNtCs*_3std2io19default_read_to_endNtNtB?_2fs*
     .text._RINvNtCs*_3std2io19default_read_to_endRNtNtB?_2fs*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej4_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej5_ECs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej6_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles7Counterj*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtCs*_4slog*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtB?_6option6OptionNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtB?_4cell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest10async_impl4body4BodyEEECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v16agents*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_5alloc5boxed3BoxNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapINtNtB??_6filter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapINtNtB??_7flatten*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtCs*_10shoal_http6server8converseINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNvNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer3tls*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7machine*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7network5TableEECs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_11shoal_agent7session*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_config3key*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_images7sources*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_offers9allocator*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum5entry*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum7message*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_15shoal_telemetry8settings9Syslog*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_13shoal_upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_14shoal_security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_8shoal_v115upgrade_rollout*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api5terms4DiskEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api6member*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api8resource*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_pki11certificate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_11shoal_mesos5proto2v13Url*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers9allocator6agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers9allocator7ranking*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_5tokio7runtime6driver*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_4http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_5tokio7runtime6driver6DriverEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_11shoal_mesos5proto2v15value*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call15Update*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call11Acknowledge*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call15UpdateFrameworkEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call19Accept*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call19Reconcile*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7Request*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call9Reconcile*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5event*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call26Acknowledge*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call4Kill*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call6AcceptEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7RequestEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call8Shutdown*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call9ReconcileEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTINtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option8IntoIterNtNtCs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultIB?_NtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultINtNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultuNtNtCs*_4foca*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12futures_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12hyper_rustls6stream*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12hyper_rustls9connector*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4jobs7Counter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4runs7Counter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin8services7Counter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api11maintenance*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14Constraints*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18Completed*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8Quota*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9Weight*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12FrameworkRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12FrameworkRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14ConstraintsRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14ConstraintsRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18CompletedFrameworkEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18CompletedFrameworkEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9WeightRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9WeightRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6Raft*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row7Lent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Down*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Gone*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Orders*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Offer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Task*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job7Job*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row6Run*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row8Ended*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4Slot*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5Run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs7Slot*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10Demands*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10Secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs6Run*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index11Identity*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index12Home*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5trash*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row11Instance*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row4Mark*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row9Health*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services5homes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8Group*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEENtNtCs*_12shoal_offers3row12Operation*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEENtNtCs*_12shoal_offers3row9Change*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtB??_11FrameworkIdENtNtCs*_12shoal_offers3row10InverseRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtB??_11FrameworkIdENtNtCs*_12shoal_offers3row10InverseRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB??_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB??_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7Instant*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9Timestamp*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7InstantNtNtB??_3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7InstantNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9TimestampNtNtB??_3job*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9Timestampy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7history13VersionRecordEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7history13VersionRecordEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTmINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api2id*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTym*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row5Waves*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row9Output*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin4jobs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5avoid*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5gates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7partial*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7unknown*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services9overrides*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row5Named*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row7Demands*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row7Took*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs7letters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row13Deployment*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row5Named*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services5scale*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5Phase*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7Machine*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4foca*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http7request7RequestNtNtNtCs*_5hyper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft4raft8Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http8response8ResponseINtNtNtCs*_14http_body_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft4raft8RaftCoreNtNtCs*_12shoal_quorum4tail4TailEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft8raft_log*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_12shoal_config*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_5boxed3BoxNtNtNtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB??_B??_TB??_INtNtB??_5table*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB??_B??_TB??_INtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtCs*_12shoal_ledger6sorted4PartyIB??_yTyINtNtB??_5table*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum5entry*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes5bytes5BytesEECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_6borrow*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtNtCs*_4http6header3map10ExtraValueNtNtB??_5value11HeaderValueEEECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_images7sources5PlaceEECs*_12shoal_config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum5entry8LogEntryEECs*_10shoal_disk*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum7message10EntryFrameEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes5bytes5BytesEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_kv6access5Scope*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id10Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id11FrameworkIdEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id4RoleEECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent8HostPortEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder7builder3str*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings4gpus*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings9isolation13Sysctl*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings9isolation8Host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtCs*_20signal_hook_registry*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtCs*_12shoal_quorum*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTReNtNtCs*_7metrics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTTNtNtCs*_9shoal_api2id*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTTNtNtCs*_9shoal_api4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deployments*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5lists*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCINvNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMCs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_13shoal_upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_14shoal_security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_16shoal_serve_edge*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive4feed*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive8founding*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell6notify*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtNtNtCs*_5tokio7runtime9scheduler14current_thread4CoreEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5tower5retry5RetryNtNtCs*_7reqwest5retry6PolicyNtNtNtB??_10async_impl6client12HyperServiceEECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_8protobuf8singular16SingularPtrFieldNtNtNtCs*_10raft_proto6protos7eraftpb8Snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtB?_3ops5range5Bound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10shoal_http6server*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10hyper_util6common*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10hyper_util7service*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_10shoal_http6server4pace5Paced*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_12clap_builder*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_12futures_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_14http_body_util11combinators7map_err*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox7Inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8Outbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api6notice6NoticeEEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api7session*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync4mpsc6Sender*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync4mpsc8Receiver*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_10shoal_auth*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread11join_handle*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread9lifecycle6Packetu*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeINtNtB?_6option*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_11shoal_agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtCs*_12shoal_quorum*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtNtCs*_10raft_proto*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTNtNtCs*_12shoal_quorum*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTyINtNtB?_3vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtCs*_5bytes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainTNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_quorum*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_10raft_proto*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio2io12poll_evented11PollEventedNtNtNtNtCs*_3mio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11Waiters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8CallbackINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8ReceiverINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync5mutex*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverINtNtB?_6result6ResultINtNtCs*_4http8response8ResponseNtNtNtCs*_5hyper4body8incoming8IncomingEINtNtNtB??_6client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_12shoal_master5input6AnswerEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_5hyper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListNtNtNtB?_3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListTNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtB?_3net*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast8Receiver*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast9Recv*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_5bytes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTyINtNtB?_6result*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast8ReceiverINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast9RecvGuardNtNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task10task_local*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetINtNtB?_6result6Resultu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtB?_7convert*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTTNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutINtNtB?_3pin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutINtNtNtNtB?_7runtime*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvMNtNtNtB?_3net*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMNtNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB??_7Mailbox3ask00EECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB??_7Mailbox3ask00EECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_10shoal_peer9handshakeNtB??_8Acceptor6accept0EECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtB?_4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtNtB?_3net*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs1_NtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs3_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs5_NtNtB?_4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs_NtCs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNCNvMNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNvNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters10filter_map9FilterMapINtNtB?_6filter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters10filter_map9FilterMapINtNtB?_7flatten7FlatMap*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10take_while*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_6filter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters5chain5ChainINtNtNtB?_7sources*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMap*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlatMapINtNtB?_10filter_map*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters4take*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters6filter6FilterINtNtB?_3map*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMapINtB?_7Flatten*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMapINtNtB?_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6option*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtB?_6result*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtNtCs*_5alloc3vec9into_iter8IntoIterINtB??_3Vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters8peekable*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_10hyper_util6client6legacy4pool*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_10hyper_util6client6legacy6client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_12futures_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterINtNtB?_4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_11shoal_agent6record*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceEB??_EECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_11shoal_chaos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_ledger*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_master5input*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id11Framework*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id4Role*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtB??_4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7AgentIdmEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id9Request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api9operation*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTReB??_B??_EyEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapm*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmj*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterINtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringINtNtB?_3vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_12shoal_offers9allocator7filters3KeyNtNtCs*_9shoal_api4time7InstantEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtCs*_9shoal_api2id*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator5share7ScalarsEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator5share7ScalarsEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset6BitsetEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset6BitsetEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmjEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapyNtNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterReINtNtB?_3vec*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtB?_6string*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_9shoal_cli*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtCs*_11shoal_lanes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtB?_6string6StringEECs*_10prometheus*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_3std*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id11Framework*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections9vec_deque*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetTNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h14conn4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6server*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h14conn4ConnNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6client4conn5http110ConnectionNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6client4conn5http111SendRequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6server4conn5http121UpgradeableConnectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4loom3std11unsafe_cell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4loom3std6rwlock*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc4chan*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverINtNtB?_7oneshot*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtCs*_11shoal_agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_10shoal_peer10connection*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_11shoal_agent4port5InputEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtNtCs*_17shoal_agent_shell7runtime5lanes5EventEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtNtCs*_17shoal_agent_shell7runtime7callers5VisitEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtCs*_10shoal_peer10connection*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc9unbounded17UnboundedReceiverINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtB?_3pin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components8networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_12shoal_client9transport4waitINtNtB?_6result*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_11shoal_chaos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_15shoal_dataplane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer8listener5serve*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_mesos10libprocess*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_gossip_shell11master_tags*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCINvNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvNtCs*_10shoal_http6server9serve_all*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMCs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node6reload*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node6uplinkNtB??_7Masters12follow_plans*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_13shoal_upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_16shoal_serve_edge8rollouts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNvXs2_NtNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectNtNtNtB?_3net*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectTRet*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_10shoal_peer10connectionNtB?_10Connection4sendINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_18shoal_serve_native2v1NtB?_4Call7writtenNtNtCs*_8shoal_v16agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_5tokio7runtime7builder*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net4unix*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server10connection*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server5serve*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server8converse*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB?_10connection*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node4node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core7listing5asideNCNCINvB?_7writtenNCNCINvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node8shutdown*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core7listing5asideNCNCINvB?_7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_18shoal_master_shell11controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_7reqwest7connect*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtCs*_10shoal_http6server4pace4withNCINvNtB?_7offload5scopeINtNtB?_3pin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvNtCs*_10shoal_node8shutdown*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtNtCs*_18shoal_serve_native2v110agent_list*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_10shoal_peer8listener5serve00ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask00ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask00ECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_17shoal_serve_mesos10libprocess*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_10shoal_node8commands*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMCs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node4node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6reload*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node6uplinkNtB?_7Masters12follow_plans*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node9listeners*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer5slots*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0EB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0ECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0EB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0ECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial9introduce*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer9handshakeNtB?_8Acceptor7welcome*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_chaos5halts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5sweep*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_proxy3hub*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_proxy7ingress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip4over*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call4view*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call5serve*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node3dev*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell5drive5start*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell5drive8founding*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_serve_native2v15lists*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window4look0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_serve_native2v110agent_listNtB?_4Call6agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_5tokio4sync*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0EB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0ECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtCs*_7reqwest7connectNtB?_16ConnectorService24connect_with_maybe_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE13reserve_inner*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE4send*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent4port5InputE13reserve_inner*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE13reserve_inner*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE13reserve_inner*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderTNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver14sweep_networkss*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_10shoal_http6clientNtB?_6Client4send*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMsf_NtNtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMsg_NtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_http4body*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev15announce_usable*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev8run_here*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7address*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7systemd*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch6answer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch6handle*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch8dispatch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8standing*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer8listener5admit0ECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer8listener5serve0ECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer9handshake*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy6follow6follow*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy6follow6report*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_13shoal_upgrade7service*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_16shoal_serve_core5lanes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_chaos7janitor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos10libprocess*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos8adoption*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos9scheduler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_certificates*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_master_shell7outputs*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native10autoscaler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native2v16answer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native7members*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native3dns*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native7members6answer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native8networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_edge_shell4lane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge5sites5tasks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge8rollouts8prefetch*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime5scope*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring4back*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell6notify*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_12shoal_images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data8schedule*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvXs2_NtNtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvXs_NtCs*_12hyper_rustls*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvXs_NtNtCs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_13shoal_network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10prometheus7metrics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_9shoal_cli*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_auth3tls5TrustECs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_auth9authorize5SightECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6record*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6writer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_host8progress*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http5reply6Pieces*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http5reply9ReplyBodyECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_http6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6reload*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_node6uplink*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection10ConnectionECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11Frame*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection10ConnectionECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameReaderEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameReaderECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameReaderECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameReaderECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameReaderECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer4link*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer9handshake*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5slots4SlotECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer6dialer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer9transport*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_site7machine4Site*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_site7machine6Outbox*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10tower_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4book4BookECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port11Keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port5Input*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4view*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port5InputECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4site*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4view9Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5lanes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5local*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5timer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent6record6RecordECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7lending*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7machine*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7session*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent9exclusive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent9executors*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos7refusal*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6client6Client*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client7upgrade*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy7ingress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol6Routes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8GreetingECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8Networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy9listeners6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_trash5store*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12clap_builder7mkeymap*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6access*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6client6ClientECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client9transport*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config10http_hosts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config4node10NodeConfigECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config8settings8SettingsEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config8settings8SettingsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images6layers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images7sources*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images9downloads*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper5relay*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6groups*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol4Body*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol5Group*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol9SeclusionEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper9leftovers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_ledger7records7Records*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_ledger8outcomes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master2kv*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4edge*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4lead*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer11Peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer13LedgerMessageEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer13Ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5event5Event*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4View*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4ViewECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4ViewECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6AnswerECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5reads5Reads*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6AnswerECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input7RequestECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5reads*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state13LedgerCommandEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state7Outcome*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config10Master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6drains*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6leases*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7charter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7members*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7narrate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7placing*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7streams*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master8sessions*
@@ -802,10 +1310,11 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived5Usage*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum10membership*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5entry8Snapshot*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5entry9Recovered*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Outcome*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Refusal*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers9allocator9AllocatorECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum10membership10MembershipEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum11persistence*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5reads*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum6quorum6QuorumECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum7message*
@@ -813,40 +1322,81 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum9receiving*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs4Runs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services15ServicesCommandECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership10coordinate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6Status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress7ingress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_network8firewall*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_network8settings7Folders*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_secrets5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_upgrade8protocol6DialerECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_15shoal_dataplane10supervisor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_15shoal_telemetry8settings8Settings*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4swim*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4talk*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership6config6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership7machine10MembershipECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership8entering*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership8envelope*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core13authenticator*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5facts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5lines*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core8counters*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core9followers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime13Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime8Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_serve_mesos10libprocess*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_certificates6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell4tags*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6Gossip*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_master_shell7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_serve_native10autoscaler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_3std7process7CommandECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_12shoal_config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http7request*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http7request5PartsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft12log_unstable*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft6errors*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft7tracker*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft8raw_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft9read_only*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio7process5ChildECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio7process7CommandECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5error5ErrorECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5proxy7Matcher*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5retry*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest7connect*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store2KvECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store2KvECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store7IndexesECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store7IndexesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv6expiry*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents12Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents9Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16quorum12Quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16quorum6Quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v17upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5offer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5terms5TermsEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6member11Member*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12AgentMessageECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13Master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12AgentMessageECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13MasterMessageECs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13MasterMessageECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_12shoal_offers*
@@ -854,356 +1404,587 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api9framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_pki5error8PkiErrorEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb5Entry*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb7Message*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb8Snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb9Conf*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_auth3tls*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_http6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v110Master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v113Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v15Offer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v15OfferEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v18ResourceEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_proxy8networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder10styled_str*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder3arg3ArgECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder3ext10ExtensionsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder7command7CommandECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_config8settings*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator11constraints11Constraints*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4plan*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master4edge*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6drains*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator11constraints*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4plan8New*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4view*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator5share*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6quotas6QuotasECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6quotas*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7filters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7ranking7RankingECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7ranking*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8hoarding*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8minimums8Minimums*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4talk5query6Filter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8minimums*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator9abilities*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5index11IndexTablesECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5index11IndexTablesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5named12Named*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5trash10Trash*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services8recovery*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services9transfers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_network7private6router6Router*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_network7private8protocol*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_15shoal_dataplane10components*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4talk5query6FilterECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_serve_core5route8endpoint*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime3log*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4gpus*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4logs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site12Site*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes11Lane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6checks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7callers7Callers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtCs*_13shoal_network8Networks*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare8Workshop*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7storage*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation10Host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation7HoldingECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_controllers8upgrades5local*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_controllers8upgrades6record6Report*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_serve_mesos10libprocess8executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_serve_mesos10libprocess9scheduler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip11user_events*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip4tags7Tag*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip5seeds*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip6counts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip7streams*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell8handlers3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell8handlers8coalesce*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive4disk*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive5level*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive5start*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive6export*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7machine*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Mailbox*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_13shoal_upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_14shoal_security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Waiting*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive8founding*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive9addresses*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6events*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6notify10dispatcher*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_serve_native2v14copy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5hyper4body4chan*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5hyper4body8incoming8IncomingECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio4sync9semaphore20OwnedSemaphorePermitECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio4time8interval*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7process3imp5ChildEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7process3imp5ChildECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime6config*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime6driver*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7builder*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7builder7BuilderECs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7builder7BuilderECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7builder7BuilderECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7runtime7RuntimeEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime7runtime7RuntimeECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime9scheduler7ContextEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_5tokio7runtime9scheduler7ContextECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5Event*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11arg_matches*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime5fetch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client12HyperServiceECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client14ResponseFutureECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client7PendingECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client9Client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest3dns*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_10hyper_util6client6legacy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5EventEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11arg_matches10ArgMatchesECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_10shoal_disk*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h14conn5StateECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio3net4unix*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h14conn5StateECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h14conn7WritingECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch15SenderDropGuardECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch15SenderDropGuardECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io6driver*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime7context*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking4pool12Blocking*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime9scheduler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime7context7runtime17EnterRuntimeGuardEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime7context7runtime17EnterRuntimeGuardECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime7context7runtime17EnterRuntimeGuardECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking4pool12BlockingPoolEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking8shutdown8ReceiverECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime9scheduler14current_thread*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_6rustls6client5handy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNvXsf_NtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtB?_6option*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_10prometheus*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_16shoal_membership*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_3std*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTINtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_11shoal_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api4time*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4sync5watch*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvMs2_NtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCINvNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_14shoal_security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs1_NtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtB?_6option*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_10shoal_site*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_12shoal_ledger*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs_NtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMsb_NtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node8standing*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node9duplicate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_11shoal_proxy5agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtNtCs*_5tokio4time5sleep*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTTNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_10shoal_auth*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_10shoal_node*
+    .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_12shoal_client*
+    .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_12shoal_config*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_10shoal_node*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_12shoal_offers*
-    .text._RINvNtCs*_5prost8encoding10merge_loopINtNtCs*_5alloc*
-    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_10shoal_peer*
+    .text._RINvNtCs*_5alloc3vec9from_elemh*
+    .text._RINvNtCs*_5prost8encoding10merge_loopINtNtCs*_5alloc3vec3Vecy*
+    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_10shoal_peer5frame9HandshakeNCINvNtB?_7message5mergeB?_QRShE0B??_ECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_12shoal_quorum7message10Entry*
+    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_12shoal_quorum7message9Raft*
     .text._RINvNtCs*_5prost8encoding10merge_loopNtNtNtCs*_16shoal_membership7message*
-    .text._RINvNtCs*_8postcard2de10from_bytes*
+    .text._RINvNtCs*_7reqwest5error7request*
+    .text._RINvNtCs*_8postcard2de10from_bytesNtNtCs*_10shoal_disk*
     .text._RINvNtCs*_8postcard2de15take_from_bytesINtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_8postcard2de15take_from_bytesNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_9shoal_api4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB?_7flavors*
-    .text._RINvNtNtCs*_10serde_json5value2de11visit_arrayINtNvXsh_NtNtCs*_10serde_core*
+    .text._RINvNtCs*_8postcard2de15take_from_bytesNtNtCs*_12shoal_master7charter*
+    .text._RINvNtCs*_8postcard3ser21serialize_with_flavorNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_9shoal_api4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB?_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v16quorum*
+    .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v17upgrade*
+    .text._RINvNtNtCs*_10serde_json7lexical5parse19parse_concise_floatdECs*_12shoal_client*
     .text._RINvNtNtCs*_10shoal_node8commands6direct*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v111Framework*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read4listINtNtB?_7element6ObjectNtNtNtB?_5proto2v17Offer*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read4listINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read4listNtNtB?_7element*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v111FrameworkIdINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v113FrameworkInfoINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Filters*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Offer*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17OfferIdINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtB?_5proto2v114framework_info*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call15UpdateFrameworkINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call7DeclineINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call9SubscribeINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v19scheduler*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call7Decline*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read8optionalINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
     .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtB?_5proto2v15Offer*
     .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtNtB?_5proto2v15value*
     .text._RINvNtNtCs*_12shoal_config8settings*
     .text._RINvNtNtCs*_13shoal_builtin8services10preemption*
-    .text._RINvNtNtCs*_18shoal_master_shell5drive7mailbox*
+    .text._RINvNtNtCs*_17shoal_agent_shell7runtime6access*
+    .text._RINvNtNtCs*_18shoal_master_shell5drive7mailbox10connection*
+    .text._RINvNtNtCs*_18shoal_serve_native2v110agent_list*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceFENtNtB?_7process*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCINvMs0_NtCs*_10shoal_disk*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNvMNtNtCs*_10shoal_auth*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMs5_NtNtNtCs*_5tokio*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtCs*_3std4sync*
-    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtNtCs*_10shoal_host*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelINtNtCs*_4core*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelNtNtCs*_10shoal_disk*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtCs*_10shoal_auth*
     .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
     .text._RINvNtNtCs*_4core3fmt5float29float_to_decimal_common_exactd*
     .text._RINvNtNtCs*_4core3fmt5float32float_to_decimal_common_shortestd*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtB?_3zip*
-    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXNtCs*_12shoal_config*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterTINtNtCs*_5alloc*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter6Chunks*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_16shoal_membership*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_http*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_12shoal_client*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_17shoal_serve_mesos*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_18shoal_serve_native*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_5hyper*
-    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_7reqwest*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name7Hdr*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB?_9into_iter8IntoIterTNtNtCs*_3std*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtCs*_11shoal_agent*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_10raft_proto*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTNtNtCs*_12shoal_client*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTRNtNtCs*_9shoal_api*
-    .text._RINvNtNtCs*_5prost8encoding5bytes14merge_one_copy*
-    .text._RINvNtNtCs*_5prost8encoding5bytes5merge*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map3MapINtNtB?_9into_iter8IntoIterTNtNtB?_6string*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_12shoal_quorum*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding5bytes6encode*
-    .text._RINvNtNtCs*_5prost8encoding6string5merge*
-    .text._RINvNtNtCs*_5prost8encoding6uint*
-    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes*
-    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQRShECs*_12shoal_master*
+    .text._RINvNtNtCs*_5prost8encoding5int325mergeQRShECs*_12shoal_master*
+    .text._RINvNtNtCs*_5prost8encoding6string5mergeQNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6string5mergeQNtNtCs*_5bytes5bytes5BytesECs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding6string5mergeQRShECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6string5mergeQRShECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding6string5mergeQRShECs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5prost8encoding6uint645mergeQRShECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6uint645mergeQRShECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding6uint645mergeQRShECs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_12shoal_quorum*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_18shoal_serve_native*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_11shoal_mesos*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_12shoal_master*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_16shoal_membership*
-    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes*
-    .text._RINvNtNtCs*_5prost8encoding7fixed325merge*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer*
-    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_12shoal_quorum7message9Raft*
+    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer5frame9HandshakeQRShEB?_*
+    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer5frame9HandshakeQRShECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtNtCs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtCs*_5prost8encoding9btree_map11encoded_lenNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersNvNtB?_6string11encoded_lenINvNtB?_7message11encoded_lenB??_EEB??_*
+    .text._RINvNtNtCs*_5prost8encoding9btree_map11encoded_lenNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
     .text._RINvNtNtCs*_5prost8encoding9btree_map6encodeNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersINtNtB?_3vec3VechEINvNtB?_6string6encodeB??_ENvB??_11encoded_lenINvNtB?_7message6encodeB??_B??_EINvB??_11encoded_lenB??_EEB??_*
-    .text._RINvNtNtCs*_5tokio4sync*
+    .text._RINvNtNtCs*_5tokio4sync5watch*
+    .text._RINvNtNtCs*_5tokio4sync9broadcast*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnINtNtCs*_4core*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCINvNtCs*_10shoal_http*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtCs*_10shoal_node*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtCs*_11shoal_chaos*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_13shoal_upgrade*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_18shoal_serve_native*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutINtNtCs*_4core*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCINvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtNtB?_3net*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs3_NtCs*_10shoal_peer*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs_NtCs*_10shoal_host*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMsb_NtNtB?_4sync*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtCs*_10shoal_http*
     .text._RINvNtNtCs*_5tokio4util4wake12drop_arc_raw*
-    .text._RINvNtNtCs*_5tokio4util4wake12wake_arc_raw*
+    .text._RINvNtNtCs*_5tokio4util4wake12wake_arc_rawNtNtNtNtB?_7runtime*
     .text._RINvNtNtCs*_5tokio4util4wake13clone_arc_raw*
     .text._RINvNtNtCs*_5tokio4util4wake19wake_by_ref_arc_raw*
     .text._RINvNtNtCs*_5tokio7runtime*
-    .text._RINvNtNtCs*_8chacha208backends4avx*
+    .text._RINvNtNtCs*_8chacha208backends4avx25innerNtB?_3R20INtNtNtCs*_6cipher6stream8core_api13Write*
+    .text._RINvNtNtCs*_8chacha208backends4avx25innerNtB?_3R20INtNtNtCs*_6cipher6stream8core_api14ApplyBlocksCtxINtNtCs*_7typenum4uint4UIntIB??_IB??_IB??_IB??_IB??_IB??_NtB??_5UTermNtNtB??_3bit2B1ENtB??_2B0EB??_EB??_EB??_EB??_EB??_EENtNtB?_8variants4IetfECs*_16shoal_membership*
     .text._RINvNtNtCs*_9rapidhash*
-    .text._RINvNtNtNtCs*_3std3sys*
+    .text._RINvNtNtNtCs*_18shoal_serve_native2v16status7metrics*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainINtCs*_8hashring*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_10prometheus*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_5alloc6string*
+    .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainReNvYB?_NtNtB?_3cmp*
     .text._RINvNtNtNtCs*_4core9core_arch*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_9shoal_api*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelTNtNtCs*_9shoal_api*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelINtNtB?_7oneshot*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_5bytes*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelTNtNtCs*_9shoal_api*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw17drop_abort_handleNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_10shoal_http6server*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvCs*_13shoal_network*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_gossip_shell6gossip*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxDNtNtNtB?_6future6future6Futurep6OutputuNtNtB?_6marker4SendEL_EEINtNtB??_4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB??_9Caretaker5sweep*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_10shoal_http6server*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCINvNtCs*_10shoal_http*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvCs*_13shoal_network*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMCs*_14shoal_floating*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_11shoal_chaos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_11shoal_proxy3hub*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4open*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4opens_0INtNtCs*_5alloc*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4take*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_node*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_13shoal_upgrade*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_14shoal_security*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_16shoal_serve_core5lanes*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_certificates6issuer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_certificates8delivery3run*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell11master_tags*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell7masters*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell8handlers*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native10autoscaler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native3dns*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_13shoal_network*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_16shoal_serve_edge*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell7keyring*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive4feed*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound5links*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell5drive8founding*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell6notify*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtCs*_4core*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCINvNtCs*_10shoal_http*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMNtNtCs*_11shoal_proxy*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8schedule*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8scheduleINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8scheduleINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_11shoal_chaos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_18shoal_serve_native3dns*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime7context7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onINtNtCs*_4core*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_10shoal_node3dev*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNvNtNtCs*_10shoal_auth*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell4Cell*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell7RefCellNtNtNtCs*_5hyper*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyNtNtNtCs*_5tokio*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyNtNtNtCs*_8arc_swap*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager7destroyINtNtCs*_4core*
-    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager7destroyNtNtNtCs*_5tokio*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native5eager7destroyNtNtNtCs*_5tokio7runtime7context7ContextEB??_*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recINtCs*_8hashring*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recNtNtCs*_10prometheus*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recReNvYB??_NtNtB?_3cmp*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailRNtNtCs*_16shoal_membership*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableNtNtCs*_10prometheus*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableReNvYB??_NtNtB?_3cmp*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort19bidirectional_mergeReNvYB??_NtNtB?_3cmp*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_12shoal_quorum*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_9shoal_api2id6Node*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftRNtNtCs*_9shoal_api6member*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTINtNtCs*_5alloc*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringNtNtCs*_10serde_json5value5ValueENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB??_4Iter*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTINtNtCs*_5alloc4sync3ArceEB??_ENCINvMNtB??_5slice*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB??_4Iter*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_10filter_map*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters5chain*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6Stringy*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_9shoal_api2id6Raft*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTReNtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftd*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchNtNtCs*_10prometheus5proto6Metric*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortNtNtCs*_10prometheus5proto6Metric*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortNtNtCs*_5alloc6string6StringNvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortReNvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5merge5mergeNtNtCs*_10prometheus*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortNtNtCs*_10prometheus5proto6Metric*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_5tokio*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
+    .text._RINvNtNtNtNtCs*_5tokio7runtime9scheduler*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalEB?_*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10prometheus*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_auth*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_disk*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_host*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_http*
@@ -1219,52 +2000,55 @@ SECTIONS {
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_master*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_offers*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_quorum*
-    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_host*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_serve_core*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_agent_shell*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_serve_mesos*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_master_shell*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_18shoal_serve_native*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_3std*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_3url*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_4raft*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_5bytes*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_7reqwest*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_9shoal_api*
-    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeNtNtB?_2fs4FileEECs*_18shoal_gossip_shell*
-    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeQINtNtNtB?_8buffered9bufreader9BufReaderNtNtNtB?_3net*
+    .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readINtB?_4TakeNtNtB?_2fs4FileEECs*_10shoal_host*
     .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readNtNtB?_2fs*
     .text._RINvNvNtCs*_3std2io19default_read_to_end16small_probe_readRNtNtB?_2fs*
+    .text._RINvNvNtNtCs*_6base646engine6Engine6decode5innerNtNtB?_15general_purpose14GeneralPurposeECs*_10shoal_auth*
     .text._RINvNvNtNtCs*_6base646engine6Engine6encode5innerNtNtB?_15general_purpose14GeneralPurposeECs*_10shoal_auth*
+    .text._RINvNvNtNtCs*_6base646engine6Engine6encode5innerNtNtB?_15general_purpose14GeneralPurposeECs*_9shoal_pki*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_10shoal_node*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_16shoal_membership*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_master_shell*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtB?_6string6StringNtNtCs*_5bytes5bytes5BytesNtNtB?_5alloc6GlobalECs*_15shoal_dataplane*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeReINtNtB?_3vec*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeReNtNtNtCs*_12shoal_config*
     .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_11shoal_mesos*
     .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_12shoal_client*
     .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_11shoal_mesos*
     .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_12shoal_client*
     .text._RINvXNtCs*_16shoal_membership*
-    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
-    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
-    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQNtNtCs*_12shoal_ledger4form4FormECs*_12shoal_offers*
-    .text._RINvXNtNtCs*_10serde_json5value2deNtB?_5ValueNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtB?_2de12DeserializerNtNtB?_4read9SliceReadEECs*_12shoal_client*
-    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeNtB?_10SerializerECs*_10shoal_node*
-    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeNtB?_10SerializerECs*_18shoal_serve_native*
-    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQNtNvXs_B?_B?_NtNtCs*_4core3fmt7Display3fmt15WriterFormatterEEB?_*
-    .text._RINvXNtNtCs*_11shoal_mesos4json*
+    .text._RINvXNtCs*_5bytes5serde*
+    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQNtNtCs*_12shoal_ledger*
+    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_10shoal_node*
+    .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_18shoal_serve_native*
+    .text._RINvXNtNtCs*_11shoal_mesos4json9generated*
+    .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inNtNtCs*_9shoal_api5agent*
     .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inTNtNtB?_6string*
     .text._RINvXNvNtCs*_10shoal_disk6record*
     .text._RINvXNvNtCs*_10shoal_disk6records*
-    .text._RINvXNvNtCs*_10shoal_disk6records_1__NtB?_4Meta*
     .text._RINvXNvNtCs*_10shoal_disk8snapshot*
-    .text._RINvXNvNtCs*_12shoal_client7upgrade*
-    .text._RINvXNvNtCs*_12shoal_client7upgrades*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7RequestNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerINtNtB??_7flavors12ExtendFlavorINtNtCs*_5alloc3vec3VechEEEECs*_17shoal_agent_shell*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocolsA_1__NtB?_6Answer*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocolsB_1__NtB?_6AnswerNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_11shoal_agent6records0_1__NtB?_6Record*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7Request*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocolsJ_1__NtB?_6AnswerNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_12shoal_keeper8protocols_1__NtB?_7Request*
+    .text._RINvXNvNtCs*_12shoal_ledger4hash1__NtB?_9State*
+    .text._RINvXNvNtCs*_12shoal_ledger4hashs_1__NtB?_9State*
     .text._RINvXNvNtCs*_12shoal_master4peer1__NtB?_13LedgerMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_18shoal_master_shell*
     .text._RINvXNvNtCs*_12shoal_master4peers0_1__NtB?_9Forwarded*
     .text._RINvXNvNtCs*_12shoal_master4peers1_1__NtB?_9Forwarded*
@@ -1273,199 +2057,313 @@ SECTIONS {
     .text._RINvXNvNtCs*_12shoal_master5states_1__NtB?_7OutcomeNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEB?_*
     .text._RINvXNvNtCs*_12shoal_master6config*
     .text._RINvXNvNtCs*_12shoal_master6configs_1__NtB?_10Master*
-    .text._RINvXNvNtCs*_12shoal_master7charter*
-    .text._RINvXNvNtCs*_12shoal_master7charters_1__NtB?_14Charter*
+    .text._RINvXNvNtCs*_12shoal_offers7command*
     .text._RINvXNvNtCs*_12shoal_offers7commands*
     .text._RINvXNvNtCs*_12shoal_offers7outcome1__NtB?_7Outcome*
     .text._RINvXNvNtCs*_12shoal_quorum*
+    .text._RINvXNvNtCs*_8shoal_v16agentss1_1__NtB?_12Agent*
+    .text._RINvXNvNtCs*_8shoal_v16agentss_1__NtB?_9Agent*
+    .text._RINvXNvNtCs*_8shoal_v16quorum*
+    .text._RINvXNvNtCs*_8shoal_v17members1__NtB?_10Member*
+    .text._RINvXNvNtCs*_8shoal_v17memberss1_1__NtB?_12Listed*
+    .text._RINvXNvNtCs*_8shoal_v17memberss4_1__NtB?_10MemberInfoNtNtCs*_10serde_core3ser9Serialize9serializeINtNtNtCs*_5serde*
+    .text._RINvXNvNtCs*_8shoal_v18overviews*
     .text._RINvXNvNtCs*_9shoal_api14resource_bytess_1__NtB?_7DecodedNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXNvNtCs*_9shoal_api2id1__NtB?_10Generation*
     .text._RINvXNvNtCs*_9shoal_api2ids0_1__NtB?_11Incarnation*
     .text._RINvXNvNtCs*_9shoal_api2ids2_1__NtB?_5Epoch*
     .text._RINvXNvNtCs*_9shoal_api2ids4_1__NtB?_5Index*
-    .text._RINvXNvNtCs*_9shoal_api2ids6_1__NtB?_4Term*
     .text._RINvXNvNtCs*_9shoal_api2ids8_1__NtB?_6Raft*
+    .text._RINvXNvNtCs*_9shoal_api2idsE_1__NtB?_9Request*
     .text._RINvXNvNtCs*_9shoal_api2idsI_1__NtB?_5Fence*
-    .text._RINvXNvNtCs*_9shoal_api2idsJ_1__NtB?_5Fence*
-    .text._RINvXNvNtCs*_9shoal_api2idsa_1__NtB?_11LaunchIndexNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard*
+    .text._RINvXNvNtCs*_9shoal_api2idsa_1__NtB?_11LaunchIndexNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvNtCs*_9shoal_api2idsc_1__NtB?_6Node*
     .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api2idsj_1__NtB?_7Agent*
     .text._RINvXNvNtCs*_9shoal_api2idsk_1__NtB?_7Offer*
     .text._RINvXNvNtCs*_9shoal_api2idsl_1__NtB?_7Offer*
+    .text._RINvXNvNtCs*_9shoal_api2idsm_1__NtB?_11Framework*
     .text._RINvXNvNtCs*_9shoal_api2idsn_1__NtB?_11Framework*
+    .text._RINvXNvNtCs*_9shoal_api2idss_1__NtB?_4Role*
+    .text._RINvXNvNtCs*_9shoal_api2idsu_1__NtB?_9Principal*
+    .text._RINvXNvNtCs*_9shoal_api2idsw_1__NtB?_4Name*
+    .text._RINvXNvNtCs*_9shoal_api3run1__NtB?_5Run*
+    .text._RINvXNvNtCs*_9shoal_api4callse_1__NtB?_9Subscribe*
     .text._RINvXNvNtCs*_9shoal_api4time1__NtB?_7Instant*
     .text._RINvXNvNtCs*_9shoal_api4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
-    .text._RINvXNvNtCs*_9shoal_api5agents8_1__NtB?_9Agent*
-    .text._RINvXNvNtCs*_9shoal_api5agents9_1__NtB?_9Agent*
-    .text._RINvXNvNtCs*_9shoal_api5levels_1__NtB?_11Format*
+    .text._RINvXNvNtCs*_9shoal_api5agents*
+    .text._RINvXNvNtCs*_9shoal_api7servicesE_1__NtB?_12Deployment*
+    .text._RINvXNvNtCs*_9shoal_api7session1__NtB?_5Hello*
     .text._RINvXNvNtCs*_9shoal_api7sessions2_1__NtB?_12AgentMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_9shoal_api7sessions3_1__NtB?_12AgentMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXNvNtCs*_9shoal_api7sessions_1__NtB?_5HelloNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
-    .text._RINvXNvNtCs*_9shoal_api7sessions_1__NtB?_5HelloNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXNvNtCs*_9shoal_api7sessionsa_1__NtB?_13MasterMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvNtCs*_9shoal_api7sessionsb_1__NtB?_13MasterMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6AmountNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6AmountNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api8resources0_1__NtB?_5RangeNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
-    .text._RINvXNvNtCs*_9shoal_api8resources0_1__NtB?_5RangeNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
+    .text._RINvXNvNtCs*_9shoal_api8resources4_1__NtB?_9ResourcesNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXNvNtCs*_9shoal_api9framework*
     .text._RINvXNvNtCs*_9shoal_api9frameworks*
-    .text._RINvXNvNtNtCs*_12shoal_offers9allocator4plans_1__NtB?_8New*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtB?_6string6StringENtB?_7Visitor9visit_seqQNtNtNtCs*_10serde_json*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_client*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_12shoal_master4peer*
+    .text._RINvXNvNtNtCs*_10shoal_auth*
+    .text._RINvXNvXNtNtCs*_10serde_json5value2deNtB?_5ValueNtNtCs*_10serde_core2de11Deserialize11deserializeNtB?_12ValueVisitorNtB?_7Visitor9visit_mapINtNtB?_2de9MapAccessNtNtB?_4read9SliceReadEECs*_12shoal_client*
+    .text._RINvXNvXNvNtCs*_8shoal_v16agentss2_1__NtB?_12Agent*
+    .text._RINvXNvXNvNtCs*_8shoal_v16quorums*
+    .text._RINvXNvXNvNtCs*_8shoal_v17upgrades*
+    .text._RINvXNvXNvNtCs*_8shoal_v17upgrades_1__NtB?_13Upgrade*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtB?_6string6StringENtB?_7Visitor9visit_seqQNtNtNtCs*_10serde_json5value2de18SeqRefDeserializerECs*_9shoal_cli*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16agents12Agent*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16agents14Agent*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16quorum*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v17upgrade*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id6Node*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id7Offer*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api5agent*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api7session*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource5Range*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_12shoal_offers*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtNtCs*_12shoal_offers9allocator4plan*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorTNtNtCs*_9shoal_api2id9Request*
+    .text._RINvXs0_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser10Serializer24serialize_newtype_struct*
     .text._RINvXs0_NtNtCs*_11shoal_mesos*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_4take*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger5table4Iter*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8Into*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_9enumerate9EnumerateINtNtNtB?_5slice4iter4Itery*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters10take_while*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_3zip3ZipINtNtNtB?_3ops*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_3zip3ZipINtNtNtCs*_5alloc*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtB?_7flatten*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6option8Into*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option4Iter*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtCs*_12shoal_offers7derived8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_NtB??_5queryNtNtB??_5state6Offers7held_on0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNtB?_6filter15filter_try_foldNtB??_7TaskRefuINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtCs*_12shoal_offers7derived8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_NtB??_5queryNtNtB??_5state6Offers7held_on0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_8find_map*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenIB?_INtNtB?_6option*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenIB?_INtNtB?_6result8IntoIterNtNtCs*_3std*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table10TableRangeTNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdINtNtB??_5proto*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8AgentRowENCNvMs_NtB??_5queryNtNtB??_5state6Offers6agents0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_4find*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtCs*_15shoal_catalogue*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy8protocol*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_config3key*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_16shoal_membership*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_13shoal_ingress6config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCINvMNtNtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvMs3_NtCs*_15shoal_telemetry*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvNtNtCs*_11shoal_mesos*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXs_NtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXNtCs*_12shoal_config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXs0_NtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXse_NtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXsm_NtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api2id10Executor*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5offer*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENCNvNtCs*_10shoal_node*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENCNvNtNtCs*_10shoal_node*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENvYB??_NtNtCs*_5alloc*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCNvNtCs*_11shoal_mesos*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtB?_3net*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_5tokio*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterReENCNvMs_NtCs*_10shoal_peer*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterReENCNvMs_NtCs*_16shoal_serve_core*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4Iterj*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_quorum*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter6Chunks*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_17shoal_controllers*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterINtNtB??_4sync*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id7Task*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4Itery*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map6Values*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtCs*_9shoal_api2id11Container*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4KeysTNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoIteryj*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoKeys*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoKeysy*
+    .text._RINvXs0_NvXNvNtCs*_12shoal_offers*
     .text._RINvXs1B_NtNtCs*_11shoal_mesos*
-    .text._RINvXs1B_NtNtCs*_16shoal_membership*
-    .text._RINvXs1_Cs*_8poly*
-    .text._RINvXs1_NtCs*_5prost*
-    .text._RINvXs1_NtNtCs*_10serde_json*
+    .text._RINvXs1I_NtNtCs*_16shoal_membership*
+    .text._RINvXs1_NtCs*_5prost8encodingNtNtCs*_5bytes5bytes5BytesNtNtB?_6sealed12BytesAdapter9append_toNtNtB?_9bytes_mut*
     .text._RINvXs1_NtNtCs*_11shoal_mesos*
     .text._RINvXs1e_NtNtNtCs*_3std*
+    .text._RINvXs1i_NtCs*_9hashbrown*
     .text._RINvXs1o_NtNtCs*_10serde_core*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB?_3vec*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters5chain*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtB??_8adapters*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters5chain5ChainINtNtB??_3map3MapINtNtB??_6filter*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_client5lanes*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6Stringy*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Launch*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Node*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Task*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota7AmountsB??_EEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters10filter_map*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member6MemberEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvNtNtCs*_18shoal_serve_native*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdReEINtNtNtNtCs*_4core*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api7service10Instance*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRINtNtB?_4sync*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7TaskKeyRNtNtB??_7session*
-    .text._RINvXs2_NtCs*_10shoal_peer5frameNtB?_9HandshakeNtNtCs*_5prost7message7Message11merge_fieldQNtNtCs*_5bytes5bytes5BytesEB?_*
-    .text._RINvXs2_NtNtCs*_10serde_json5value*
-    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element4Text*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyj*
+    .text._RINvXs2J_NtNtCs*_4core5slice4iterINtB?_4IterNtNtCs*_11shoal_agent*
+    .text._RINvXs2_NtCs*_10shoal_peer*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v114framework_info10capability4TypeEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v19scheduler4call4TypeEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v111FrameworkIdEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v113FrameworkInfoEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtB?_5proto2v17FiltersEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call15UpdateFrameworkEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call7DeclineEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element6ObjectNtNtNtNtNtB?_5proto2v19scheduler4call9SubscribeEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element4TextENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneNtNtB?_7element6DoubleENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs2_NtNtCs*_11shoal_mesos4json9generated*
-    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper*
+    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4foldjNCINvNtNtB??_8adapters3map8map_foldRB??_jjNCNvXs_NtNtB??_6common3bufINtB??_7BufListB??_ENtNtNtB??_3buf8buf_impl3Buf9remaining0NCINvXsK_NtB??_5accumjNtB??_3Sum3sumINtB??_3MapB?_B??_EE0E0ECs*_10shoal_node*
+    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4foldjNCINvNtNtB??_8adapters3map8map_foldRB??_jjNCNvXs_NtNtB??_6common3bufINtB??_7BufListB??_ENtNtNtB??_3buf8buf_impl3Buf9remaining0NCINvXsK_NtB??_5accumjNtB??_3Sum3sumINtB??_3MapB?_B??_EE0E0ECs*_7reqwest*
     .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterTNtNtCs*_16shoal_membership*
     .text._RINvXs2h_NtNtCs*_11shoal_mesos5proto2v1NtB?_13FrameworkInfoNtNtCs*_5prost7message7Message10encode_rawINtNtCs*_5alloc3vec3VechEEB?_*
-    .text._RINvXs38_NtNtCs*_11shoal_mesos*
-    .text._RINvXs39_NtNtCs*_11shoal_mesos*
-    .text._RINvXs3_NtCs*_5prost*
+    .text._RINvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message4readINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs3_NtCs*_13shoal_ingress*
+    .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQNtNtB??_5bytes5BytesEECs*_10shoal_node*
+    .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQRShEECs*_10shoal_node*
+    .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQRShEECs*_17shoal_agent_shell*
+    .text._RINvXs3_NtNtCs*_10serde_core3ser5implsINtNtCs*_4core6option6OptionNtNtCs*_5alloc*
+    .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v114framework_info*
+    .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v19scheduler*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_master*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_offers*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_17shoal_agent_shell*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_18shoal_master_shell*
-    .text._RINvXs3b_NtNtCs*_11shoal_mesos*
     .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api4call*
     .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
     .text._RINvXs3p_NtNtCs*_10serde_core*
-    .text._RINvXs3q_NtNtCs*_11shoal_mesos*
-    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard*
+    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_master*
+    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXs4_Cs*_8chacha*
-    .text._RINvXs4_NtCs*_10serde_json6numberNtB?_6NumberNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQNtNvXs_NtB?_5value*
-    .text._RINvXs4_NtNtCs*_10serde_json5value3ser*
-    .text._RINvXs4_NtNtCs*_11shoal_mesos4json7elementINtB?_6ObjectNtNtNtB?_5proto2v17Offer*
-    .text._RINvXs4_NtNtCs*_11shoal_mesos4json7elementINtB?_6ObjectNtNtNtNtB?_5proto2v114framework_info*
+    .text._RINvXs4_NtCs*_10serde_json6numberNtB?_6NumberNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_18shoal_serve_native*
+    .text._RINvXs4_NtNtCs*_11shoal_mesos4json4readINtB?_4ListINtNtB?_7element6ObjectNtNtNtB?_5proto2v17OfferIdEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs4_NtNtCs*_11shoal_mesos4json4readINtB?_4ListINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info10CapabilityEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvXs4_NtNtCs*_11shoal_mesos4json4readINtB?_4ListNtNtB?_7element4TextENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs4_NtNtCs*_11shoal_mesos4json9generated*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtB?_6string6StringENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4folduNCINvNtNtB??_8adapters6filter*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api3job*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_8shoal_v16agents*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id6Raft*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterRNtNtNtCs*_11shoal_agent*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTReNtNtB?_6string*
-    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer18deserialize_string*
-    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer18deserialize_structNtNvXNvNtCs*_12shoal_client6client*
+    .text._RINvXs4_NtNtNtCs*_4http6header3map14as_header_nameReNtB?_6Sealed4findNtNtB?_5value11HeaderValueECs*_12shoal_client*
+    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNtNtB?_5value2deNtB??_5ValueNtB??_11Deserialize11deserialize12ValueVisitorECs*_12shoal_client*
     .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters4take4TakeNtNtNtB?_3str4iter5CharsEECs*_11shoal_mesos*
-    .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters6filter*
+    .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters4take4TakeNtNtNtB?_3str4iter5CharsEECs*_9shoal_api*
+    .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters5chain*
     .text._RINvXs5_NtNtCs*_11shoal_mesos*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
+    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api2id*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldm*
-    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
-    .text._RINvXs6_NtNtCs*_10serde_core2de5implsNtNtCs*_5alloc6string6StringNtB?_11Deserialize11deserializeINtNtCs*_10serde_json2de6MapKeyNtNtB??_4read9Slice*
-    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core*
-    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc*
-    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5alloc*
+    .text._RINvXs6_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap13serialize_key*
+    .text._RINvXs6_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap13serialize_keye*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_5alloc6string6StringEECs*_18shoal_serve_native*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v115upgrade_rollout*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtB??_6string6StringEECs*_18shoal_serve_native*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v17upgrade*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5alloc6string6StringECs*_18shoal_serve_native*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api*
+    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_4core6option*
+    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
     .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldNtNtCs*_9shoal_api*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_15PrettyFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldy*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldIB?_NtNtCs*_8shoal_v16agents*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v16agents*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtNtB??_3net*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6Optiont*
+    .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtNtCs*_10shoal_auth*
     .text._RINvXs8_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB?_E9from_iterINtNtNtB?_8adapters3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_16shoal_membership*
-    .text._RINvXs8_NtCs*_9shoal_api*
-    .text._RINvXs8_NtNtCs*_11shoal_mesos4json4readINtB?_5WholeNtNtNtNtB?_5proto2v19scheduler*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtCs*_4core*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element5NamedNtNtNtNtNtB??_5proto2v114framework_info*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v111Framework*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v113Framework*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneINtNtB??_7element6ObjectNtNtNtB??_5proto2v17Filters*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read3OneNtNtB??_7element6Double*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListINtNtB??_7element6ObjectNtNtNtB??_5proto2v17Offer*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListINtNtB??_7element6ObjectNtNtNtNtB??_5proto2v114framework_info*
-    .text._RINvXs9_NtCs*_10serde_json2deINtB?_9MapAccessNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de9MapAccess15next_value_seedINtNtNtCs*_11shoal_mesos4json4read4ListNtNtB??_7element*
-    .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
+    .text._RINvXs8_NtNtCs*_11shoal_mesos4json4readINtB?_5WholeNtNtNtNtB?_5proto2v19scheduler4CallENtNtCs*_10serde_core2de7Visitor9visit_mapINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
-    .text._RINvXsB_NtNtCs*_16shoal_membership*
-    .text._RINvXsH_NtNtCs*_16shoal_membership*
+    .text._RINvXsE_NtCs*_4core*
+    .text._RINvXsI_NtNtCs*_16shoal_membership*
     .text._RINvXsL_NtNtCs*_10serde_core*
+    .text._RINvXsM_NtNtCs*_10serde_core*
+    .text._RINvXsO_NtNtCs*_16shoal_membership*
     .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
     .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXs_NtCs*_9shoal_api4textINtB?_4TextNCINvB?_8resource*
+    .text._RINvXs_NtCs*_9shoal_api4textINtB?_4TextNCINvB?_8resourceQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEE0ENtNtCs*_10serde_core2de7Visitor9visit_strNtNtB??_5error5ErrorECs*_18shoal_master_shell*
     .text._RINvXs_NtNtCs*_11shoal_mesos4json9generated*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
-    .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_struct*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_INtNtNtB?_5slice*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_7flatten*
+    .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structx*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_IB?_INtNtNtB?_5slice*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_INtNtB?_3map3MapINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtB??_6string*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option8IntoIterNtNtCs*_3std*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option8IntoIterNtNtCs*_8shoal_v16status*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtCs*_5alloc*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtNtCs*_3std*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtB?_5slice*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtB?_5slice*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtNtCs*_5alloc11collections5btree3map8Into*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtB?_5slice4iter4IterNtNtNtCs*_10raft_proto*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map4Keys*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map6Values*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtCs*_9shoal_api*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3set8Into*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api*
     .text._RINvXs_NtNtNtCs*_4rand*
+    .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_12shoal_offers*
     .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXsb_NtNtCs*_5alloc*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v110Executor*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v111Framework*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v111Operation*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v113Framework*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v118Resource*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v16Task*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v17Agent*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v17Filters*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v17Offer*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtB?_5proto2v114framework_info*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtB?_5proto2v15value6Scalar*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtB?_5proto2v19scheduler4Call*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call15Update*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call7Decline*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtNtB?_5proto2v19scheduler20attribute_constraint9predicate10Text*
+    .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtNtB?_5proto2v19scheduler20attribute_constraint9predicate13Text*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16agentss2_1__NtB??_12AgentSummaryNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16agentss_1__NtB??_9AgentListNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16quorums2_1__NtB??_6QuorumNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16quorums5_1__NtB??_12QuorumMasterNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v17upgrades*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v17upgrades_1__NtB??_13Upgrade*
+    .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v18overviews*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_3std*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_5tokio*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSNtNtNtCs*_5tokio*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSNtNtNtNtNtCs*_5tokio*
+    .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_seqINtNvXsh_NtB?_5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16agents*
+    .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_seqINtNvXsh_NtB?_5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16quorum*
+    .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_u16NtNvXs13_NtB?_5implst*
     .text._RINvXsd_NtNtCs*_11shoal_mesos*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetINtNtB?_4sync3ArceEEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtB?_3map*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map9FilterMapINtNtB??_6filter*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map9FilterMapINtNtB??_7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_10filter_map9FilterMapINtNtB??_5chain*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB?_3vec*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6cloned*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_11shoal_chaos*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_3std4path7PathBufEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11ContainerIdEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11Framework*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtB??_8adapters*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB?_3map*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters4take*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_6filter6FilterINtNtB??_7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB?_3vec*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7TaskKeyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_6filter6FilterINtNtB?_3map*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api9framework*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_17shoal_agent_shell*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_4core*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtB?_6string*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_13shoal_builtin*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api11maintenance*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id11FrameworkIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_5slice*
@@ -1481,157 +2379,286 @@ SECTIONS {
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api4time*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api7service*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTNtNtCs*_9shoal_api*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTmINtNtB?_4sync*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTmNtNtB?_6string*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyNtNtCs*_9shoal_api*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTym*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyy*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetReEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters5chain*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetReEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRhEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRuEINtNtNtNtCs*_4core*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRxEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRyEINtNtNtNtCs*_4core*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetTNtNtCs*_4core4time*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetmEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratormE9from_iterINtNtNtB??_8adapters6copied*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters5chain*
     .text._RINvXse_NtCs*_10prometheus*
     .text._RINvXse_NtCs*_10serde_json3serNtB?_15PrettyFormatterNtB?_9Formatter10end_object*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtB?_4time*
     .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_12shoal_quorum*
-    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id*
-    .text._RINvXse_NtNtCs*_11shoal_mesos*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id7Agent*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id9Cluster*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id9PrincipalENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard*
     .text._RINvXsg_NtCs*_12shoal_quorum*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_keeper*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id6Node*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtB?_6string6StringENtB?_11Deserialize11deserializeRNtNtCs*_10serde_json*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v17upgrade*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
     .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api8resource*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
-    .text._RINvXsj_NtNtCs*_16shoal_membership*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecTNtNtCs*_9shoal_api2id*
+    .text._RINvXsk_NtNtCs*_10serde_json5value2deNtB?_13KeyClassifierNtNtCs*_10serde_core2de15DeserializeSeed11deserializeINtNtB?_2de6MapKeyNtNtB?_4read9SliceReadEECs*_12shoal_client*
+    .text._RINvXsk_NtNtCs*_16shoal_membership*
     .text._RINvXsl_NtNtCs*_10serde_core3ser5implsNtNtCs*_4core4time8DurationNtB?_9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
-    .text._RINvXsl_NtNtCs*_10serde_core3ser5implsNtNtCs*_4core4time8DurationNtB?_9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
     .text._RINvXss_NtCs*_9hashbrown*
-    .text._RINvXsy_NtNtCs*_10serde_core*
     .text._RINvXsz_NtCs*_12shoal_quorum*
-    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
-    .text._RINvYINtNtNtCs*_4core3str4iter5SplitNtB?_12IsWhitespaceENtNtNtNtB?_4iter6traits8iterator8Iterator8try_folduNCINvNvB??_4find5checkReQNtB?_10IsNotEmptyE0INtNtNtB?_3ops12control_flow11ControlFlowB??_EECs*_10shoal_host*
-    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtB?_6string*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v16agents*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v17members*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_10shoal_auth*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_10shoal_node*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_18shoal_serve_native*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v16agents*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtNtB??_3net*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optionb*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optionj*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optiont*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optiony*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtNtNtB?_11collections5btree3map8BTreeMapNtNtB?_6string6StringB??_EECs*_18shoal_serve_native*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_10shoal_auth*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_10shoal_node*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_18shoal_serve_native*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtCs*_8shoal_v18overview*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtNtCs*_10shoal_auth*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryebECs*_10shoal_node*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryed*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryej*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryemECs*_18shoal_serve_native*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeyECs*_10shoal_auth*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeyECs*_10shoal_node*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeyECs*_18shoal_serve_native*
+    .text._RINvYINtNtNtCs*_5alloc3vec10extract_if*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_master*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api*
     .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc4sync*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc4sync3Arce*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtNtNtCs*_5alloc*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_12shoal_offers7command*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_4core*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_9shoal_api2id*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementm*
-    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map*
-    .text._RINvYINtNtNtNtCs*_5alloc11collections*
+    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapIB?_INtNtCs*_12shoal_ledger*
+    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3rev3RevNtNtCs*_3std4path10ComponentsENtNtNtB?_6traits8iterator8Iterator5eq_byB?_NCINvYB?_B??_2eqB?_E0ECs*_10shoal_node*
+    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3rev3RevNtNtCs*_3std4path10ComponentsENtNtNtB?_6traits8iterator8Iterator5eq_byB?_NCINvYB?_B??_2eqB?_E0ECs*_17shoal_agent_shell*
+    .text._RINvYINtNtNtNtCs*_5alloc11collections5btree3map4Keys*
+    .text._RINvYINtNtNtNtCs*_5alloc11collections9vec_deque*
     .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
     .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_master_shell*
-    .text._RINvYNtNtCs*_10shoal_peer5frame9Handshake*
+    .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_serve_native*
+    .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShEB?_*
+    .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShECs*_10shoal_node*
+    .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShECs*_17shoal_agent_shell*
+    .text._RINvYNtNtCs*_10shoal_peer5frame9HandshakeNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
     .text._RINvYNtNtCs*_11rand_chacha*
-    .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtB?_5ValueEECs*_10shoal_node*
-    .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtB?_5ValueEECs*_18shoal_serve_native*
-    .text._RINvYNtNtNtCs*_10serde_json5value3ser12SerializeMapNtNtCs*_10serde_core3ser12SerializeMap15serialize_entryNtNtCs*_5alloc6string6StringNtB?_5ValueECs*_10shoal_node*
+    .text._RINvYNtNtCs*_11shoal_proxy8protocol6RoutesNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes*
+    .text._RINvYNtNtCs*_11shoal_proxy8protocol8Greeting*
+    .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtB??_6string6StringEECs*_18shoal_serve_native*
     .text._RINvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
     .text._RINvYNtNtNtCs*_16shoal_membership7message*
-    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_10prometheus*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_10shoal_host*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_18metrics_prometheus*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_7reqwest*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_9shoal_api*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRReECs*_18metrics_prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneReECs*_18metrics_prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRjECs*_5tokio*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRyECs*_10prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_onem*
+    .text._RINvYNtNtNtCs*_4core3str*
     .text._RINvYNtNtNtCs*_6base*
-    .text._RINvYQINtNtCs*_10serde_json3ser10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer11collect_seq*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api8resource5Range*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7service*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecTNtNtCs*_9shoal_api*
     .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
     .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api*
     .text._RINvYQQNtNtCs*_16shoal_membership*
     .text._RNCINvCs*_20signal_hook_registry*
+    .text._RNCINvMNtCs*_10shoal_peer10connectionNtB?_10Connection7receive*
+    .text._RNCINvMNtCs*_15shoal_dataplane*
     .text._RNCINvMNtNtCs*_4core3net*
     .text._RNCINvMNtNtCs*_5tokio7runtime7builder*
-    .text._RNCINvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream7connectTRetEE0Cs*_17shoal_agent_shell*
+    .text._RNCINvMNtNtNtCs*_5tokio3net3tcp8listener*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtB?_14reentrant_lock*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_4core*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc4sync3ArcNtNtCs*_10shoal_auth*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc4sync*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc5boxed*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtNtNtCs*_5alloc*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtB?_4path*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10prometheus*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_auth*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_host*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_master_shell*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_5alloc*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_api*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtNtCs*_10shoal_host9telemetry*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_pki*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_10shoal_auth*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_13shoal_network*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_17shoal_agent_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_18shoal_master_shell*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_4core*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_5tokio*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_6rustix*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtNtCs*_10shoal_host*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockb*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCNvMNtB?_9lazy_lock*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCINvMNtCs*_11lazy_static*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCINvMs_NtCs*_8protobuf7lazy_v2INtB??_6LazyV2NtNtNtCs*_10raft_proto*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvMNtNtCs*_10shoal_auth*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvMs0_Cs*_20signal_hook_registry*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtB?_2rt*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtNtNtNtCs*_4rand*
     .text._RNCINvMs2_NtCs*_9once_cell*
-    .text._RNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node*
-    .text._RNCINvNtCs*_3std*
-    .text._RNCINvNtNtCs*_5tokio*
-    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenINtNtNtB?_3str*
-    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenNtNtCs*_3std2fs7ReadDiruINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_5alloc*
-    .text._RNCNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node*
-    .text._RNCNCNvNtCs*_10shoal_peer8listener5serve00Cs*_10shoal_node*
-    .text._RNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RNCINvMs_NtCs*_7reqwest*
+    .text._RNCINvMs_NtNtCs*_10shoal_http*
+    .text._RNCINvNtCs*_10shoal_http6server9serve_all*
+    .text._RNCINvNtCs*_10shoal_peer10connection10next_frame*
+    .text._RNCINvNtCs*_10shoal_peer10connection16send_first_frame*
+    .text._RNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core*
+    .text._RNCINvNtCs*_3std2rt*
+    .text._RNCINvNtCs*_7reqwest7connect12with_timeoutNtNtB?_6sealed4ConnNCNvMs1_B?_NtB?_16ConnectorService24connect_with_maybe_proxy*
+    .text._RNCINvNtNtCs*_10shoal_http6server4pace4withNCINvNtB?_7offload5scopeINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
+    .text._RNCINvNtNtCs*_5tokio4sync*
+    .text._RNCNCINvNtCs*_10shoal_http6server10connection*
+    .text._RNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RNCNCNvMNtCs*_10shoal_node9listeners*
+    .text._RNCNCNvMNtNtCs*_11shoal_proxy*
+    .text._RNCNCNvNtCs*_11shoal_proxy5agent*
+    .text._RNCNCNvNtCs*_18shoal_serve_native*
+    .text._RNCNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RNCNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RNCNvCs*_13shoal_network*
+    .text._RNCNvMCs*_14shoal_floating*
     .text._RNCNvMNtCs*_10shoal_node3dev*
     .text._RNCNvMNtCs*_10shoal_node4node*
     .text._RNCNvMNtCs*_10shoal_node6reload*
+    .text._RNCNvMNtCs*_10shoal_node6uplinkNtB?_7Masters12follow_plans*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0B?_*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0Cs*_17shoal_agent_shell*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0B?_*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0Cs*_10shoal_node*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0Cs*_17shoal_agent_shell*
+    .text._RNCNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5sweep*
+    .text._RNCNvMNtCs*_11shoal_proxy3hub*
+    .text._RNCNvMNtCs*_11shoal_proxy6follow*
     .text._RNCNvMNtCs*_12shoal_offers*
-    .text._RNCNvMNtCs*_17shoal_agent_shell*
-    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
-    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request*
-    .text._RNCNvMNtCs*_18shoal_serve_native*
+    .text._RNCNvMNtCs*_15shoal_dataplane*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip4over*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture0B?_*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request0B?_*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request0Cs*_10shoal_node*
+    .text._RNCNvMNtCs*_18shoal_master_shell*
+    .text._RNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call12ask_for_view*
+    .text._RNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call4view*
+    .text._RNCNvMNtNtCs*_11shoal_proxy*
     .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
     .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6window*
+    .text._RNCNvMNtNtCs*_18shoal_serve_native2v110agent_listNtB?_4Call6agents*
+    .text._RNCNvMNtNtCs*_18shoal_serve_native2v16quorumNtB?_4Call6quorum*
+    .text._RNCNvMNtNtCs*_18shoal_serve_native2v17upgradeNtB?_4Call14upgrade_status*
     .text._RNCNvMNtNtCs*_5tokio4sync*
-    .text._RNCNvMNtNtNtCs*_5tokio*
+    .text._RNCNvMNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6socket*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_10shoal_node*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_10shoal_peer*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_17shoal_agent_shell*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_18shoal_gossip_shell*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream4peek*
+    .text._RNCNvMNtNtNtCs*_5tokio4sync*
     .text._RNCNvMs0_NtCs*_10shoal_peer*
     .text._RNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell*
+    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask0Cs*_10shoal_node*
+    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask0Cs*_18shoal_serve_native*
+    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0B?_*
+    .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0Cs*_10shoal_node*
     .text._RNCNvMs0_NtNtNtCs*_5tokio*
-    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk*
-    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent*
+    .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_10shoal_node*
+    .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_17shoal_agent_shell*
+    .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_master_shell*
+    .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_serve_native*
+    .text._RNCNvMs1_NtCs*_7reqwest7connectNtB?_16ConnectorService24connect_with_maybe_proxy*
+    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Event*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent4port5InputE4send0Cs*_17shoal_agent_shell*
     .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE4send0Cs*_10shoal_node*
     .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE6closed*
-    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
-    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
     .text._RNCNvMs2_NtNtCs*_5tokio*
-    .text._RNCNvMs4_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_master_shell*
-    .text._RNCNvMs5_NtCs*_10shoal_peer*
+    .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_10shoal_node*
+    .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_17shoal_agent_shell*
+    .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_18shoal_serve_native*
     .text._RNCNvMs5_NtNtNtCs*_5tokio*
     .text._RNCNvMs_NtCs*_10shoal_host*
     .text._RNCNvMs_NtCs*_12shoal_quorum*
-    .text._RNCNvMs_NtNtCs*_10shoal_http*
-    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run*
+    .text._RNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNCNvMs_NtNtCs*_10shoal_http6server4pace*
+    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RNCNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
+    .text._RNCNvMs_NtNtNtCs*_10hyper_util*
+    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_5alloc*
     .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Order*
     .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
+    .text._RNCNvMsf_NtNtNtNtCs*_10hyper_util*
     .text._RNCNvNtCs*_10shoal_disk*
     .text._RNCNvNtCs*_10shoal_http4body*
+    .text._RNCNvNtCs*_10shoal_http6client5chunk0Cs*_12shoal_client*
+    .text._RNCNvNtCs*_10shoal_http6server*
+    .text._RNCNvNtCs*_10shoal_node3dev3runs*
     .text._RNCNvNtCs*_10shoal_node4node*
+    .text._RNCNvNtCs*_10shoal_node7systemd*
+    .text._RNCNvNtCs*_10shoal_node8dispatch7respond*
     .text._RNCNvNtCs*_10shoal_node8dispatch8dispatch*
+    .text._RNCNvNtCs*_10shoal_node9duplicate*
+    .text._RNCNvNtCs*_10shoal_peer6dialer4dial*
+    .text._RNCNvNtCs*_10shoal_peer8listener5admit0Cs*_10shoal_node*
     .text._RNCNvNtCs*_10shoal_peer8listener5serve0Cs*_10shoal_node*
-    .text._RNCNvNtCs*_10shoal_peer9handshake4dial*
+    .text._RNCNvNtCs*_11shoal_proxy5agent*
+    .text._RNCNvNtCs*_11shoal_proxy6follow5greet*
     .text._RNCNvNtCs*_12shoal_keeper*
-    .text._RNCNvNtCs*_16shoal_serve_core7listing*
-    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler*
+    .text._RNCNvNtCs*_13shoal_upgrade7service*
+    .text._RNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RNCNvNtCs*_16shoal_serve_core5lanes*
+    .text._RNCNvNtCs*_16shoal_serve_core7listing4room*
+    .text._RNCNvNtCs*_17shoal_serve_chaos7janitor*
+    .text._RNCNvNtCs*_17shoal_serve_mesos10libprocess5starts_0B?_*
+    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler4call*
+    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler5carry*
+    .text._RNCNvNtCs*_18shoal_certificates6issuer*
+    .text._RNCNvNtCs*_18shoal_certificates8delivery3run*
     .text._RNCNvNtCs*_18shoal_gossip_shell*
-    .text._RNCNvNtCs*_18shoal_master_shell*
+    .text._RNCNvNtCs*_18shoal_master_shell7outputs*
     .text._RNCNvNtCs*_18shoal_serve_native10autoscaler*
-    .text._RNCNvNtCs*_18shoal_serve_native7members*
+    .text._RNCNvNtCs*_18shoal_serve_native2v16answer*
+    .text._RNCNvNtCs*_18shoal_serve_native3dns*
+    .text._RNCNvNtCs*_18shoal_serve_native6routes*
     .text._RNCNvNtCs*_5tokio*
     .text._RNCNvNtNtCs*_10shoal_node8commands*
+    .text._RNCNvNtNtCs*_13shoal_network7private6follow*
+    .text._RNCNvNtNtCs*_16shoal_edge_shell4lane*
+    .text._RNCNvNtNtCs*_16shoal_serve_edge5sites5tasks*
+    .text._RNCNvNtNtCs*_16shoal_serve_edge8rollouts*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7metrics*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime5drive*
@@ -1642,24 +2669,47 @@ SECTIONS {
     .text._RNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
     .text._RNCNvNtNtCs*_18shoal_gossip_shell7keyring4back*
     .text._RNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve*
-    .text._RNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNCNvNtNtCs*_18shoal_master_shell5drive4disk*
+    .text._RNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RNCNvNtNtCs*_18shoal_master_shell5drive8founding*
+    .text._RNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader16state_if_leading*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader3run*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RNCNvNtNtNtCs*_3std*
     .text._RNCNvNtNtNtNtCs*_3std*
+    .text._RNCNvXs2_NtNtNtNtCs*_10hyper_util*
     .text._RNCNvXs3_NtNtCs*_8arc_swap*
-    .text._RNSINvNtNtNtCs*_12clap_builder*
+    .text._RNCNvXs_NtCs*_12hyper_rustls9connectorINtB?_14HttpsConnectorINtNtNtNtNtCs*_10hyper_util*
+    .text._RNCNvXs_NtNtCs*_7reqwest*
+    .text._RNSINvNtNtNtCs*_12clap_builder6parser7matches11arg_matches19unwrap_downcast_ref*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
+    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtCs*_10shoal_auth*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
-    .text._RNvCs*_12shoal_config7checked*
+    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
+    .text._RNvCs*_12shoal_config11provisional*
     .text._RNvCs*_12shoal_keeper*
+    .text._RNvCs*_13shoal_network*
+    .text._RNvCs*_16shoal_serve_serf*
     .text._RNvCs*_20signal_hook_registry*
     .text._RNvCs*_5shoal*
     .text._RNvCs*_8httparse*
     .text._RNvCs*_9crc*
+    .text._RNvCs*_9sd_notify*
+    .text._RNvMCs*_12shoal_configNtB?_6Loaded14absent_address*
+    .text._RNvMCs*_12shoal_imagesNtB?_6Images3new*
     .text._RNvMCs*_12shoal_imagesNtB?_6Images5prune*
     .text._RNvMCs*_12shoal_imagesNtB?_6Images5sweep*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks2of*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks5sweep*
+    .text._RNvMCs*_13shoal_networkNtB?_8Networks6others*
+    .text._RNvMCs*_14shoal_floating*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardINtNtB?_7oneshot*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_10shoal_peer*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_18shoal_gossip_shell*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_10shoal_node*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_10shoal_peer*
@@ -1669,58 +2719,87 @@ SECTIONS {
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtCs*_18shoal_master_shell*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardTNtNtCs*_9shoal_api*
     .text._RNvMNtCs*_10prometheus*
+    .text._RNvMNtCs*_10shoal_auth3tls*
+    .text._RNvMNtCs*_10shoal_auth5scopeNtNtB?_9authorize6Caller7may_run*
     .text._RNvMNtCs*_10shoal_disk3log*
+    .text._RNvMNtCs*_10shoal_disk4copyNtNtB?_9directory13DataDirectory12last_address*
+    .text._RNvMNtCs*_10shoal_disk4copyNtNtB?_9directory13DataDirectory14record_address*
     .text._RNvMNtCs*_10shoal_disk6record*
     .text._RNvMNtCs*_10shoal_disk8snapshot*
     .text._RNvMNtCs*_10shoal_host4stop*
     .text._RNvMNtCs*_10shoal_host7cgroups*
     .text._RNvMNtCs*_10shoal_host7machine*
-    .text._RNvMNtCs*_10shoal_http*
+    .text._RNvMNtCs*_10shoal_http6server*
     .text._RNvMNtCs*_10shoal_node3dev*
     .text._RNvMNtCs*_10shoal_node4node*
     .text._RNvMNtCs*_10shoal_node6reloadNtB?_8Reloader3new*
-    .text._RNvMNtCs*_10shoal_peer*
+    .text._RNvMNtCs*_10shoal_node6uplink*
+    .text._RNvMNtCs*_10shoal_node9listeners*
+    .text._RNvMNtCs*_10shoal_peer10connection*
+    .text._RNvMNtCs*_10shoal_peer5slotsNtB?_5Slots3new*
+    .text._RNvMNtCs*_10shoal_peer6dialer*
+    .text._RNvMNtCs*_10shoal_peer8identity*
+    .text._RNvMNtCs*_10shoal_peer9handshake*
+    .text._RNvMNtCs*_10shoal_site5leaseNtB?_6Leases3new*
+    .text._RNvMNtCs*_10shoal_site7machineNtB?_4Site4step*
+    .text._RNvMNtCs*_11shoal_agent5local*
     .text._RNvMNtCs*_11shoal_agent5timer*
     .text._RNvMNtCs*_11shoal_agent6frames*
-    .text._RNvMNtCs*_11shoal_agent6record*
-    .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent11end_if_over*
-    .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent3new*
-    .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent4step*
-    .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent6output*
-    .text._RNvMNtCs*_11shoal_agent7machineNtB?_5Agent6record*
+    .text._RNvMNtCs*_11shoal_agent6shrinkNtNtB?_7machine5Agent8holdings*
+    .text._RNvMNtCs*_11shoal_agent7machine*
+    .text._RNvMNtCs*_11shoal_agent9executors*
+    .text._RNvMNtCs*_11shoal_chaos6freeze*
+    .text._RNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5start*
+    .text._RNvMNtCs*_11shoal_lanes6workerNtB?_6Worker11offer_slots*
+    .text._RNvMNtCs*_11shoal_lanes6workerNtB?_6Worker13next_deadline*
+    .text._RNvMNtCs*_11shoal_lanes6workerNtB?_6Worker4wake*
     .text._RNvMNtCs*_11shoal_mesos4call*
     .text._RNvMNtCs*_11shoal_mesos6master*
-    .text._RNvMNtCs*_12shoal_config*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table10is_running*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table10signal_all*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table2of*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table4reap*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table7records*
-    .text._RNvMNtCs*_12shoal_keeper5tableNtB?_5Table7shorten*
-    .text._RNvMNtCs*_12shoal_keeper6aroundNtB?_6Around3new*
+    .text._RNvMNtCs*_11shoal_proxy10forwarding*
+    .text._RNvMNtCs*_11shoal_proxy3hub*
+    .text._RNvMNtCs*_11shoal_proxy4site*
+    .text._RNvMNtCs*_11shoal_proxy5setup*
+    .text._RNvMNtCs*_11shoal_proxy8floating*
+    .text._RNvMNtCs*_12shoal_client8contexts*
+    .text._RNvMNtCs*_12shoal_config4nodeNtB?_10NodeConfig15master_settings*
+    .text._RNvMNtCs*_12shoal_config4site*
+    .text._RNvMNtCs*_12shoal_keeper10protection*
+    .text._RNvMNtCs*_12shoal_keeper5leaseNtB?_6Leases9remaining*
+    .text._RNvMNtCs*_12shoal_keeper5relayNtB?_6Relays7recover*
     .text._RNvMNtCs*_12shoal_keeper6client*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups14dissolve_spare*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4make*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups8make_one*
+    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4next*
+    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4tidy*
+    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups5leave*
     .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups9take_back*
+    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server3end*
     .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server3run*
     .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server4reap*
     .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5force*
     .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5start*
     .text._RNvMNtCs*_12shoal_keeper7journal*
     .text._RNvMNtCs*_12shoal_keeper7process*
-    .text._RNvMNtCs*_12shoal_keeper8handover*
+    .text._RNvMNtCs*_12shoal_keeper9leftovers*
     .text._RNvMNtCs*_12shoal_ledger4hash*
     .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api*
-    .text._RNvMNtCs*_12shoal_master10frameworksNtNtB?_6master6Master13stream_closed*
-    .text._RNvMNtCs*_12shoal_master10frameworksNtNtB?_6master6Master6notify*
+    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api2id*
+    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api4time*
+    .text._RNvMNtCs*_12shoal_master10compaction*
+    .text._RNvMNtCs*_12shoal_master10frameworks*
+    .text._RNvMNtCs*_12shoal_master14required_level*
+    .text._RNvMNtCs*_12shoal_master4lazy*
+    .text._RNvMNtCs*_12shoal_master4lead*
+    .text._RNvMNtCs*_12shoal_master5homesNtNtB?_5state4Join12follow_homes*
     .text._RNvMNtCs*_12shoal_master5queue*
     .text._RNvMNtCs*_12shoal_master5reads*
     .text._RNvMNtCs*_12shoal_master5state*
+    .text._RNvMNtCs*_12shoal_master5trashNtNtB?_6master6Master18resend_trash_moves*
     .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master14session_closed*
     .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master15session_changed*
+    .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master23refusal_until_finalized*
     .text._RNvMNtCs*_12shoal_master6guests*
+    .text._RNvMNtCs*_12shoal_master6leases*
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10keep_house*
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10share_book*
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master11poll_output*
@@ -1730,22 +2809,36 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master4step*
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master6submit*
     .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master7own_row*
+    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members14blocking_disks*
     .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members6status*
     .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8level_of*
     .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8look_for*
     .text._RNvMNtCs*_12shoal_master7narrate*
+    .text._RNvMNtCs*_12shoal_master7placing*
     .text._RNvMNtCs*_12shoal_master7propose*
     .text._RNvMNtCs*_12shoal_master7streams*
+    .text._RNvMNtCs*_12shoal_master7upgrade*
+    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join11follow_jobs*
+    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join15follow_services*
+    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join19answer_for_built_in*
+    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join9follow_up*
     .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join9subscribe*
     .text._RNvMNtCs*_12shoal_master8requestsNtNtB?_6master6Master11submit_call*
-    .text._RNvMNtCs*_12shoal_master9proposals*
+    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals11take_unsent*
+    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals14drop_decisions*
+    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals14leader_changed*
+    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals6expire*
+    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals6submit*
     .text._RNvMNtCs*_12shoal_master9replicate*
     .text._RNvMNtCs*_12shoal_offers10quantities*
     .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers10machine_of*
     .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers9must_wait*
     .text._RNvMNtCs*_12shoal_offers12subscription*
     .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10last_epoch*
-    .text._RNvMNtCs*_12shoal_offers5quota*
+    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10plan_merge*
+    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers18needs_newest_level*
+    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers8plan_fit*
+    .text._RNvMNtCs*_12shoal_offers5movedNtNtB?_5state6Offers8previous*
     .text._RNvMNtCs*_12shoal_offers6orders*
     .text._RNvMNtCs*_12shoal_offers6update*
     .text._RNvMNtCs*_12shoal_offers7command*
@@ -1754,108 +2847,177 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_offers7session*
     .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers17rescind_offers_on*
     .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers18withdraw_offers_of*
+    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers7offered*
+    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers8describe*
     .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers9give_back*
+    .text._RNvMNtCs*_12shoal_offers8replacedNtNtB?_5state6Offers5twins*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator13next_deadline*
-    .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator17without_shares_of*
+    .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator5touch*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator5visit*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator6settle*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator8declined*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9in_region*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9is_wanted*
+    .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9touch_all*
     .text._RNvMNtCs*_12shoal_quorum10membership*
     .text._RNvMNtCs*_12shoal_quorum11persistence*
     .text._RNvMNtCs*_12shoal_quorum5reads*
     .text._RNvMNtCs*_12shoal_quorum7message*
-    .text._RNvMNtCs*_12shoal_quorum7sendingNtB?_7Sending6cancel*
     .text._RNvMNtCs*_12shoal_quorum7sendingNtB?_7Sending6expire*
     .text._RNvMNtCs*_12shoal_quorum7sendingNtB?_7Sending6pieces*
     .text._RNvMNtCs*_12shoal_quorum9bootstrap*
     .text._RNvMNtCs*_12tracing_core*
-    .text._RNvMNtCs*_16chacha*
-    .text._RNvMNtCs*_16shoal_membership*
+    .text._RNvMNtCs*_13shoal_ingress8counters*
+    .text._RNvMNtCs*_13shoal_network8firewall*
+    .text._RNvMNtCs*_13shoal_secrets6copiesNtB?_6Copies5prune*
+    .text._RNvMNtCs*_13shoal_upgrade5storeNtB?_5Store4load*
+    .text._RNvMNtCs*_13shoal_upgrade5storeNtB?_5Store9successor*
+    .text._RNvMNtCs*_15shoal_dataplane10supervisor*
+    .text._RNvMNtCs*_15shoal_dataplane3log*
+    .text._RNvMNtCs*_15shoal_dataplane7samples*
+    .text._RNvMNtCs*_15shoal_dataplane9directoryNtB?_9Directory3ask*
+    .text._RNvMNtCs*_15shoal_dataplane9directoryNtB?_9Directory7connect*
+    .text._RNvMNtCs*_16chacha20poly13056cipherINtB?_6CipherINtNtNtCs*_6cipher*
+    .text._RNvMNtCs*_16shoal_membership4join*
+    .text._RNvMNtCs*_16shoal_membership4jury*
+    .text._RNvMNtCs*_16shoal_membership4news*
+    .text._RNvMNtCs*_16shoal_membership4pull*
+    .text._RNvMNtCs*_16shoal_membership4send*
+    .text._RNvMNtCs*_16shoal_membership4sync*
+    .text._RNvMNtCs*_16shoal_membership5table*
+    .text._RNvMNtCs*_16shoal_membership6timing*
+    .text._RNvMNtCs*_16shoal_membership7hearsay*
+    .text._RNvMNtCs*_16shoal_membership7machine*
+    .text._RNvMNtCs*_16shoal_membership7receive*
+    .text._RNvMNtCs*_16shoal_membership8schedule*
+    .text._RNvMNtCs*_16shoal_membership9strangers*
+    .text._RNvMNtCs*_16shoal_serve_core13authenticator*
+    .text._RNvMNtCs*_16shoal_serve_core5lease*
     .text._RNvMNtCs*_16shoal_serve_core5state*
-    .text._RNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMNtCs*_16shoal_serve_core6origin*
+    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineINtNtNtB?_8rollouts*
+    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8restarts*
+    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8upgrades*
+    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_9transfers*
     .text._RNvMNtCs*_17shoal_serve_mesos*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip10happenings*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip2me*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip5times*
     .text._RNvMNtCs*_18shoal_gossip_shell7keyring*
-    .text._RNvMNtCs*_18shoal_master_shell*
-    .text._RNvMNtCs*_18shoal_serve_native*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board10leadership*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_applied*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_masters*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_members*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_records*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board14set_leadership*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board3new*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board7masters*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board7members*
+    .text._RNvMNtCs*_18shoal_master_shell7backups*
+    .text._RNvMNtCs*_18shoal_serve_native8floatingNtB?_8Reported2of*
     .text._RNvMNtCs*_20signal_hook_registry*
     .text._RNvMNtCs*_4core4time*
     .text._RNvMNtCs*_4foca*
     .text._RNvMNtCs*_4http*
     .text._RNvMNtCs*_4raft*
+    .text._RNvMNtCs*_4ring*
     .text._RNvMNtCs*_5alloc6stringNtB?_6String*
     .text._RNvMNtCs*_5bytes5bytesNtB?_5Bytes*
     .text._RNvMNtCs*_5tokio*
     .text._RNvMNtCs*_6rustix*
+    .text._RNvMNtCs*_6rustls6crypto*
+    .text._RNvMNtCs*_7reqwest*
+    .text._RNvMNtCs*_8shoal_kv6expiry*
+    .text._RNvMNtCs*_9quinn_udp*
     .text._RNvMNtCs*_9shoal_api11maintenance*
     .text._RNvMNtCs*_9shoal_api13resource_text*
     .text._RNvMNtCs*_9shoal_api5agent*
     .text._RNvMNtCs*_9shoal_api5level*
     .text._RNvMNtNtCs*_10prometheus*
-    .text._RNvMNtNtCs*_10shoal_http*
+    .text._RNvMNtNtCs*_10shoal_auth5audit3log*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chain*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5queue*
+    .text._RNvMNtNtCs*_10shoal_http6client*
+    .text._RNvMNtNtCs*_10shoal_http6server5slots*
     .text._RNvMNtNtCs*_10shoal_node3dev*
+    .text._RNvMNtNtCs*_11shoal_proxy*
+    .text._RNvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdNtNtNtNtB?_6parser7matches11matched_arg10MatchedArgE6insertB?_*
     .text._RNvMNtNtCs*_12clap_builder6parser*
-    .text._RNvMNtNtCs*_12shoal_config*
-    .text._RNvMNtNtCs*_12shoal_images4root*
+    .text._RNvMNtNtCs*_12clap_builder7builder3ext*
+    .text._RNvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers3say*
+    .text._RNvMNtNtCs*_12shoal_master4edge5lanes*
     .text._RNvMNtNtCs*_12shoal_offers9allocator11constraints*
+    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters13forget_client*
     .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters5apply*
     .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters6refuse*
     .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters8drop_one*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters9of_client*
     .text._RNvMNtNtCs*_12shoal_offers9allocator9abilities*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum5drive*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum5start*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum8transfer*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum9successor*
     .text._RNvMNtNtCs*_12tracing_core*
-    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log6filter*
-    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log3new*
-    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log7install*
+    .text._RNvMNtNtCs*_13shoal_builtin8services6systemNtB?_8Services24outdated_system_services*
+    .text._RNvMNtNtCs*_13shoal_network7private6router*
     .text._RNvMNtNtCs*_16shoal_membership4talk10broadcasts*
     .text._RNvMNtNtCs*_16shoal_membership4talk5query*
     .text._RNvMNtNtCs*_16shoal_serve_core*
     .text._RNvMNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime11log_handlesNtB?_10LogHandles5sweep*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime3log*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4gpus*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires3new*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4send*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6checksNtB?_6Checks3new*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window3new*
-    .text._RNvMCs*_13shoal_networkNtB?_8Networks2of*
-    .text._RNvMCs*_13shoal_networkNtB?_8Networks5sweep*
-    .text._RNvMCs*_13shoal_networkNtB?_8Networks6others*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes3new*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes5sweep*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation17with_default_user*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation2of*
     .text._RNvMNtNtCs*_17shoal_agent_shell8settings7storage*
     .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip13introductions*
     .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip4tags*
     .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip5seeds*
-    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip6counts*
     .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvMNtNtCs*_18shoal_gossip_shell8handlers8coalesce*
     .text._RNvMNtNtCs*_18shoal_master_shell5drive*
     .text._RNvMNtNtCs*_18shoal_master_shell6events5tallyNtB?_5Tally4take*
+    .text._RNvMNtNtCs*_18shoal_master_shell7backups5storeNtB?_5Store3new*
+    .text._RNvMNtNtCs*_18shoal_serve_native2v16paging*
     .text._RNvMNtNtCs*_18shoal_serve_native2v17upgrade*
-    .text._RNvMNtNtCs*_3std*
+    .text._RNvMNtNtCs*_18tracing_subscriber5layer7contextINtB?_7ContextNtNtNtB?_8registry7sharded8RegistryE11event_scope*
+    .text._RNvMNtNtCs*_3std3net*
     .text._RNvMNtNtCs*_4core3net*
     .text._RNvMNtNtCs*_4http3uri*
     .text._RNvMNtNtCs*_4raft*
+    .text._RNvMNtNtCs*_4ring6digest*
     .text._RNvMNtNtCs*_5hyper4body4chanNtB?_6Sender10poll_ready*
     .text._RNvMNtNtCs*_5hyper4body4chanNtB?_6Sender13try_send_data*
-    .text._RNvMNtNtCs*_5hyper6common*
-    .text._RNvMNtNtCs*_5tokio*
-    .text._RNvMNtNtCs*_8poly13057backend4avx*
+    .text._RNvMNtNtCs*_5hyper6common4date*
+    .text._RNvMNtNtCs*_5tokio3net*
+    .text._RNvMNtNtCs*_5tokio4sync*
+    .text._RNvMNtNtCs*_5tokio4time*
+    .text._RNvMNtNtCs*_5tokio4util*
+    .text._RNvMNtNtCs*_5tokio7runtime*
+    .text._RNvMNtNtCs*_7reqwest10async_impl8response*
+    .text._RNvMNtNtCs*_8poly13057backend4avx2NtB?_5State13compute_block*
+    .text._RNvMNtNtCs*_8poly13057backend4avx2NtB?_5State3new*
+    .text._RNvMNtNtCs*_8poly13057backend4avx2NtB?_5State8finalize*
     .text._RNvMNtNtCs*_9crc*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log6filter*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry7metrics7process*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry7metrics7samples*
     .text._RNvMNtNtNtCs*_12clap_builder*
+    .text._RNvMNtNtNtCs*_13shoal_builtin8services5gates*
+    .text._RNvMNtNtNtCs*_17shoal_serve_mesos10libprocess8executor6recordNtB?_6Record4load*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status5watch*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status7ingress*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status7volumesNtB?_9Inspector15volume_problems*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status8servicesNtB?_9Inspector18latest_deployments*
     .text._RNvMNtNtNtCs*_3mio*
-    .text._RNvMNtNtNtCs*_3std4sync4mpmc5wakerNtB?_5Waker6notify*
-    .text._RNvMNtNtNtCs*_3std4sync4mpmc7context*
+    .text._RNvMNtNtNtCs*_3std4sync*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE12maybe_notify*
@@ -1863,38 +3025,57 @@ SECTIONS {
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_head*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE20poll_read_keep_alive*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE18write_body_and_end*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
-    .text._RNvMNtNtNtCs*_5hyper5proto2h18dispatchINtB?_10DispatcherINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connectionNCNvNtCs*_10shoal_node*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE10write_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE12maybe_notify*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE14poll_read_body*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE14poll_read_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE20poll_read_keep_alive*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE3new*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h18dispatchINtB?_10DispatcherINtB?_6ClientNtNtNtCs*_7reqwest*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h18dispatchINtB?_10DispatcherINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp6socket*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp8listener*
-    .text._RNvMNtNtNtCs*_5tokio3net4unix*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot*
+    .text._RNvMNtNtNtCs*_5tokio3net4unix6streamNtB?_10Unix*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE10find_block*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE4push*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_10shoal_peer*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent4port5InputE10find_block*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent4port5InputE5closeCs*_16shoal_serve_core*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_12shoal_client*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE10find_blockCs*_18shoal_gossip_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE10find_blockCs*_10shoal_peer*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE4push*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE5close*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_9shoal_api*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_11shoal_mesos*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_16shoal_membership*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime5lanes5EventE5closeCs*_16shoal_serve_core*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime7callers5VisitE5closeCs*_16shoal_serve_core*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE10find_block*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE4push*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxTNtNtCs*_9shoal_api*
     .text._RNvMNtNtNtCs*_5tokio4sync5watch*
     .text._RNvMNtNtNtCs*_5tokio4util*
     .text._RNvMNtNtNtCs*_5tokio7runtime2io*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_12shoal_client*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_18shoal_master_shell*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_node*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_11shoal_chaos*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_12shoal_client*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_13shoal_upgrade*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_14shoal_floating*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_14shoal_security*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_17shoal_agent_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_17shoal_serve_mesos*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_18shoal_gossip_shell*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_18shoal_master_shell*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_18shoal_serve_native*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task5state*
     .text._RNvMNtNtNtCs*_5tokio7runtime4time*
     .text._RNvMNtNtNtCs*_5tokio7runtime7context*
@@ -1905,39 +3086,80 @@ SECTIONS {
     .text._RNvMNtNtNtNtCs*_3std3sys7process*
     .text._RNvMNtNtNtNtCs*_5tokio*
     .text._RNvMNtNtNtNtNtCs*_3std*
+    .text._RNvMs0_Cs*_4want*
     .text._RNvMs0_NtCs*_10prometheus*
-    .text._RNvMs0_NtCs*_10shoal_disk*
+    .text._RNvMs0_NtCs*_10shoal_auth9authorize*
+    .text._RNvMs0_NtCs*_10shoal_disk6writer*
+    .text._RNvMs0_NtCs*_10shoal_disk9directory*
+    .text._RNvMs0_NtCs*_11shoal_proxy5setupNtB?_8Settings2of*
+    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash3ids*
+    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash3new*
+    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash4list*
+    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash5sweep*
+    .text._RNvMs0_NtCs*_12shoal_client9transport*
+    .text._RNvMs0_NtCs*_12shoal_config4node*
     .text._RNvMs0_NtCs*_12shoal_config8settingsNtB?_8Settings2of*
     .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers3new*
     .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers4tidy*
-    .text._RNvMs0_NtCs*_12shoal_keeper*
-    .text._RNvMs0_NtCs*_12shoal_master*
+    .text._RNvMs0_NtCs*_12shoal_keeper7network*
+    .text._RNvMs0_NtCs*_12shoal_master5fleet*
+    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join14end_older_life*
+    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join20apply_offers_command*
+    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join6offers*
+    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join8conclude*
+    .text._RNvMs0_NtCs*_12shoal_master8sessions*
     .text._RNvMs0_NtCs*_12shoal_quorum*
+    .text._RNvMs0_NtCs*_13shoal_builtin8servicesNtB?_8Services12wants_offers*
+    .text._RNvMs0_NtCs*_13shoal_builtin8servicesNtB?_8Services8next_due*
+    .text._RNvMs0_NtCs*_13shoal_secrets*
     .text._RNvMs0_NtCs*_16shoal_membership*
     .text._RNvMs0_NtCs*_18shoal_master_shell*
     .text._RNvMs0_NtCs*_18tracing_subscriber6reload*
     .text._RNvMs0_NtCs*_20signal_hook_registry*
     .text._RNvMs0_NtCs*_4raft*
-    .text._RNvMs0_NtCs*_9shoal_api*
-    .text._RNvMs0_NtNtCs*_10shoal_http*
+    .text._RNvMs0_NtCs*_4ring*
+    .text._RNvMs0_NtCs*_9shoal_api4site*
+    .text._RNvMs0_NtCs*_9shoal_api8resource*
+    .text._RNvMs0_NtNtCs*_10shoal_auth5audit3log*
+    .text._RNvMs0_NtNtCs*_10shoal_auth5audit5entry*
+    .text._RNvMs0_NtNtCs*_10shoal_http6server*
     .text._RNvMs0_NtNtCs*_12clap_builder*
+    .text._RNvMs0_NtNtCs*_12shoal_master*
     .text._RNvMs0_NtNtCs*_12shoal_offers9allocator6agents*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7ranking*
-    .text._RNvMs0_NtNtNtCs*_10shoal_host9telemetry*
-    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7prepare*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking4find*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking4slot*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking5first*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking6remove*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking6settle*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7compare*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7promise*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7refresh*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking8set_used*
+    .text._RNvMs0_NtNtCs*_13shoal_builtin8services5trashNtB?_10TrashMoves2on*
+    .text._RNvMs0_NtNtCs*_13shoal_builtin8services8recoveryNtB?_8Services4hold*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7prepareNtB?_12Surroundings11free_others*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker3new*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker5sweep*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker8has_more*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell8settings*
+    .text._RNvMs0_NtNtCs*_17shoal_controllers*
     .text._RNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RNvMs0_NtNtCs*_18shoal_master_shell6events7conductNtB?_10Frameworks4take*
     .text._RNvMs0_NtNtCs*_18tracing_subscriber*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_reserve*
-    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15insert_occupied*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15insert_occupiedCs*_10shoal_node*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_10shoal_http*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_10shoal_node*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_12shoal_client*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_16shoal_serve_core*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_18shoal_serve_native*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_5hyper*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_7reqwest*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap17try_with_capacity*
+    .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap5clear*
     .text._RNvMs0_NtNtCs*_5alloc*
     .text._RNvMs0_NtNtCs*_5tokio*
+    .text._RNvMs0_NtNtCs*_6rustls6client7builder*
     .text._RNvMs0_NtNtCs*_8arc_swap*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_10shoal_disk*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_12shoal_ledger*
@@ -1945,9 +3167,12 @@ SECTIONS {
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_12shoal_offers*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_17shoal_agent_shell*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_18shoal_master_shell*
-    .text._RNvMs0_NtNtNtCs*_3std*
-    .text._RNvMs0_NtNtNtCs*_5alloc11collections*
+    .text._RNvMs0_NtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvMs0_NtNtNtCs*_3std3sys*
+    .text._RNvMs0_NtNtNtCs*_3std4sync*
+    .text._RNvMs0_NtNtNtCs*_5alloc11collections5btree3fixINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxINtNtB?_7oneshot*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_10shoal_peer*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_11shoal_agent*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_18shoal_gossip_shell*
@@ -1959,69 +3184,117 @@ SECTIONS {
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_16shoal_membership*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4task*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime2io*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CellNCNvMs0_NtCs*_10shoal_peer*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE15try_read_output*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CellNCNvMNtCs*_11shoal_chaos*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxDNtNtNtB??_6future*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics6scrapeNCNCNvNtCs*_10shoal_node8dispatch*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents9Agent*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core6basics*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node4node5serves_0NCNvNtB??_8dispatch6handle0E0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCINvNtCs*_10shoal_http6server5serveNCNvNtCs*_10shoal_node4node5serves_0NCNvNtB??_8dispatch6handle0E00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtCs*_10shoal_peer8listener5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtCs*_10shoal_peer8listener5serve00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtCs*_13shoal_ingress7ingress7IngressE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtCs*_13shoal_ingress7ingress7IngressEs_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components5ports5PortsE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components5ports5PortsEs_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components8networks8NetworksE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components8networks8NetworksEs_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node9listenersNtB??_9Listeners5serve0INtNtNtB?_4task10task_local15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtB??_8dispatch7respond0EE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node9listenersNtB??_9Listeners5serve0INtNtNtB?_4task10task_local15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtB??_8dispatch7respond0EE00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvCs*_13shoal_network*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMCs*_14shoal_floatingNtB??_8Floating5starts_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node6reloadNtB??_8Reloader5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node6uplinkNtB??_7Masters12follow_plans0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_11shoal_chaos*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_11shoal_proxy3hub*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_15shoal_dataplane*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_18shoal_master_shell7backupsNtB??_7Backups3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_11shoal_proxy8networks6clientNtB??_6Client3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB??_5Wires4dial*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node4node12show_members0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7systemd9supervise0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5admit0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5admit0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_11shoal_proxy5agent3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_13shoal_upgrade7service3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_14shoal_security13plain_secrets5start0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_16shoal_serve_core5lanes12keep_guarded0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_chaos7janitor3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_mesos9scheduler5carry0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_certificates6issuer*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_certificates8delivery3run*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell11master_tags7publish0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell7masters*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell8handlers*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_master_shell7outputs3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native10autoscaler3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native3dns5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_13shoal_network7private6follow6follow0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_16shoal_edge_shell4lane6worker8announce0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7metrics5agent10show_agent0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell7keyring4back6follow0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive4feed*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5links*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive4feed3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5links0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive8founding6listen0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v16status5watch3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime9scheduler*
+    .text._RNvMs0_NtNtNtNtCs*_10hyper_util*
     .text._RNvMs0_NtNtNtNtCs*_3std*
     .text._RNvMs0_NtNtNtNtCs*_5tokio*
     .text._RNvMs16_NtCs*_3std*
-    .text._RNvMs1_Cs*_8chacha*
     .text._RNvMs1_Cs*_8clap_lex*
-    .text._RNvMs1_NtCs*_10shoal_auth*
-    .text._RNvMs1_NtCs*_11shoal_agent*
+    .text._RNvMs1_NtCs*_10shoal_auth11rate_limits*
+    .text._RNvMs1_NtCs*_10shoal_peer*
+    .text._RNvMs1_NtCs*_12shoal_client*
     .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api5agent*
     .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api9framework*
     .text._RNvMs1_NtCs*_12shoal_ledger5entry*
     .text._RNvMs1_NtCs*_12shoal_ledger8outcomes*
-    .text._RNvMs1_NtCs*_12shoal_master*
+    .text._RNvMs1_NtCs*_12shoal_master7upgrade*
     .text._RNvMs1_NtCs*_16shoal_membership*
+    .text._RNvMs1_NtCs*_3url*
     .text._RNvMs1_NtCs*_4ring*
+    .text._RNvMs1_NtCs*_5alloc3vecINtB?_3VechE17extend_from_sliceCs*_10shoal_auth*
+    .text._RNvMs1_NtCs*_5alloc3vecINtB?_3VechE17extend_from_sliceCs*_10shoal_node*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapINtNtCs*_5alloc*
-    .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc6string*
+    .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EINtNtB?_4hash18BuildHasherDefaultNtB??_8IdHasherEE6insertCs*_10hyper_util*
+    .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EINtNtB?_4hash18BuildHasherDefaultNtB??_8IdHasherEE6insertCs*_7reqwest*
+    .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc6string6StringINtNtCs*_18metrics_prometheus*
+    .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc6string6Stringy*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapReB?_NtNtNtCs*_3std*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapj*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapy*
@@ -2035,35 +3308,47 @@ SECTIONS {
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9revocable*
     .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime6nestedNtB?_10Containers4find*
     .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime7prepareNtB?_8Preparer3new*
-    .text._RNvMs1_NtNtCs*_3std*
+    .text._RNvMs1_NtNtCs*_3std6thread9lifecycleINtB?_9JoinInneru*
     .text._RNvMs1_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_9shoal_api*
-    .text._RNvMs1_NtNtCs*_5tokio*
-    .text._RNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Event*
+    .text._RNvMs1_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api*
+    .text._RNvMs1_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core*
+    .text._RNvMs1_NtNtCs*_5tokio7process*
+    .text._RNvMs1_NtNtCs*_5tokio7runtime*
+    .text._RNvMs1_NtNtCs*_7reqwest*
+    .text._RNvMs1_NtNtNtCs*_10hyper_util*
+    .text._RNvMs1_NtNtNtCs*_18shoal_serve_native2v111volume_data7recordsNtB?_14SnapshotRecord3all*
     .text._RNvMs1_NtNtNtCs*_5tokio*
     .text._RNvMs1_NtNtNtNtCs*_5tokio*
-    .text._RNvMs2G_NtCs*_9shoal_api*
-    .text._RNvMs2_NtCs*_10shoal_auth*
     .text._RNvMs2_NtCs*_10shoal_disk*
     .text._RNvMs2_NtCs*_12shoal_config*
-    .text._RNvMs2_NtCs*_13shoal_builtin8servicesNtB?_8Services12wants_offers*
-    .text._RNvMs2_NtCs*_13shoal_builtin8servicesNtB?_8Services8next_due*
     .text._RNvMs2_NtCs*_16shoal_membership*
-    .text._RNvMs2_NtCs*_18metrics_prometheus*
+    .text._RNvMs2_NtCs*_16shoal_serve_core*
     .text._RNvMs2_NtCs*_3std2fs*
+    .text._RNvMs2_NtCs*_4idna5uts46NtB?_5Uts4617process_innermost*
+    .text._RNvMs2_NtCs*_4idna5uts46NtB?_5Uts4617to_ascii_from_cow*
     .text._RNvMs2_NtCs*_7metrics*
+    .text._RNvMs2_NtCs*_7reqwest*
+    .text._RNvMs2_NtNtCs*_13shoal_builtin8services5indexNtB?_8Services18assign_all_indexes*
     .text._RNvMs2_NtNtCs*_17shoal_agent_shell8settings*
-    .text._RNvMs2_NtNtCs*_3std4sync*
+    .text._RNvMs2_NtNtCs*_5tokio4sync*
     .text._RNvMs2_NtNtCs*_5tokio4util11linked_list*
-    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_5alloc*
-    .text._RNvMs2_NtNtNtCs*_5tokio*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs2_NtNtCs*_7reqwest*
+    .text._RNvMs2_NtNtNtCs*_5tokio3net*
+    .text._RNvMs2_NtNtNtCs*_5tokio7runtime*
     .text._RNvMs2_NtNtNtNtCs*_5tokio*
     .text._RNvMs2_NtNtNtNtCs*_6memchr*
+    .text._RNvMs3_Cs*_16percent_encoding*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_12shoal_client*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integerCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integerCs*_12shoal_client*
-    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_map*
-    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seq*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_mapCs*_11shoal_mesos*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_mapCs*_12shoal_client*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seqCs*_11shoal_mesos*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seqCs*_12shoal_client*
     .text._RNvMs3_NtCs*_10serde_json4read*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11agent_added*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11offer_added*
@@ -2073,6 +3358,7 @@ SECTIONS {
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived17framework_removed*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived4give*
     .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived4take*
+    .text._RNvMs3_NtCs*_15shoal_telemetry*
     .text._RNvMs3_NtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_4raft*
     .text._RNvMs3_NtCs*_5alloc3stre*
@@ -2080,14 +3366,16 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_5boxed*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtB?_5table*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB?_5table*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4Partu*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4Party*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4core*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4core6option*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4foca*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_9addr*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtNtCs*_4http*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtNtCs*_5gimli*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtNtCs*_5tokio*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtNtNtCs*_5hyper*
@@ -2095,66 +3383,74 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10prometheus*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10serde_json*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_disk*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_agent4port*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_host*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_http*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_peer*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12clap_builder*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_config*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_keeper*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_ledger*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_master*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers6effect*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers7derived*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_quorum*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12tracing_core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_13shoal_builtin4jobs*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_4raft*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_5bytes*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_7reqwest*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8protobuf*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_kv*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_v17upgrade*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9addr*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api10constraint*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api11maintenance*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api2id*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api3job*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api4task*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api4time*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api5agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api5quota*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api5terms*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api6member*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api7service*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api7session*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api8resource*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api9operation*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10raft_proto*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_mesos*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_auth*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_mesos5agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_master*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_18tracing_subscriber*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_8protobuf*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_18shoal_serve_native*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_5tokio*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_6rustix*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtNtCs*_5tokio*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecOINtNtNtNtCs*_5tokio*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecPaE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRINtNtCs*_9addr*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_13shoal_builtin*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRTRNtNtCs*_13shoal_builtin*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecReE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtCs*_4foca*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtCs*_20signal_hook_registry*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtB?_6string*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_master*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_master5input*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_quorum*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_3std*
@@ -2172,20 +3468,21 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_10raft_proto*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12clap_builder*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_16shoal_serve_core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_3std*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRNtNtCs*_12shoal_client*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReINtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReNtNtB?_6string*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReNtNtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRem*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTTNtNtCs*_9shoal_api*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTTNtNtCs*_9shoal_api2id*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTdNtNtB?_6string*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTjNtNtB?_6string*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTlNtCs*_20signal_hook_registry*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTuINtNtCs*_12shoal_ledger*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyNtNtNtCs*_4raft*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyRNtNtNtCs*_13shoal_builtin*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTyb*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTym*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecd*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVech*
@@ -2195,8 +3492,7 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5tokio*
     .text._RNvMs3_NtNtCs*_12clap_builder7builder7commandNtB?_7Command11__build_self*
     .text._RNvMs3_NtNtCs*_12clap_builder7builder7commandNtB?_7Command9__do_parse*
-    .text._RNvMs3_NtNtCs*_16shoal_membership*
-    .text._RNvMs3_NtNtCs*_4core*
+    .text._RNvMs3_NtNtCs*_4core3ffi*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtB?_3vec*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_4core*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_4foca*
@@ -2214,15 +3510,13 @@ SECTIONS {
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_4core*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTyINtNtB?_3vec*
-    .text._RNvMs3_NtNtCs*_5tokio*
+    .text._RNvMs3_NtNtCs*_5tokio4util17idle_notified_setINtB?_20EntryInOneOfTheListsINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RNvMs3_NtNtNtNtCs*_3std*
     .text._RNvMs3a_NtCs*_9shoal_api*
     .text._RNvMs3u_NtCs*_9shoal_api*
     .text._RNvMs4_Cs*_8httparse*
     .text._RNvMs4_NtCs*_12clap_builder*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api3run*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
     .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6Sortedy*
@@ -2230,14 +3524,18 @@ SECTIONS {
     .text._RNvMs4_NtCs*_12tracing_core*
     .text._RNvMs4_NtCs*_4raft*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growB?_*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10hyper_util*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10lzma_rust*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10prometheus*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10raft_proto*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10serde_json*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_auth*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_disk*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_host*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_http*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_node*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_peer*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_site*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_agent*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_mesos*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12clap_builder*
@@ -2249,54 +3547,84 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_offers*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_quorum*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12tracing_core*
-    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_13shoal_builtin*
-    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_host*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_membership*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_serve_core*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_agent_shell*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_serve_mesos*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18metrics_prometheus*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_certificates*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_gossip_shell*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_master_shell*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18shoal_serve_native*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_18tracing_subscriber*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_20signal_hook_registry*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_2h2*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_3std*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_3url*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_4raft*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_5bytes*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_5tokio*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_7reqwest*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_8protobuf*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_9shoal_api*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner14grow_amortized*
+    .text._RNvMs4_NtCs*_5tokio*
+    .text._RNvMs4_NtNtCs*_16shoal_membership*
     .text._RNvMs4_NtNtCs*_18tracing_subscriber*
     .text._RNvMs4_NtNtCs*_5tokio*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_11deploymentsB??_11deployments00E00E00ENtNtB??_8schedule16BlockingScheduleE9set_stage*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNCNCNvMNtB??_5listsB??_6agents*
+    .text._RNvMs4_NtNtCs*_7reqwest*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics6scrapeNCNCNvNtCs*_10shoal_node8dispatch*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents9Agent*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_16shoal_serve_core6basics*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvNtCs*_10shoal_http*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCINvNtCs*_10shoal_http*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtCs*_10shoal_peer*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvMNtCs*_15shoal_dataplane*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvNtCs*_10shoal_http6server*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvNtCs*_12shoal_client*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvCs*_13shoal_network*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMCs*_14shoal_floating*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_10shoal_node*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_11shoal_chaos*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_11shoal_proxy*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_15shoal_dataplane*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_18shoal_master_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_11shoal_proxy*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtCs*_10shoal_peer*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node4node*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node7systemd*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_peer*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_11shoal_proxy5agent*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_13shoal_upgrade*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_16shoal_serve_core*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_17shoal_serve_chaos*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_17shoal_serve_mesos*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_certificates*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_gossip_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_master_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_serve_native*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_13shoal_network*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_16shoal_serve_edge8rollouts*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNvMs5_Cs*_8httparse*
     .text._RNvMs5_NtCs*_10prometheus*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE4find*
@@ -2316,6 +3644,7 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtCs*_12shoal_master*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdNtB?_7Agent*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedINtNtB?_5proto*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE6remove*
@@ -2343,8 +3672,26 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_4Role*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_7Offer*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_5trash9VolumeKeyEINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEE4find*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api4time7InstantNtNtB?_2id*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6Sortedu*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getB?_*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_11shoal_proxy*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_17shoal_controllers*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_18shoal_serve_native*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findB?_*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_10shoal_node*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_17shoal_controllers*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_17shoal_serve_chaos*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_18shoal_master_shell*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_18shoal_serve_native*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedhINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedhINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services8recovery11RecoveryRowEEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtCs*_12shoal_offers*
     .text._RNvMs5_NtCs*_12shoal_master7charter*
     .text._RNvMs5_NtCs*_16shoal_membership*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE11send_append*
@@ -2367,63 +3714,89 @@ SECTIONS {
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE8campaign*
     .text._RNvMs5_NtNtCs*_12clap_builder7builder7commandNtB?_7Command14required_graph*
     .text._RNvMs5_NtNtCs*_3std*
-    .text._RNvMs5_NtNtCs*_5tokio*
-    .text._RNvMs5_NtNtNtCs*_5hyper*
+    .text._RNvMs5_NtNtCs*_5hyper6client8dispatchINtB?_8CallbackINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionINtNtCs*_5alloc*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtCs*_14shoal_floating*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_5alloc*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtNtB?_3net*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtNtNtCs*_5alloc*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_9shoal_api*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6Senderb*
+    .text._RNvMs5_NtNtCs*_5tokio4sync6notify*
     .text._RNvMs5_NtNtNtCs*_5tokio*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryINtNtB?_3vec*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core3net11socket_addr*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core3net7ip_addr6IpAddrINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7InstantyEINtNtNtB??_4sync7oneshot6SenderuEEE10or_defaultCs*_10shoal_node*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryRen*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntrymINtNtB?_3vec*
     .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api*
     .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtCs*_5alloc*
-    .text._RNvMs6_NtNtNtCs*_5tokio*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryB??_*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_10shoal_node*
+    .text._RNvMs6_NtCs*_5alloc2rcINtB?_2RcINtNtCs*_4core*
+    .text._RNvMs6_NtNtCs*_3std4sync4mpscINtB?_10SyncSenderINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RNvMs6_NtNtCs*_3std4sync4mpscINtB?_10SyncSenderINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_peer*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailNtNtB?_7bounded9SemaphoreE4sendB?_*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox5Reply*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync3ArceEB??_E12insert_entryCs*_18shoal_gossip_shell*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_12shoal_client*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_18shoal_serve_native*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringdE12insert_entryCs*_15shoal_dataplane*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_11shoal_agent4port*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_quorum5input*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_3std*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio4sync7oneshot6SenderNtB??_6Answer*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master5input4Conn*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_16shoal_membership*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdNtNtB??_4time*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id8Stream*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReINtNtB?_3vec*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReINtNtB?_3vec3VecNtNtB?_6string*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtCs*_10prometheus*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtNtCs*_12shoal_config*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryy*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryyINtNtB?_4sync*
     .text._RNvMs6_NtNtNtNtCs*_6memchr*
-    .text._RNvMs7_Cs*_8hashring*
-    .text._RNvMs7_NtNtNtNtCs*_3std*
+    .text._RNvMs7_Cs*_8hashringINtB?_8HashRingNtNtCs*_9shoal_api4ring5PointE9batch_addCs*_12shoal_master*
+    .text._RNvMs7_NtNtCs*_3std*
+    .text._RNvMs7_NtNtNtNtCs*_3std3sys*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_11shoal_agent*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_12shoal_master*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_12shoal_quorum*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_16shoal_membership*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id8Stream*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryTNtNtCs*_9shoal_api*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id6Node*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryy*
     .text._RNvMs8_NtCs*_3std*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser10parse_host*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser10parse_path*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser12parse_scheme*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser16parse_path_start*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser18after_double_slash*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser23with_query_and_fragment*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser24parse_query_and_fragment*
+    .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser9parse_url*
+    .text._RNvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE10can_bufferCs*_10shoal_node*
+    .text._RNvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE10can_bufferCs*_7reqwest*
     .text._RNvMs8_NtNtNtCs*_5tokio*
     .text._RNvMs9_NtNtCs*_11shoal_mesos*
     .text._RNvMs9_NtNtCs*_4core*
     .text._RNvMs9_NtNtCs*_5alloc*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11FrameworkIdIB?_B??_TB??_INtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11FrameworkIdTB??_INtNtB??_5table*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtNtB?_11collections*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtNtB?_11collections*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_7Offer*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api4time7Instant*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
@@ -2431,54 +3804,87 @@ SECTIONS {
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers3row8Agent*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtNtB?_11collections*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id9Request*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api4time*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_master*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_10hyper_util*
     .text._RNvMsC_NtCs*_3std*
     .text._RNvMsD_NtCs*_4core*
     .text._RNvMsF_NtCs*_3std*
     .text._RNvMsF_NtCs*_5alloc*
     .text._RNvMsH_Cs*_8smol_str*
     .text._RNvMsP_NtNtCs*_4http*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtB?_6string*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_12shoal_master*
     .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_3std*
     .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingTNtNtCs*_9shoal_api*
     .text._RNvMsY_NtCs*_3std*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases3get*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4read*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases6settle*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases7members*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases9addresses*
+    .text._RNvMs_Cs*_3urlNtB?_3Url8password*
+    .text._RNvMs_Cs*_3urlNtB?_3Url8username*
     .text._RNvMs_Cs*_4foca*
+    .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E7collect*
+    .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E7collect*
     .text._RNvMs_NtCs*_10shoal_disk6writer*
-    .text._RNvMs_NtCs*_10shoal_disk9directory*
     .text._RNvMs_NtCs*_10shoal_host*
-    .text._RNvMs_NtCs*_10shoal_http*
-    .text._RNvMs_NtCs*_10shoal_peer10connectionNtB?_10Connection15on_this_runtime*
+    .text._RNvMs_NtCs*_10shoal_http4body*
+    .text._RNvMs_NtCs*_10shoal_http6clientNtB?_6Client10build_with*
+    .text._RNvMs_NtCs*_10shoal_http6clientNtB?_6Client5build*
+    .text._RNvMs_NtCs*_10shoal_peer10connection*
     .text._RNvMs_NtCs*_10shoal_peer4link*
-    .text._RNvMs_NtCs*_11shoal_agent4book*
+    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book5apply*
+    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book6replay*
+    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book9allocated*
+    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book9last_time*
+    .text._RNvMs_NtCs*_11shoal_agent4siteNtNtB?_7machine5Agent14report_to_site*
+    .text._RNvMs_NtCs*_11shoal_agent4siteNtNtB?_7machine5Agent9step_site*
     .text._RNvMs_NtCs*_11shoal_agent4view*
     .text._RNvMs_NtCs*_11shoal_agent5clock*
     .text._RNvMs_NtCs*_11shoal_agent5localNtNtB?_7machine5Agent12look_at_jobs*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent14attempt_failed*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent5obeys*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent7dial_to*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent8welcomed*
     .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent9tell_room*
     .text._RNvMs_NtCs*_11shoal_agent9executorsNtNtB?_7machine5Agent21acknowledge_executors*
+    .text._RNvMs_NtCs*_11shoal_agent9overrides*
+    .text._RNvMs_NtCs*_11shoal_chaos6freezeNtB?_6Record4read*
+    .text._RNvMs_NtCs*_11shoal_proxy4site*
+    .text._RNvMs_NtCs*_11shoal_proxy5tableNtB?_7Deriver9endpoints*
+    .text._RNvMs_NtCs*_11shoal_trash4copyNtB?_6Copies5sweep*
+    .text._RNvMs_NtCs*_11shoal_trash5store*
     .text._RNvMs_NtCs*_12metrics_util*
-    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3ask*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client19unreachable_masters*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3get*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3new*
-    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4call*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4read*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4with*
+    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client5probe*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client7request*
-    .text._RNvMs_NtCs*_12shoal_config*
+    .text._RNvMs_NtCs*_12shoal_client8contextsNtB?_8Contexts15default_context*
+    .text._RNvMs_NtCs*_12shoal_client8contextsNtB?_8Contexts6chosen*
+    .text._RNvMs_NtCs*_12shoal_client8contextsNtB?_8Contexts7of_user*
+    .text._RNvMs_NtCs*_12shoal_client9transport*
     .text._RNvMs_NtCs*_12shoal_images7sources*
-    .text._RNvMs_NtCs*_12shoal_ledger4form*
+    .text._RNvMs_NtCs*_12shoal_images9downloadsNtB?_9Downloads3new*
+    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table2of*
+    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table4reap*
+    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table7records*
+    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table7shorten*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_13shoal_builtin4runs7CounterNtB?_5CountE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5named14NamedVolumeRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE12hash_changed*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes6SenderE6insert*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE6insert*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE4hash*
@@ -2487,26 +3893,52 @@ SECTIONS {
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE6insert*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master7charter4MarkE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_13shoal_builtin8services3row4MarkE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7Offer*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs7SlotRowE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10DemandsRowE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10SecretsRowE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs6RunRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6NodeIdyENtNtB?_8outcomes4KeptE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6NodeIdyENtNtB?_8outcomes4KeptE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index11IdentityRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index12HomeIndexRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5trash10TrashLabelEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api3job*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTmINtNtCs*_5alloc4sync3ArceEEINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store4NodeEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTymEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index8IndexRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtCs*_12shoal_master6format*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtCs*_12shoal_master7charter9RegionRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services8recovery11RecoveryRowEE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE6insert*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7partial8RangeRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7unknown14UnknownServiceEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row8TransferEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyNtNtNtCs*_13shoal_builtin4jobs3row7DemandsE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyNtNtNtCs*_13shoal_builtin8services3row4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_master4lazy*
     .text._RNvMs_NtCs*_12shoal_master4lead*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State10apply_next*
+    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State13apply_command*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State3new*
     .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State4hash*
-    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State6origin*
     .text._RNvMs_NtCs*_12shoal_master6format*
     .text._RNvMs_NtCs*_12shoal_master6hashes*
+    .text._RNvMs_NtCs*_12shoal_master7placingNtNtB?_6master6Master11take_offers*
+    .text._RNvMs_NtCs*_12shoal_master8networksNtNtB?_5state5State17private_workloads*
     .text._RNvMs_NtCs*_12shoal_offers5applyNtNtB?_5state6Offers5apply*
+    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers11drain_state*
     .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers12check_stream*
     .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers15pending_updates*
     .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers7held_by*
@@ -2516,11 +3948,15 @@ SECTIONS {
     .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers10take_offer*
     .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers13put_framework*
     .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers7release*
-    .text._RNvMs_NtCs*_12shoal_offers6module*
+    .text._RNvMs_NtCs*_12shoal_offers6moduleNtNtB?_5state6Offers12hash_changed*
     .text._RNvMs_NtCs*_12shoal_offers7operateNtNtB?_5state6Offers18pending_operations*
     .text._RNvMs_NtCs*_12shoal_quorum6quorum*
     .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs8next_due*
     .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs9next_late*
+    .text._RNvMs_NtCs*_13shoal_ingress7ingressNtB?_7Ingress3new*
+    .text._RNvMs_NtCs*_13shoal_ingress7ingressNtB?_7Ingress6status*
+    .text._RNvMs_NtCs*_15shoal_dataplane10supervisorNtB?_7Control7recover*
+    .text._RNvMs_NtCs*_15shoal_dataplane7samples*
     .text._RNvMs_NtCs*_16shoal_membership10coordinate*
     .text._RNvMs_NtCs*_16shoal_membership4jury*
     .text._RNvMs_NtCs*_16shoal_membership5codec*
@@ -2539,7 +3975,10 @@ SECTIONS {
     .text._RNvMs_NtCs*_16shoal_membership8entering*
     .text._RNvMs_NtCs*_16shoal_membership9suspicion*
     .text._RNvMs_NtCs*_16shoal_serve_core8counters*
+    .text._RNvMs_NtCs*_17shoal_agent_shell7runtime*
+    .text._RNvMs_NtCs*_18shoal_certificates9inventory*
     .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys3ids*
+    .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys3new*
     .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys7secrecy*
     .text._RNvMs_NtCs*_18shoal_master_shell*
     .text._RNvMs_NtCs*_4foca*
@@ -2557,8 +3996,12 @@ SECTIONS {
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE9last_term*
     .text._RNvMs_NtCs*_4raft9read_only*
     .text._RNvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_5bytes*
-    .text._RNvMs_NtCs*_5bytes*
-    .text._RNvMs_NtNtCs*_10shoal_http*
+    .text._RNvMs_NtCs*_5bytes9bytes_mut*
+    .text._RNvMs_NtCs*_7reqwest7connect*
+    .text._RNvMs_NtCs*_9shoal_pki11cluster_keyNtB?_10ClusterKey5parse*
+    .text._RNvMs_NtNtCs*_10shoal_auth5audit3log*
+    .text._RNvMs_NtNtCs*_10shoal_http6client*
+    .text._RNvMs_NtNtCs*_10shoal_http6server4pace*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser12add_defaults*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15parse_opt_value*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15push_arg_values*
@@ -2569,7 +4012,9 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser5react*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser7add_env*
     .text._RNvMs_NtNtCs*_12clap_builder6parser9validator*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator10tournament*
+    .text._RNvMs_NtNtCs*_12shoal_images9downloads5storeNtB?_5Store7collect*
+    .text._RNvMs_NtNtCs*_12shoal_master4edge*
+    .text._RNvMs_NtNtCs*_12shoal_master6drains10supervisor*
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator5share*
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas12free_changed*
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas4read*
@@ -2581,49 +4026,72 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_12shoal_offers9allocator8minimums*
     .text._RNvMs_NtNtCs*_13shoal_builtin8services10preemptionNtB?_8Services8pressing*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime11controllers*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime13executor_pids*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus2of*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus4keep*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4site*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11hear_keeper*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11keeper_news*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver14sweep_networks*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4more*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4show*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5event*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5sweep*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver6stored*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver7perform*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5lanesNtB?_11LaneStreams3new*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5lanesNtB?_11LaneStreams4show*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5scopeNtB?_5Scope2of*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5store*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6dockerNtB?_6Docker2of*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6tokens*
-    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4lead*
-    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4read*
-    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases6settle*
-    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases9addresses*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7prepare*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook4told*
+    .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook9set_lanes*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip6counts*
     .text._RNvMs_NtNtCs*_18shoal_master_shell5drive*
     .text._RNvMs_NtNtCs*_18shoal_master_shell6events4ringNtB?_4Ring3put*
     .text._RNvMs_NtNtCs*_18shoal_master_shell6events4ringNtB?_4Ring4note*
+    .text._RNvMs_NtNtCs*_18shoal_serve_native2v110agent_listNtB?_5Fleet7summary*
+    .text._RNvMs_NtNtCs*_18shoal_serve_native2v16status*
     .text._RNvMs_NtNtCs*_3std6thread*
     .text._RNvMs_NtNtCs*_4http6header*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer14check_and_copy*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer5apply*
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer6simple*
     .text._RNvMs_NtNtCs*_5alloc3ffi*
-    .text._RNvMs_NtNtCs*_5hyper4body4chan*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4core6result6ResultINtNtCs*_4http8response8ResponseNtNtNtCs*_5hyper4body8incoming8IncomingEINtNtNtB??_6client8dispatch12TrySendErrorINtNtB??_7request7RequestNtNtNtCs*_7reqwest*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_12shoal_master*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_17shoal_controllers*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_4core*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api3job*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api5agent*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTNtNtCs*_5alloc6string6StringB?_NtNtNtCs*_17shoal_controllers*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE14poll_join_next*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE6insertCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE9abort_all*
     .text._RNvMs_NtNtCs*_5tokio7runtime*
+    .text._RNvMs_NtNtCs*_7reqwest*
+    .text._RNvMs_NtNtNtCs*_10hyper_util6client*
+    .text._RNvMs_NtNtNtCs*_10shoal_host9telemetry*
     .text._RNvMs_NtNtNtCs*_3std2io8buffered9bufwriterINtB?_9BufWriterNtNtB?_5stdio*
-    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Order*
+    .text._RNvMs_NtNtNtCs*_3std2os*
+    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_5alloc*
+    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk*
     .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoNtNtCs*_10shoal_peer10connection6StreamEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE21consume_leading_lines*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE18has_buffered_write*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE21consume_leading_lines*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedNtNtNtCs*_7reqwest*
     .text._RNvMs_NtNtNtCs*_5tokio7runtime*
+    .text._RNvMs_NtNtNtCs*_6rustls*
     .text._RNvMs_NtNtNtNtCs*_3std3sys*
     .text._RNvMs_NtNtNtNtCs*_5tokio*
     .text._RNvMsa_NtCs*_4core3fmtNtB?_9Formatter12pad_integral*
@@ -2634,8 +4102,11 @@ SECTIONS {
     .text._RNvMsa_NtCs*_9hashbrown*
     .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refB??_*
     .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refCs*_10shoal_node*
-    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer*
+    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer4link*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer9transport*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE4recvCs*_10shoal_http*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE9recv_many*
@@ -2645,71 +4116,82 @@ SECTIONS {
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvMsa_NtNtNtNtCs*_3std*
     .text._RNvMsb_NtNtCs*_4http*
+    .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringE10differenceCs*_12shoal_images*
     .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE10difference*
     .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE9is_subsetCs*_12shoal_offers*
+    .text._RNvMsc_NtNtNtNtCs*_10hyper_util*
+    .text._RNvMsd_NtNtNtNtCs*_10hyper_util*
     .text._RNvMsf_NtCs*_10prometheus*
     .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE4nextCs*_10shoal_host*
     .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE4nextCs*_5hyper*
+    .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE9next_backCs*_3url*
+    .text._RNvMsf_NtNtCs*_4core3str4iterINtB?_13SplitInternalcE9next_backCs*_4http*
     .text._RNvMsf_NtNtCs*_5tokio*
     .text._RNvMsf_NtNtNtCs*_4core*
-    .text._RNvMsg_NtNtCs*_3std*
+    .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
     .text._RNvMsh_NtNtCs*_5tokio*
+    .text._RNvMsh_NtNtNtCs*_5alloc*
     .text._RNvMsi_NtNtNtCs*_3std3sys*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insertCs*_10shoal_node*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insertCs*_18shoal_gossip_shell*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insert*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE6insertCs*_10prometheus*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_10shoal_node*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_12shoal_client*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_18shoal_serve_native*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringdE6insertCs*_15shoal_dataplane*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE6insertCs*_16shoal_membership*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdReE6insert*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net7ip_addr6IpAddrE6insertCs*_10shoal_node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdm*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE9pop_first*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id9Request*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrIB?_TNtNtNtCs*_5tokio*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTE6insertCs*_11shoal_mesos*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7InstantyEINtNtNtB??_4sync7oneshot6SenderuEE6insertCs*_10shoal_node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id4Name*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
-    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api6member*
     .text._RNvMsk_NtNtNtCs*_4core*
     .text._RNvMsl_NtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcANtNtCs*_16shoal_serve_core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDG0_INtNtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDG_INtNtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDINtCs*_11tower_layer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDINtNtCs*_5hyper*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDINtNtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtCs*_4slog*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtCs*_10shoal_disk*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtCs*_12hyper_rustls*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtCs*_6rustls*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtNtCs*_5hyper*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtNtCs*_6rustls*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtNtCs*_7reqwest*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartIB?_eEIB?_B??_TB??_yEEEEE9drop_slow*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtB?_6string*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin4jobs*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin4runs*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin8services*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin8services7Counter*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id4Role*
@@ -2723,35 +4205,63 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api3run*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api4time*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api7service*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTIB?_eExEIB?_B??_TB??_uEEEEE9drop_slow*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api3job*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api4time*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api7service*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTmIB?_eEEIB?_B??_TB??_INtNtB??_5table*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTmNtNtB?_6string*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTxIB?_eEEIB?_B??_TB??_uEEEEE9drop_slow*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTyNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTym*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTyy*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Parth*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partx*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartyIB?_yTyINtNtB??_5table*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecNtNtCs*_9shoal_api*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Offer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id9Request*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtCs*_13shoal_secrets*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std4sync*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std6thread9lifecycle6Packetu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5mutex*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core6result6ResultINtNtCs*_4http*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4http*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_5hyper*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5Inneru*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot6Senderu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync9broadcast*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleu*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std11collections*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtB?_3vec*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtB?_11collections*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtB?_4time*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_10shoal_peer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_11shoal_trash*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5Mutexu*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison6rwlock*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanINtNtB?_7oneshot*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_10shoal_peer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_11shoal_agent*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_18shoal_gossip_shell*
@@ -2764,42 +4274,58 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanTNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_12shoal_images*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtB?_6string*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_13shoal_network*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_4want*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_10shoal_peer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_11shoal_chaos*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_11shoal_proxy*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_client*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_images*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_master*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_ingress*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_secrets*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_upgrade*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_16shoal_serve_core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_18shoal_master_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_18shoal_serve_native*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_3std*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_6rustls*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5agent*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5offer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api6member*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api9framework*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_http*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_12shoal_images*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_serve_mesos*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_18shoal_serve_native*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_4core*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_5hyper*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_5tokio*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_6rustls*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_5tokio*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_10hyper_util*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_5bytes*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSTyNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arce*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcu*
     .text._RNvMsp_NtCs*_12shoal_config*
-    .text._RNvMsq_NtCs*_5alloc*
-    .text._RNvMsr_NtCs*_3std*
+    .text._RNvMsq_NtCs*_5alloc4syncINtB?_3ArcShE15copy_from_sliceCs*_11shoal_mesos*
+    .text._RNvMsr_NtCs*_3std4path*
     .text._RNvMsu_NtNtCs*_4core*
-    .text._RNvMsu_NtNtNtCs*_5alloc*
-    .text._RNvMsy_NtNtCs*_4http6header3mapINtB?_11VacantEntryNtNtB?_5value11HeaderValueE10try_insertCs*_10shoal_node*
+    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master*
+    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api*
+    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api*
+    .text._RNvMsy_NtNtCs*_4http6header3mapINtB?_11VacantEntryNtNtB?_5value11HeaderValueE10try_insertCs*_7reqwest*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VecReEIB??_mEE10dying_next*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_12shoal_config*
@@ -2807,51 +4333,156 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_16shoal_membership*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_18shoal_gossip_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_18shoal_master_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core6option*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core6result6Resultd*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_edge_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextCs*_16shoal_edge_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceETNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtCs*_4core6option6OptionINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtCs*_4core6option6OptionNtNtCs*_18shoal_certificates*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtCs*_11shoal_lanes8StreamIdINtNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtCs*_11shoal_lanes8StreamIdNtNtB??_6worker*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_12shoal_config*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtB?_8BTree*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3set8BTreeSetB??_EE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3set8BTreeSetNtNtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_10serde_json5value5ValueEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_14shoal_marathon4tree5GroupEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_16shoal_membership*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_next*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits5Queue*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_11shoal_mesos5proto2v112Offer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VechEE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits4RateEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits4RateEE10dying_nextCs*_12shoal_config*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersEE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionTmy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_trash*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_images*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_15shoal_dataplane*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_9shoal_cli*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site4note6WantedE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site4plan8ListenerE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site5lease*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site8failures7HistoryE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site8takeover8TakeoverE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply17AppliedDeploymentE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply17AppliedDeploymentE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply7OutcomeE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_11shoal_lanes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_client5lanes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_17shoal_controllers8restarts*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v113member_events*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v15roles12RoleResourceE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v17traefik7Service*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api4time7InstantE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api4time9Timestamp*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_9shoal_cli*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension8ExposureE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension8ExposureE10dying_nextCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9overrides*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_agent*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model3job9ParameterE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model3job9ParameterE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4file4FileE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_9shoal_cli*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8TemplateE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_9shoal_cli*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_4core*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_11shoal_mesos5proto2v15value6ScalarE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler17offer_constraints15RoleConstraintsE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler17offer_constraints15RoleConstraintsE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtNtCs*_11shoal_mesos*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTyy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringdE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringdE10dying_nextCs*_15shoal_dataplane*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringjE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringjE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringmE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_11shoal_trash*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_13shoal_ingress*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_15shoal_dataplane*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent4port*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent5timer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent6record*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent7callers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_chaos*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_mesos6nested*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input3Ask*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_proxy9listeners*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_quorum5input*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_16shoal_membership2io*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_5bytes*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Container*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdANtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdNtNtCs*_13shoal_network*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell6events7conduct7ConductE10dying_nextB??_*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota5Quota*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota7AmountsE10dying_nextCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_offers*
@@ -2860,54 +4491,90 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Rolej*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcNtNtCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcSNtNtCs*_11shoal_proxy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_membership*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site7network*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site9neighbour9NeighbourE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership5table*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership6replay*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdReE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdTINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_10shoal_peer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_quorum*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6RaftIdTNtB??_5Index*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdTNtNtB??_4time*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3vec3VecNtNtNtCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_16shoal_serve_edge*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Offer*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyB??_E10dying_next*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyINtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_8resource*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_secrets*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_10shoal_host*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent13job_downloads*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4port*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7lending*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7process*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9exclusive*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9executors*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9site_jobs*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_lanes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_lanes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell7runtime*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeym*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id8Stream*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeymE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeymE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api5agent8HostPortNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api5agent8HostPortNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_8resource*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdTdNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdINtNtB?_3vec3VecINtNtB?_4sync3ArceEEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdTNtNtB??_4time9TimestampRNtNtNtCs*_13shoal_builtin8services3row10VersionRowEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_13shoal_builtin9placement*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk5query*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtB??_14authentication*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtB??_8executor*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtNtB??_7gateway*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtNtB??_9scheduler*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerTNtNtB??_14authentication*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell6notify5queue3KeyRNtB??_6Queued*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_18shoal_gossip_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net11socket_addr*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net7ip_addr6IpAddr*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_builtin*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4jobs*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4runs*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin8services*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api11maintenance*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3vec3VecRNtNtCs*_12shoal_offers3row13CompletedTaskEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id4Role*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id6Node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id6Raft*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id7Agent*
@@ -2918,65 +4585,133 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api4time*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service10Instance*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service9ServiceIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service9ServiceIdNtNtCs*_8shoal_v18rollouts*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTmINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTmNtNtB?_6string*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTym*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3set*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtB?_6string*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3Vech*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_serve_core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_10prometheus5proto12MetricFamilyE10dying_nextCs*_10shoal_host*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_12shoal_master5named*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_12shoal_config*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRhNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRuNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRxNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRyNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync3ArceEAhj*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync3ArceEINtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtCs*_4core6option6OptionINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringB??_ENtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringB??_NtNtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6Stringb*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Container*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Launch*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7AgentIdNtB??_4Role*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Task*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time7Instanty*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_11shoal_lanes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_16shoal_membership*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTRem*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTTINtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTjNtNtB?_6string6StringEINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterjTINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterlNtNtB?_6string*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermINtNtB?_3vec3VecNtNtNtCs*_12shoal_offers9allocator7filters5GroupEE10dying_nextCs*_18shoal_master_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtNtCs*_3std*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItero*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master5files*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master9proposals*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_3std4path7PathBufE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryRNtNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryj*
     .text._RNvNtCs*_10prometheus*
     .text._RNvNtCs*_10raft_proto*
     .text._RNvNtCs*_10shoal_auth8key_text*
+    .text._RNvNtCs*_10shoal_disk4copy*
     .text._RNvNtCs*_10shoal_disk4file*
+    .text._RNvNtCs*_10shoal_disk4tree9sync_path*
     .text._RNvNtCs*_10shoal_disk8recovery*
     .text._RNvNtCs*_10shoal_disk8snapshot*
-    .text._RNvNtCs*_10shoal_disk9directory*
+    .text._RNvNtCs*_10shoal_disk9directory13read_identity*
+    .text._RNvNtCs*_10shoal_disk9directory13refuse_halted*
+    .text._RNvNtCs*_10shoal_disk9directory14write_identity*
+    .text._RNvNtCs*_10shoal_disk9directory4lock*
     .text._RNvNtCs*_10shoal_host10io_runtime*
     .text._RNvNtCs*_10shoal_host11descriptors*
     .text._RNvNtCs*_10shoal_host4stop*
+    .text._RNvNtCs*_10shoal_host4text*
     .text._RNvNtCs*_10shoal_host5clock*
     .text._RNvNtCs*_10shoal_host7address*
     .text._RNvNtCs*_10shoal_host7cgroups7mounted*
+    .text._RNvNtCs*_10shoal_host7entropy*
     .text._RNvNtCs*_10shoal_host7program*
+    .text._RNvNtCs*_10shoal_http4body*
     .text._RNvNtCs*_10shoal_http4gzip11is_accepted*
     .text._RNvNtCs*_10shoal_http5query*
-    .text._RNvNtCs*_10shoal_http5reply4json*
     .text._RNvNtCs*_10shoal_http5reply6pieces*
+    .text._RNvNtCs*_10shoal_http6client3url*
     .text._RNvNtCs*_10shoal_http6server*
-    .text._RNvNtCs*_10shoal_node3dev*
+    .text._RNvNtCs*_10shoal_node10forwarding5start*
+    .text._RNvNtCs*_10shoal_node13local_control5start*
+    .text._RNvNtCs*_10shoal_node3dev14leave_networks*
+    .text._RNvNtCs*_10shoal_node3dev3run*
+    .text._RNvNtCs*_10shoal_node3dev6usable*
+    .text._RNvNtCs*_10shoal_node3dev8announce*
     .text._RNvNtCs*_10shoal_node4node*
+    .text._RNvNtCs*_10shoal_node5chaos*
     .text._RNvNtCs*_10shoal_node5facts*
+    .text._RNvNtCs*_10shoal_node6uplink10adopt_site*
+    .text._RNvNtCs*_10shoal_node6uplink4open*
+    .text._RNvNtCs*_10shoal_node7address*
+    .text._RNvNtCs*_10shoal_node7publish*
+    .text._RNvNtCs*_10shoal_node7systemd*
+    .text._RNvNtCs*_10shoal_node7upgrade*
     .text._RNvNtCs*_10shoal_node8commands*
-    .text._RNvNtCs*_10shoal_peer*
+    .text._RNvNtCs*_10shoal_node8dispatch6handle*
+    .text._RNvNtCs*_10shoal_node8security*
+    .text._RNvNtCs*_10shoal_node9discovery*
+    .text._RNvNtCs*_10shoal_node9isolation*
+    .text._RNvNtCs*_10shoal_node9listeners*
+    .text._RNvNtCs*_10shoal_peer10connection*
+    .text._RNvNtCs*_10shoal_peer5slots*
+    .text._RNvNtCs*_10shoal_peer8identity*
     .text._RNvNtCs*_11rand_chacha*
-    .text._RNvNtCs*_11shoal_mesos4call*
-    .text._RNvNtCs*_11shoal_mesos5bytes*
+    .text._RNvNtCs*_11shoal_chaos4plan*
+    .text._RNvNtCs*_11shoal_mesos4call3ask*
+    .text._RNvNtCs*_11shoal_mesos4call7filters*
+    .text._RNvNtCs*_11shoal_mesos4call7receive*
+    .text._RNvNtCs*_11shoal_mesos5event10attributes*
     .text._RNvNtCs*_11shoal_mesos5event3url*
     .text._RNvNtCs*_11shoal_mesos5event5event*
     .text._RNvNtCs*_11shoal_mesos5event5offer*
     .text._RNvNtCs*_11shoal_mesos5event6record*
+    .text._RNvNtCs*_11shoal_mesos5event7offered*
     .text._RNvNtCs*_11shoal_mesos5terms3put*
     .text._RNvNtCs*_11shoal_mesos6master*
     .text._RNvNtCs*_11shoal_mesos8duration*
@@ -2984,15 +4719,33 @@ SECTIONS {
     .text._RNvNtCs*_11shoal_mesos9record_io*
     .text._RNvNtCs*_11shoal_mesos9resources6valued*
     .text._RNvNtCs*_11shoal_mesos9resources7to_wire*
+    .text._RNvNtCs*_11shoal_proxy5agent*
+    .text._RNvNtCs*_11shoal_proxy5table*
+    .text._RNvNtCs*_11shoal_proxy7ingress*
     .text._RNvNtCs*_11xxhash_rust4xxh317xxh*
     .text._RNvNtCs*_12metrics_util*
-    .text._RNvNtCs*_12shoal_client6client10failure_of*
     .text._RNvNtCs*_12shoal_client6client10parse_json*
+    .text._RNvNtCs*_12shoal_client6client12past_gateway*
+    .text._RNvNtCs*_12shoal_client6client9endpoints*
+    .text._RNvNtCs*_12shoal_client9transport*
+    .text._RNvNtCs*_12shoal_config10forwarding*
     .text._RNvNtCs*_12shoal_config3key*
+    .text._RNvNtCs*_12shoal_config4bind5apply*
     .text._RNvNtCs*_12shoal_config4gpus*
-    .text._RNvNtCs*_12shoal_config4node*
+    .text._RNvNtCs*_12shoal_config4node13read_channels*
+    .text._RNvNtCs*_12shoal_config4node16read_credentials*
+    .text._RNvNtCs*_12shoal_config4node6detect*
+    .text._RNvNtCs*_12shoal_config4node6listen*
+    .text._RNvNtCs*_12shoal_config4node6tuning*
+    .text._RNvNtCs*_12shoal_config4site13contradiction*
     .text._RNvNtCs*_12shoal_config5check*
-    .text._RNvNtCs*_12shoal_images4root5sweep*
+    .text._RNvNtCs*_12shoal_config5https*
+    .text._RNvNtCs*_12shoal_config7backups*
+    .text._RNvNtCs*_12shoal_config8warnings*
+    .text._RNvNtCs*_12shoal_images4root4used*
+    .text._RNvNtCs*_12shoal_images6layers*
+    .text._RNvNtCs*_12shoal_keeper5spawn26keep_inherited_descriptors*
+    .text._RNvNtCs*_12shoal_keeper5spawn7signals*
     .text._RNvNtCs*_12shoal_keeper6groups6settle*
     .text._RNvNtCs*_12shoal_keeper6groups7try_out*
     .text._RNvNtCs*_12shoal_keeper6groups9write_all*
@@ -3001,43 +4754,73 @@ SECTIONS {
     .text._RNvNtCs*_12shoal_keeper7process4stat*
     .text._RNvNtCs*_12shoal_keeper7process5short*
     .text._RNvNtCs*_12shoal_keeper7program*
-    .text._RNvNtCs*_12shoal_master10everywhere*
+    .text._RNvNtCs*_12shoal_ledger11compression8compress*
+    .text._RNvNtCs*_12shoal_master5named*
     .text._RNvNtCs*_12shoal_master7narrate*
+    .text._RNvNtCs*_12shoal_master8built_in*
     .text._RNvNtCs*_12shoal_offers12subscription*
     .text._RNvNtCs*_12shoal_offers5merge13check_amounts*
     .text._RNvNtCs*_12shoal_offers5query*
     .text._RNvNtCs*_12shoal_offers6update*
     .text._RNvNtCs*_12shoal_offers7derived*
     .text._RNvNtCs*_12shoal_offers7operate12carried_over*
+    .text._RNvNtCs*_12shoal_offers7operate15without_resized*
+    .text._RNvNtCs*_12shoal_offers8offering*
     .text._RNvNtCs*_12shoal_quorum4wire10conf_state*
     .text._RNvNtCs*_12shoal_quorum4wire5check*
     .text._RNvNtCs*_12shoal_quorum4wire5frame*
     .text._RNvNtCs*_12shoal_quorum4wire7message*
     .text._RNvNtCs*_12shoal_quorum5entry*
     .text._RNvNtCs*_12shoal_quorum9bootstrap*
-    .text._RNvNtNtCs*_10shoal_host9telemetry*
+    .text._RNvNtCs*_14shoal_security13plain_secrets*
+    .text._RNvNtCs*_14shoal_serve_kv9zookeeper*
+    .text._RNvNtCs*_15shoal_dataplane10components*
+    .text._RNvNtCs*_15shoal_telemetry6health*
     .text._RNvNtCs*_16shoal_membership*
     .text._RNvNtCs*_16shoal_serve_core13authorization9framework*
-    .text._RNvNtCs*_16shoal_serve_core4page14refuse_foreign*
-    .text._RNvNtCs*_16shoal_serve_core5route*
+    .text._RNvNtCs*_16shoal_serve_core4cors14allowed_origin*
+    .text._RNvNtCs*_16shoal_serve_core5audit6finish*
+    .text._RNvNtCs*_16shoal_serve_core5audit9object_of*
+    .text._RNvNtCs*_16shoal_serve_core5audit9visit_ids*
+    .text._RNvNtCs*_16shoal_serve_core5route12find_decoded*
+    .text._RNvNtCs*_16shoal_serve_core5route5route*
+    .text._RNvNtCs*_16shoal_serve_core5route7capture*
     .text._RNvNtCs*_16shoal_serve_core6access*
-    .text._RNvNtCs*_16shoal_serve_core6basics12metrics_form*
-    .text._RNvNtCs*_16shoal_serve_core6basics12show_cluster*
+    .text._RNvNtCs*_16shoal_serve_core6basics*
+    .text._RNvNtCs*_16shoal_serve_core6origin*
+    .text._RNvNtCs*_16shoal_serve_core9discovery*
+    .text._RNvNtCs*_16shoal_serve_core9websocket*
+    .text._RNvNtCs*_17shoal_controllers8networks*
+    .text._RNvNtCs*_17shoal_serve_chaos7janitor6export*
+    .text._RNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RNvNtCs*_17shoal_serve_mesos2v14text*
+    .text._RNvNtCs*_17shoal_serve_mesos5audit14scheduler_call*
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler12named_stream*
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler4note*
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler8streamed*
-    .text._RNvNtCs*_18shoal_gossip_shell4tags*
+    .text._RNvNtCs*_18shoal_certificates6issuer5count*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags16bootstrap_expect*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags2of*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags4peer*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags7cluster*
+    .text._RNvNtCs*_18shoal_gossip_shell4tags7raft_id*
     .text._RNvNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvNtCs*_18shoal_gossip_shell7masters*
     .text._RNvNtCs*_18shoal_gossip_shell8handlers*
-    .text._RNvNtCs*_18shoal_serve_native2v17listing*
     .text._RNvNtCs*_18shoal_serve_native2v17put_age*
+    .text._RNvNtCs*_18shoal_serve_native6routes*
+    .text._RNvNtCs*_18shoal_serve_native7ingress5hosts*
+    .text._RNvNtCs*_18shoal_serve_native7ingress5start*
+    .text._RNvNtCs*_18shoal_serve_native7ingress6agents*
+    .text._RNvNtCs*_18shoal_serve_native8networks*
     .text._RNvNtCs*_3std2fs*
     .text._RNvNtCs*_3std2rt*
     .text._RNvNtCs*_3std3env*
+    .text._RNvNtCs*_3url4host16parse_ipv*
+    .text._RNvNtCs*_3url6parser12default_port*
     .text._RNvNtCs*_4core3fmt*
+    .text._RNvNtCs*_4ring6digest*
     .text._RNvNtCs*_5alloc*
     .text._RNvNtCs*_5bytes5bytes11shared_drop*
     .text._RNvNtCs*_5bytes5bytes11static_drop*
@@ -3047,35 +4830,63 @@ SECTIONS {
     .text._RNvNtCs*_5bytes5bytes20promotable_even_drop*
     .text._RNvNtCs*_5bytes5bytes21promotable_even_clone*
     .text._RNvNtCs*_5bytes9bytes_mut*
-    .text._RNvNtCs*_5hyper7headers14connection_has*
     .text._RNvNtCs*_5hyper7headers14te_is_trailers*
+    .text._RNvNtCs*_5hyper7headers20connection_any_close*
     .text._RNvNtCs*_5hyper7headers20content_length_parse*
+    .text._RNvNtCs*_5hyper7headers24content_length_parse_all*
+    .text._RNvNtCs*_7reqwest8into_url*
+    .text._RNvNtCs*_7socket*
     .text._RNvNtCs*_8postcard*
     .text._RNvNtCs*_8protobuf2rt*
+    .text._RNvNtCs*_8shoal_kv*
     .text._RNvNtCs*_9crc*
     .text._RNvNtCs*_9getrandom*
     .text._RNvNtCs*_9once_cell*
     .text._RNvNtCs*_9shoal_api13resource_text*
     .text._RNvNtCs*_9shoal_api2id*
+    .text._RNvNtCs*_9shoal_api4size*
     .text._RNvNtCs*_9shoal_api8resource*
     .text._RNvNtCs*_9shoal_cli6output10print_text*
     .text._RNvNtCs*_9shoal_cli7upgrade5parse*
     .text._RNvNtNtCs*_10prometheus*
+    .text._RNvNtNtCs*_10shoal_auth5audit3log5flush*
+    .text._RNvNtNtCs*_10shoal_auth5audit5entry*
+    .text._RNvNtNtCs*_10shoal_auth5audit7request*
+    .text._RNvNtNtCs*_10shoal_host9telemetry*
+    .text._RNvNtNtCs*_10shoal_node3dev3dns*
+    .text._RNvNtNtCs*_10shoal_node3dev3tls*
+    .text._RNvNtNtCs*_10shoal_node3dev4demo14context_in_use*
     .text._RNvNtNtCs*_10shoal_node3dev6folder*
     .text._RNvNtNtCs*_10shoal_node3dev6layout*
+    .text._RNvNtNtCs*_10shoal_node3dev7control5claim*
     .text._RNvNtNtCs*_10shoal_node3dev7orphans*
+    .text._RNvNtNtCs*_10shoal_node7address7restart*
     .text._RNvNtNtCs*_10shoal_node8commands4node*
     .text._RNvNtNtCs*_10shoal_node8commands6direct*
     .text._RNvNtNtCs*_10std_detect*
     .text._RNvNtNtCs*_11shoal_agent5image4keep*
+    .text._RNvNtNtCs*_11shoal_mesos4call11constraints4read*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework10subscriber*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework12with_options*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework4read*
     .text._RNvNtNtCs*_11shoal_mesos4json*
     .text._RNvNtNtCs*_11shoal_mesos8operator5roles4role*
+    .text._RNvNtNtCs*_11shoal_proxy8networks6client*
+    .text._RNvNtNtCs*_11shoal_trash4copy9snapshots11directories*
     .text._RNvNtNtCs*_12clap_builder6parser*
+    .text._RNvNtNtCs*_12shoal_config8settings5flags*
+    .text._RNvNtNtCs*_12shoal_config8settings6layers*
+    .text._RNvNtNtCs*_12shoal_master4edge4pins*
+    .text._RNvNtNtCs*_12shoal_master4edge5lanes*
+    .text._RNvNtNtCs*_12shoal_master6drains8progress8progress*
     .text._RNvNtNtCs*_12shoal_quorum*
-    .text._RNvNtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvNtNtCs*_13shoal_network7private6follow*
+    .text._RNvNtNtCs*_13shoal_network7private6router7publish*
+    .text._RNvNtNtCs*_16shoal_edge_shell4lane7placers*
+    .text._RNvNtNtCs*_16shoal_edge_shell4site5agent*
+    .text._RNvNtNtCs*_16shoal_edge_shell4site6ledger*
+    .text._RNvNtNtCs*_16shoal_serve_edge5sites7sharing5start*
+    .text._RNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers4find*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers5quota*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers6parent*
@@ -3083,24 +4894,33 @@ SECTIONS {
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime5apart*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime5store*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime5usage*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6access13close_entries*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6access7prepare*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime6keeper6encode*
-    .text._RNvCs*_13shoal_network*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime7sandbox7folders*
     .text._RNvNtNtCs*_17shoal_agent_shell7runtime9isolators*
-    .text._RNvNtNtCs*_18shoal_gossip_shell6gossip4tags*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file10read_given*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file4load*
-    .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file4read*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file5store*
-    .text._RNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RNvNtNtCs*_18shoal_master_shell5drive5start*
+    .text._RNvNtNtCs*_18shoal_master_shell5drive7mailbox*
+    .text._RNvNtNtCs*_18shoal_master_shell5drive8founding*
     .text._RNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
-    .text._RNvNtNtCs*_18shoal_serve_native2v15lists5agent*
-    .text._RNvNtNtCs*_18shoal_serve_native2v16agents*
+    .text._RNvNtNtCs*_18shoal_master_shell6notify5queue*
+    .text._RNvNtNtCs*_18shoal_master_shell6notify8services*
+    .text._RNvNtNtCs*_18shoal_serve_native2v110agent_list*
+    .text._RNvNtNtCs*_18shoal_serve_native2v115upgrade_rollout8describe*
     .text._RNvNtNtCs*_18shoal_serve_native2v16quorum*
     .text._RNvNtNtCs*_18shoal_serve_native2v17upgrade*
+    .text._RNvNtNtCs*_18shoal_serve_native2v19published8describe*
+    .text._RNvNtNtCs*_18shoal_serve_native2v19published9endpoints*
     .text._RNvNtNtCs*_18shoal_serve_native7members4list*
     .text._RNvNtNtCs*_3std3sys2fs10remove_dir*
-    .text._RNvNtNtCs*_3std3sys2fs11remove_file*
     .text._RNvNtNtCs*_3std3sys2fs12canonicalize*
+    .text._RNvNtNtCs*_3std3sys2fs15set_permissions*
+    .text._RNvNtNtCs*_3std3sys2fs16symlink_metadata*
+    .text._RNvNtNtCs*_3std3sys2fs6exists*
     .text._RNvNtNtCs*_3std3sys2fs6rename*
     .text._RNvNtNtCs*_3std3sys2fs8metadata*
     .text._RNvNtNtCs*_3std3sys2fs8read_dir*
@@ -3109,28 +4929,48 @@ SECTIONS {
     .text._RNvNtNtCs*_4http*
     .text._RNvNtNtCs*_4raft*
     .text._RNvNtNtCs*_4ring3cpu*
-    .text._RNvNtNtCs*_4ring6digest*
+    .text._RNvNtNtCs*_4ring6digest8dynstate23sha*
     .text._RNvNtNtCs*_5hyper*
+    .text._RNvNtNtCs*_5prost*
     .text._RNvNtNtCs*_5tokio*
     .text._RNvNtNtCs*_6rustix*
     .text._RNvNtNtCs*_8httparse*
     .text._RNvNtNtCs*_9crc32fast11specialized9pclmulqdq9calculate*
+    .text._RNvNtNtCs*_9quinn_udp*
+    .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client11origin_form*
+    .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client13domain_as_uri*
+    .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client14extract_domain*
+    .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client20get_non_default_port*
+    .text._RNvNtNtNtCs*_10shoal_host*
     .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime6nested4kept*
-    .text._RNvNtNtNtCs*_3std3sys*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v111volume_data8schedule*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status5nodes*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status7metrics*
+    .text._RNvNtNtNtCs*_3mio*
+    .text._RNvNtNtNtCs*_3std3sys2fs4unix12canonicalize*
+    .text._RNvNtNtNtCs*_3std3sys2fs4unix9try_statx*
+    .text._RNvNtNtNtCs*_3std3sys4path*
+    .text._RNvNtNtNtCs*_3std3sys6random*
     .text._RNvNtNtNtCs*_4core3num*
     .text._RNvNtNtNtCs*_4core7unicode*
     .text._RNvNtNtNtCs*_4core9core_arch*
-    .text._RNvNtNtNtCs*_5tokio*
+    .text._RNvNtNtNtCs*_5hyper5proto2h14role13write_headers*
+    .text._RNvNtNtNtCs*_5tokio7runtime*
     .text._RNvNtNtNtCs*_6base*
     .text._RNvNtNtNtCs*_8poly*
+    .text._RNvNtNtNtNtCs*_10hyper_util*
+    .text._RNvNtNtNtNtCs*_18shoal_serve_native*
     .text._RNvNtNtNtNtCs*_3std3sys12thread_local*
     .text._RNvNtNtNtNtCs*_3std3sys2io*
     .text._RNvNtNtNtNtCs*_3std3sys3pal*
     .text._RNvNtNtNtNtCs*_4core3num7flt2dec8strategy5grisu*
     .text._RNvNtNtNtNtCs*_5tokio*
     .text._RNvNtNtNtNtNtCs*_3std*
+    .text._RNvNvMNtNtCs*_4core*
     .text._RNvNvMs0_NtNtNtCs*_3std*
     .text._RNvNvMs7_NtNtNtNtCs*_3std*
+    .text._RNvNvMs8_NtCs*_3url*
     .text._RNvNvMsa_NtCs*_4core*
     .text._RNvNvMsa_NtNtNtNtCs*_3std*
     .text._RNvNvNtCs*_11rand_chacha4guts11init_chacha*
@@ -3144,6 +4984,9 @@ SECTIONS {
     .text._RNvNvXs_Cs*_8smol_str*
     .text._RNvNvXsh_NtNtNtCs*_8poly*
     .text._RNvXNtCs*_10shoal_disk*
+    .text._RNvXNtCs*_12futures_util3fnsNCNCNvMs_NtNtNtCs*_10hyper_util*
+    .text._RNvXNtCs*_12hyper_rustls*
+    .text._RNvXNtCs*_12shoal_config12backup_count*
     .text._RNvXNtCs*_12shoal_config14event_handlers*
     .text._RNvXNtCs*_12shoal_config14resource_names*
     .text._RNvXNtCs*_12shoal_config4gpus*
@@ -3151,12 +4994,16 @@ SECTIONS {
     .text._RNvXNtCs*_12shoal_config6images*
     .text._RNvXNtCs*_12shoal_config7network*
     .text._RNvXNtCs*_12shoal_config8settings*
+    .text._RNvXNtCs*_12shoal_config9kv_values*
     .text._RNvXNtCs*_12shoal_ledger5tableINtB?_6HashedNtNtCs*_12shoal_offers*
     .text._RNvXNtCs*_12shoal_offers4view*
     .text._RNvXNtCs*_12shoal_offers5state*
     .text._RNvXNtCs*_12shoal_offers6moduleNtNtB?_5state6OffersNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXNtCs*_13shoal_builtin4jobsNtB?_4Jobs*
+    .text._RNvXNtCs*_17shoal_controllers8restartsNtB?_14SecretRestartsNtNtB?_7machine10Controller8has_work*
+    .text._RNvXNtCs*_17shoal_controllers8upgradesNtB?_8UpgradesNtNtB?_7machine10Controller8has_work*
     .text._RNvXNtCs*_17shoal_serve_mesos*
+    .text._RNvXNtCs*_4core3anyNtNtCs*_10tower_http*
     .text._RNvXNtCs*_4core3anyNtNtCs*_3std*
     .text._RNvXNtCs*_4core3anyNtNtCs*_5alloc*
     .text._RNvXNtCs*_4core3anyNtNtNtB?_3net*
@@ -3165,252 +5012,476 @@ SECTIONS {
     .text._RNvXNtCs*_4core3fmtQNtNtCs*_5alloc*
     .text._RNvXNtCs*_4foca*
     .text._RNvXNtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc*
-    .text._RNvXNtCs*_9shoal_api*
-    .text._RNvXNtNtCs*_10shoal_node3dev*
-    .text._RNvXNtNtCs*_11shoal_mesos4json*
+    .text._RNvXNtCs*_9shoal_api2id*
+    .text._RNvXNtNtCs*_10hyper_util2rt5tokioNtB?_13Tokio*
+    .text._RNvXNtNtCs*_10shoal_node3dev5flags*
+    .text._RNvXNtNtCs*_11shoal_mesos4json9generated*
     .text._RNvXNtNtCs*_12shoal_config8settings5flags*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8recovery*
+    .text._RNvXNtNtCs*_13shoal_builtin8services9transfersNtB?_9Transfers*
+    .text._RNvXNtNtCs*_15shoal_dataplane10components*
+    .text._RNvXNtNtCs*_17shoal_controllers8rollouts10controllerINtB?_8RolloutsNtNtNtCs*_16shoal_serve_edge8rollouts6leader5PortsENtNtB?_7machine10Controller5reset*
+    .text._RNvXNtNtCs*_17shoal_controllers8rollouts10controllerINtB?_8RolloutsNtNtNtCs*_16shoal_serve_edge8rollouts6leader5PortsENtNtB?_7machine10Controller8has_work*
     .text._RNvXNtNtCs*_18metrics_prometheus*
     .text._RNvXNtNtCs*_18tracing_subscriber*
     .text._RNvXNtNtCs*_3std6thread*
-    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtB?_3zip*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterTINtNtCs*_5alloc*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtCs*_5alloc*
-    .text._RNvXNtNtCs*_4core6future6futureQINtNtNtCs*_5tokio*
+    .text._RNvXNtNtCs*_4core6future6futureQINtNtNtCs*_5tokio4sync7oneshot8Receiveru*
     .text._RNvXNtNtCs*_4core6future6futureQINtNtNtNtCs*_5tokio*
-    .text._RNvXNtNtCs*_5alloc11collections*
-    .text._RNvXNtNtCs*_5alloc3vec11spec_extend*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_4take*
+    .text._RNvXNtNtCs*_5alloc11collections9vec_deque*
+    .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecNtNtCs*_11shoal_proxy*
+    .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecNtNtCs*_5bytes*
+    .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecTNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtB?_4sync3ArceEEINtB?_12SpecFromIterB?_INtNtNtNtB?_11collections*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core6option6OptionNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core6option6OptionmEEINtB?_12SpecFromIterB?_INtNtNtNtB?_4iter8adapters3map3MapINtNtB??_7flatten7FlatMapINtNtB??_9enumerate9EnumerateINtNtNtB?_5slice4iter4IteryEEINtNtNtB??_7sources7from_fn6FromFnNCNCNvMNtNtCs*_12shoal_offers9allocator6bitsetNtB??_6Bitset4iter00ENCB??_0ENCINvMB??_NtB??_9Allocator8allocateNtNtB??_5state6OffersEs0_0EE9from_iterCs*_12shoal_master*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_7flatten*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map9FilterMapINtNtB??_5chain*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterB?_ENCINvMNtNtCs*_12shoal_config*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMs5_NtCs*_10prometheus*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections5btree3set4IterNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtB??_10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtB??_5slice*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_10shoal_site4plan4Node*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_agent4port*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_chaos*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_16shoal_membership7keyring*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id4RoleEINtB?_12SpecFromIterB?_INtNtNtCs*_4core4iter8adapters12GenericShuntINtNtB??_3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvNtNtCs*_11shoal_mesos*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_12Spec*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6copied*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtNtB??_5slice*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4task8Task*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvB??_7lasting*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvNtCs*_12shoal_offers*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNvMs0_B?_B?_12is_revocable*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api9framework*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_4core3net7ip_addr*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_12clap_builder*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_3std3ffi6os_str8OsStringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_4skip*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_4core3net7ip_addr8Ipv*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_5tokio6signal*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtB?_6string*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api2id*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api4task*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api6member*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter6FilterIB??_NtNtCs*_3std*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTINtNtB?_4sync3ArceEB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtCs*_4core*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain5ChainINtNtB??_3map*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringNtNtCs*_10shoal_site*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6Stringy*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_4core4time*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id11Launch*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleNtNtB?_5quota*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleTNtNtB?_5quota*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6NodeIdNtNtB?_6member*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6NodeIdReEEINtB?_12Spec*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6RaftIdNtNtB?_5agent*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_of*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_on*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_24recall_inverse_offers_on*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_26withdraw_inverse_offers_of*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_9ask_again*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_4time*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyB?_EEINtB?_12Spec*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api3job8JobRunIdNtNtB?_2id*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api7service10InstanceIdNtNtB?_4time*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRINtNtB?_4sync*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRNtNtCs*_9shoal_api7service9ServiceIdRNtNtNtCs*_13shoal_builtin*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTyRNtNtNtCs*_13shoal_builtin*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3Vecm*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRem*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTTyj*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_10take_while*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtCs*_4foca*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_7flatten*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtNtB??_5slice4iter4IterNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_INtNtNtB??_3str*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtB??_3zip*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterNtNtNtB??_3net*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str4iter5SplitcENvMs3_NtB?_3stre*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str4iter5SplitcENvYeNtNtB?_6borrow*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapNtNtNtB??_3str4iter15Split*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map3MapIB??_INtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10serde_json5value5ValueEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10serde_json5value5ValueEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_IB??_INtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_host*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_ledger5entry*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master9proposals*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_host7cgroups*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol7Failure*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config10MasterInfoEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_3map3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id6RaftIdB??_ENCNvMs5_NtB??_7charterNtB??_7Charter7masters0EEE9from_iterB??_*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_offers5query7Desired*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_ingress6config5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11Container*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_5bytes*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v15chaos*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v17upgrade*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11ContainerIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6RaftIdEINtB?_18Spec*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_IB??_INtNtB??_10take_while*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_10take_while*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_7flatten*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api3job8JobRunIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent8HostPortEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5trash11OwnedVolumeEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member11Member*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6notice*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api7service10InstanceIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api9operation*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_agent*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_mesos5proto2v19Attribute*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12clap_builder7builder*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_13shoal_builtin4jobs6rewind*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_18shoal_master_shell*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net11socket_addr*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_10serde_json*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_13shoal_builtin8services5gates*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_17shoal_serve_mesos*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_18shoal_serve_native2v111volume_data*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_3std*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_8shoal_v16quorum*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_10shoal_host*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_12shoal_offers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_3url*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringB??_EEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtCs*_4http*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtCs*_12tracing_core*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtCs*_17shoal_serve_chaos*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_12shoal_client5trash*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_12shoal_master*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_13shoal_network*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_16shoal_membership*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_3std*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB??_5Epoch*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdRNtNtCs*_12shoal_offers*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdb*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyb*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api3job*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api4time*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api4task*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api5agent*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api6member*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_13shoal_builtin*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtB?_6string*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReRNtNtNtNtCs*_3std*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTjNtNtNtNtCs*_6rustix*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecmEINtB?_18SpecFromIterNestedmINtNtNtNtCs*_4core4iter8adapters7flatten*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTyb*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_IB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IteryINtNtB??_5proto*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5hyper7service4httpINtNtB?_4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connection*
     .text._RNvXNtNtCs*_5tokio6signal*
+    .text._RNvXNtNtNtCs*_10shoal_host9telemetry*
     .text._RNvXNtNtNtCs*_18tracing_subscriber*
     .text._RNvXNtNtNtCs*_3std6thread*
     .text._RNvXNtNtNtCs*_4core3fmt*
     .text._RNvXNtNtNtCs*_4core4iter*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtCs*_4core*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceETNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_config*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtB?_3set*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtCs*_4core6option*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceENtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtCs*_4core6option6OptionNtNtCs*_18shoal_certificates*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtCs*_11shoal_lanes8StreamIdINtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtCs*_11shoal_lanes8StreamIdNtNtB??_6worker*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_config*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_3set8BTreeSetB??_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_9shoal_cli*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site4note*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site5lease*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site8failures*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site8takeover*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_client*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos6nested*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_9shoal_api9overrides*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent4port*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent6record*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent7callers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_chaos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_proxy9listeners*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_keeper*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_5bytes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Launch*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4Rolej*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_proxy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member6MemberENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3set*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdmENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Offer*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyB??_ENtNtNtCs*_4core*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_8resource*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_10shoal_host*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent13job_downloads*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7lending*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7process*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9exclusive*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9executors*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9site_jobs*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeym*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api3job*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api5agent*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9operation13OperationKindAyj2_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_13hickory_proto*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk10user_event*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query10Query*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB??_9answering*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_3std*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_serve_mesos10libprocess*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EENtNtNtB??_3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTENtNtNtB??_3ops4drop4Drop4dropCs*_16shoal_membership*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtB?_6string*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrIB?_TNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtCs*_3std*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRINtNtB?_4sync*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api3job*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api3job7JobNameNtNtB?_7set_val*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReINtNtB?_3vec*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtCs*_12shoal_config*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRen*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtB?_4sync*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core3cmp*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtB?_6string6StringB??_NtNtNtCs*_17shoal_controllers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time7Instanty*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_4core3net7ip_addr6IpAddrhETmNtNtNtCs*_5tokio4time7instant7InstantEENtNtNtB??_3ops4drop4Drop4dropCs*_16shoal_serve_core*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7Instanty*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTReB??_B??_EyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyj*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapj*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtCs*_10shoal_host*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyINtNtB?_3vec*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyINtNtB?_4sync*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_13shoal_builtin8services6steady7TriggerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtCs*_9shoal_api*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections9vec_deque*
     .text._RNvXNtNtNtCs*_5hyper5proto*
-    .text._RNvXNtNtNtCs*_5tokio2io4util10read_exact*
-    .text._RNvXNtNtNtCs*_5tokio2io4util8read_bufINtB?_7ReadBufNtNtNtNtB?_3net3tcp*
-    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net3tcp*
+    .text._RNvXNtNtNtCs*_5tokio2io4util10read_exactINtB?_9ReadExactNtNtCs*_10shoal_peer*
+    .text._RNvXNtNtNtCs*_5tokio2io4util10read_exactINtB?_9ReadExactNtNtNtNtB?_3net*
+    .text._RNvXNtNtNtCs*_5tokio2io4util8read_bufINtB?_7ReadBufNtNtCs*_10shoal_peer*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollB??_*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net3tcp11split_owned*
     .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net4unix*
-    .text._RNvXs0_NtCs*_10prometheus*
+    .text._RNvXNtNtNtCs*_6rustls6crypto4ring2kx*
+    .text._RNvXNtNtNtCs*_6rustls6crypto4ring4hash*
+    .text._RNvXNtNtNtCs*_6rustls6crypto4ring4hmac*
+    .text._RNvXNtNtNtCs*_6rustls6crypto4ring5tls12NtB?_12GcmAlgorithmNtNtB?_6cipher18Tls12AeadAlgorithm4fips*
+    .text._RNvXNtNtNtCs*_6rustls6crypto4ring5tls13NtB?_20Chacha*
+    .text._RNvXNtNtNtNtCs*_5hyper6client4conn5http18upgradesINtB?_21UpgradeableConnectionNtNtNtCs*_7reqwest*
+    .text._RNvXNvMsT_NtNtNtCs*_5alloc*
     .text._RNvXs0_NtCs*_10shoal_host*
-    .text._RNvXs0_NtCs*_12shoal_config6images*
-    .text._RNvXs0_NtCs*_12shoal_config7network*
+    .text._RNvXs0_NtCs*_10shoal_peer*
+    .text._RNvXs0_NtCs*_12shoal_config*
     .text._RNvXs0_NtCs*_12shoal_ledger4form*
     .text._RNvXs0_NtCs*_12shoal_ledger8outcomes*
     .text._RNvXs0_NtCs*_12shoal_master6formatNtB?_6FormatNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs0_NtCs*_12shoal_quorum*
-    .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6Concath*
-    .text._RNvXs0_NtCs*_5bytes*
+    .text._RNvXs0_NtCs*_5alloc5sliceSAhj*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRSNtNtCs*_10shoal_site*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRSNtNtCs*_13shoal_ingress*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRSReINtB?_6Concat*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6ConcathE6concatCs*_10shoal_disk*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6ConcathE6concatCs*_17shoal_agent_shell*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6ConcathE6concatCs*_18shoal_master_shell*
     .text._RNvXs0_NtNtCs*_10prometheus*
     .text._RNvXs0_NtNtCs*_10raft_proto*
     .text._RNvXs0_NtNtCs*_11shoal_mesos*
+    .text._RNvXs0_NtNtCs*_12shoal_config*
+    .text._RNvXs0_NtNtCs*_13shoal_builtin*
     .text._RNvXs0_NtNtCs*_18metrics_prometheus*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber3fmt*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber8registry7shardedNtB?_8RegistryNtNtCs*_12tracing_core10subscriber10Subscriber12current_span*
     .text._RNvXs0_NtNtCs*_3std6thread*
     .text._RNvXs0_NtNtCs*_4core3net*
-    .text._RNvXs0_NtNtCs*_4core5array*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtCs*_10shoal_node*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core3str*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http6server*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http7offload5scopeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNCNvMCs*_14shoal_floating*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNCNvMNtCs*_11shoal_proxy7ingressNtB??_8Channels3run00s0_0ENtNtB?_6future*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtCs*_15shoal_dataplane*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs0_NtCs*_10shoal_peer*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_18shoal_master_shell*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_node3dev*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_10shoal_node8commands*
-    .text._RNvXs0_NtNtCs*_5hyper*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_peer8listener5admit00ENtNtB?_6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_peer8listener5serve0s0_0ENtNtB?_6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_13shoal_upgrade7service*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_17shoal_serve_chaos*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_17shoal_serve_mesos*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_gossip_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_master_shell7outputs*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_serve_native*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_13shoal_network*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_16shoal_serve_edge*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNvXs0_NtNtCs*_5hyper4body4chan*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_17shoal_controllers*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_4core*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTNtNtCs*_5alloc*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
+    .text._RNvXs0_NtNtNtCs*_10hyper_util6client*
+    .text._RNvXs0_NtNtNtCs*_12futures_util*
     .text._RNvXs0_NtNtNtCs*_18tracing_subscriber*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB??_INtNtNtB?_5slice*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB?_NtNtCs*_3std*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB??_IB??_INtNtNtB?_5slice*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB?_NtNtCs*_3std3env6VarsOsNCNvNtNtCs*_10shoal_node*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_10take_while*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_3map3MapINtNtCs*_12shoal_ledger*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMap*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtNtB?_5slice*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMapINtB??_7Flatten*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMapINtNtB?_6option*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvMNtCs*_12shoal_keeper*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtCs*_12shoal_images*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenINtNtB?_6result*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent9AttributeENCNvNtCs*_11shoal_mesos*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent9AttributeENvNtNtCs*_18shoal_serve_native*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtB?_10take_while*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id4Role*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowENCNvMs_NtB??_5quotaNtNtB??_5state6Offers6quotas0ENCNvXNtB??_4view*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8AgentRowENCNvMs_NtB??_5queryNtNtB??_5state6Offers6agents0ENCNvNtNtCs*_18shoal_serve_native*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtB?_10take_while*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtB?_4take*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api2id*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtB?_5chain*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10take_while*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_5chain5ChainIB?_IB?_INtNtB?_7flatten*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6copied*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_IB?_INtNtNtB?_5slice*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_IB?_IB?_IB?_INtNtNtNtCs*_5alloc*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4Iter*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtB?_5array*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterTRem*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc11collections5btree3map4Iter*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenINtNtB?_6option8IntoIterRINtNtNtNtCs*_5alloc*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_4http*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapNtNtNtB?_3str4iter15SplitWhitespaceNvMs3_NtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTree*
+    .text._RNvXs0_NtNtNtCs*_5hyper5proto2h14role*
+    .text._RNvXs0_NtNtNtCs*_5tokio3net*
     .text._RNvXs0_NtNtNtCs*_5tokio7runtime7context*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
     .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RNvXs0_NvNtNtCs*_5tokio*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB??_9Caretaker5sweep*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RNvXs0_NtNtNtCs*_6rustls6crypto4ring5tls*
+    .text._RNvXs0_NvNtNtCs*_5tokio4task10task_local1__INtB?_15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtCs*_10shoal_node*
+    .text._RNvXs0_NvNtNtCs*_5tokio4task10task_local1__INtB?_15TaskLocalFutureINtNtCs*_5alloc*
+    .text._RNvXs10_NtCs*_12shoal_config*
     .text._RNvXs13_NtCs*_12tracing_core*
-    .text._RNvXs14_NtCs*_12shoal_config*
     .text._RNvXs14_NtCs*_9shoal_api*
+    .text._RNvXs16_NtNtNtCs*_5alloc*
+    .text._RNvXs17_NtCs*_12shoal_config*
     .text._RNvXs17_NtCs*_12tracing_core*
     .text._RNvXs18_NtNtCs*_10raft_proto*
-    .text._RNvXs19_NtCs*_12shoal_config*
-    .text._RNvXs1B_NtNtCs*_16shoal_membership*
     .text._RNvXs1H_NtCs*_9shoal_api*
+    .text._RNvXs1I_NtNtCs*_16shoal_membership*
     .text._RNvXs1J_NtCs*_9shoal_api*
     .text._RNvXs1P_NtCs*_12tracing_core*
     .text._RNvXs1U_NtCs*_9shoal_api*
@@ -3419,45 +5490,66 @@ SECTIONS {
     .text._RNvXs1_Cs*_16chacha*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_5gauge*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicF64EENtNtB?_7metrics*
-    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_10shoal_host*
-    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecNtNtB?_9histogram*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_18shoal_gossip_shell*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
-    .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQNtNvXs_NtB?_5value*
-    .text._RNvXs1_NtCs*_10shoal_disk*
+    .text._RNvXs1_NtCs*_10shoal_disk6writer*
     .text._RNvXs1_NtCs*_10shoal_host*
-    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeTNtNtCs*_9shoal_api*
+    .text._RNvXs1_NtCs*_12shoal_config7network*
+    .text._RNvXs1_NtCs*_12shoal_config9kv_values*
+    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeNtNtCs*_9shoal_api2id*
+    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeTmNtNtCs*_5alloc*
+    .text._RNvXs1_NtCs*_12shoal_ledger7recordsNtB?_7RecordsNtNtB?_6module6Module4hash*
     .text._RNvXs1_NtCs*_13shoal_builtin4jobsNtB?_4JobsNtNtCs*_12shoal_ledger6module6Module4hash*
-    .text._RNvXs1_NtCs*_13shoal_builtin8services*
+    .text._RNvXs1_NtCs*_13shoal_builtin8servicesNtB?_8ServicesNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXs1_NtCs*_13shoal_ingress*
     .text._RNvXs1_NtCs*_18metrics_prometheus6metric*
     .text._RNvXs1_NtCs*_18metrics_prometheus8recorder*
+    .text._RNvXs1_NtCs*_4http10extensionsNtNtCs*_10tower_http*
+    .text._RNvXs1_NtCs*_5tokio*
+    .text._RNvXs1_NtCs*_8shoal_kv5store*
     .text._RNvXs1_NtCs*_9shoal_api13resource_text*
-    .text._RNvXs1_NtNtCs*_10hyper_util*
-    .text._RNvXs1_NtNtCs*_10shoal_http*
+    .text._RNvXs1_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
+    .text._RNvXs1_NtNtCs*_10shoal_http6server5slots*
     .text._RNvXs1_NtNtCs*_11shoal_mesos*
     .text._RNvXs1_NtNtCs*_4core3num*
+    .text._RNvXs1_NtNtCs*_4http*
     .text._RNvXs1_NtNtCs*_5hyper4body*
-    .text._RNvXs1_NtNtCs*_5tokio4sync*
+    .text._RNvXs1_NtNtCs*_5tokio4sync15batch_semaphore*
+    .text._RNvXs1_NtNtCs*_5tokio4sync6notify*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtB??_4path*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvNtB?_10filter_map*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvNtB?_6filter15filter_try_foldB??_uB??_NCNvMNtCs*_12shoal_keeper*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowu*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator3any5checkReNCNvNtCs*_10shoal_http*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator8position*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvXs0_NtNtNtCs*_5alloc*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNCNCNvMNtNtCs*_18shoal_serve_native2v110agent_list*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMNtCs*_12shoal_keeper*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_master*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_quorum*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtCs*_10shoal_host*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvXs_NtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtNtCs*_10shoal_node3dev6folder*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_5chain5ChainIB?_INtNtNtB?_7sources*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtNtNtCs*_5alloc*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_10filter_map*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice*
-    .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_6filter6FilterINtNtNtB?_5slice*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringEINtNtB??_3vec*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice4iter4IterTNtNtCs*_5alloc*
+    .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio*
+    .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedNtNtNtCs*_7reqwest*
+    .text._RNvXs1_NtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
+    .text._RNvXs1_NtNtNtCs*_5tokio3net4unix*
     .text._RNvXs1b_NtCs*_3std*
+    .text._RNvXs1c_NtCs*_12shoal_config*
     .text._RNvXs1c_NtCs*_5alloc*
     .text._RNvXs1c_NtNtCs*_11shoal_mesos*
     .text._RNvXs1g_NtCs*_4core3fmtRDNtB?_5Debug*
+    .text._RNvXs1g_NtCs*_4core3fmtRNtNtCs*_7reqwest8redirect*
     .text._RNvXs1g_NtCs*_4core3fmtReNtB?_5Debug*
-    .text._RNvXs1h_NtCs*_12shoal_config*
     .text._RNvXs1h_NtCs*_9shoal_api*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_5alloc*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_12shoal_client*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_5alloc6string6StringNtB?_7Display3fmtCs*_10prometheus*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id10Generation*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id4Name*
@@ -3465,322 +5557,538 @@ SECTIONS {
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Task*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Cluster*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api5agent*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Principal*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api5level*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api8resource*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtB?_3net*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_3std*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_4http*
+    .text._RNvXs1i_NtCs*_4core3fmtRRNtNtCs*_12shoal_client*
     .text._RNvXs1i_NtCs*_4core3fmtRReNtB?_7Display*
-    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_auth*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_disk*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_http*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_node*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_12shoal_client*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_12shoal_config*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_12shoal_keeper*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_13shoal_network*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_17shoal_agent_shell*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_3std*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_7reqwest*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_9shoal_api*
+    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_9shoal_pki*
+    .text._RNvXs1n_NtCs*_12shoal_config*
+    .text._RNvXs1o_NtCs*_4core3fmtRhNtB?_8LowerHex3fmtCs*_10shoal_auth*
     .text._RNvXs1s_NtNtCs*_10raft_proto*
     .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync*
+    .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id*
     .text._RNvXs1u_NtCs*_9shoal_api*
-    .text._RNvXs1z_NtNtNtCs*_5alloc*
-    .text._RNvXs2J_NtNtCs*_11shoal_mesos*
+    .text._RNvXs1z_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api*
+    .text._RNvXs2J_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs2K_NtNtCs*_11shoal_mesos*
     .text._RNvXs2L_NtNtCs*_11shoal_mesos*
-    .text._RNvXs2_NtCs*_10shoal_peer*
+    .text._RNvXs2_Cs*_9quinn_udp*
+    .text._RNvXs2_NtCs*_10shoal_peer5frame*
+    .text._RNvXs2_NtCs*_10shoal_peer9transport*
+    .text._RNvXs2_NtCs*_11shoal_proxy*
+    .text._RNvXs2_NtCs*_12hyper_rustls*
     .text._RNvXs2_NtCs*_12nu_ansi_term*
-    .text._RNvXs2_NtCs*_13shoal_builtin*
+    .text._RNvXs2_NtCs*_12shoal_config*
+    .text._RNvXs2_NtCs*_12shoal_ledger8outcomesNtB?_8OutcomesNtNtB?_6module6Module4hash*
+    .text._RNvXs2_NtCs*_12shoal_master6drainsNtB?_6DrainsNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs2_NtCs*_18metrics_prometheus*
+    .text._RNvXs2_NtCs*_3url*
+    .text._RNvXs2_NtCs*_7reqwest*
     .text._RNvXs2_NtCs*_8httpdate*
-    .text._RNvXs2_NtCs*_9shoal_api*
-    .text._RNvXs2_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http*
+    .text._RNvXs2_NtCs*_9shoal_api8resource*
+    .text._RNvXs2_NtCs*_9siphasher*
+    .text._RNvXs2_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
     .text._RNvXs2_NtNtCs*_11shoal_mesos4json*
-    .text._RNvXs2_NtNtCs*_16shoal_membership*
-    .text._RNvXs2_NtNtCs*_17shoal_agent_shell8settings*
-    .text._RNvXs2_NtNtCs*_3std*
+    .text._RNvXs2_NtNtCs*_12shoal_config*
+    .text._RNvXs2_NtNtCs*_3std4hash*
     .text._RNvXs2_NtNtCs*_4core3num*
-    .text._RNvXs2_NtNtCs*_4core3str*
+    .text._RNvXs2_NtNtCs*_4core3str5lossy*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_11shoal_proxy*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_13shoal_ingress*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_5alloc*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5agent*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5terms11ReservationINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
-    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api8resource8ResourceINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_12shoal_offers*
-    .text._RNvXs2_NtNtCs*_5tokio4sync7oneshot*
-    .text._RNvXs2_NtNtNtCs*_5alloc*
-    .text._RNvXs2_NtNtNtCs*_5tokio*
+    .text._RNvXs2_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs2_NtNtCs*_5tokio4task*
+    .text._RNvXs2_NtNtNtCs*_10hyper_util*
+    .text._RNvXs2_NtNtNtCs*_5alloc11collections*
+    .text._RNvXs2_NtNtNtCs*_5hyper*
+    .text._RNvXs2_NtNtNtCs*_5tokio7process*
+    .text._RNvXs2_NtNtNtCs*_6rustls6crypto4ring4quic*
     .text._RNvXs2_NtNtNtCs*_8poly*
     .text._RNvXs2h_NtNtCs*_11shoal_mesos5proto*
     .text._RNvXs2v_NtCs*_9shoal_api*
-    .text._RNvXs38_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message5field*
+    .text._RNvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message7missing*
     .text._RNvXs39_NtNtCs*_11shoal_mesos*
     .text._RNvXs3_NtCs*_10shoal_peer*
-    .text._RNvXs3_NtCs*_13shoal_builtin8servicesNtB?_8ServicesNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXs3_NtCs*_12hyper_rustls*
+    .text._RNvXs3_NtCs*_13shoal_ingress*
+    .text._RNvXs3_NtCs*_13shoal_network*
     .text._RNvXs3_NtCs*_18metrics_prometheus*
     .text._RNvXs3_NtCs*_4core4bstr*
     .text._RNvXs3_NtCs*_7metrics*
     .text._RNvXs3_NtCs*_9once_cell*
+    .text._RNvXs3_NtNtCs*_16shoal_membership*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10prometheus*
-    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_12shoal_keeper*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10shoal_host*
+    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_12shoal_keeper*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18metrics_prometheus*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio*
+    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18shoal_serve_native*
+    .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_7reqwest*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio3net3udp9UdpSocketENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio3net3udp9UdpSocketENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropB?_*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_peer*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener11TcpListenerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener11TcpListenerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3uds*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe6SenderENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe8ReceiverENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio4sync15batch_semaphore*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_12shoal_master*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_12shoal_master5input6AnswerENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXs3_NtNtNtCs*_3std2io8buffered9bufreaderINtB?_9BufReaderNtNtNtB?_3net*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiveruENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtNtCs*_4core3fmt3num*
-    .text._RNvXs3_NtNtNtCs*_5hyper*
+    .text._RNvXs3_NtNtNtCs*_5hyper5proto*
+    .text._RNvXs3_NtNtNtCs*_5hyper6server4conn5http1INtB?_21UpgradeableConnectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEEINtNtNtB?_7service4util9ServiceFnNCNCINvB??_8converseB??_NCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
     .text._RNvXs3_NtNtNtNtCs*_5tokio*
     .text._RNvXs3q_NtNtCs*_11shoal_mesos*
     .text._RNvXs4_NtCs*_12nu_ansi_term*
-    .text._RNvXs4_NtCs*_12shoal_ledger5table*
+    .text._RNvXs4_NtCs*_12shoal_ledger*
     .text._RNvXs4_NtCs*_12shoal_master*
     .text._RNvXs4_NtCs*_12shoal_offers*
+    .text._RNvXs4_NtCs*_4core6optionINtB?_6OptionNtNtNtCs*_12shoal_config*
+    .text._RNvXs4_NtCs*_9shoal_api4time*
     .text._RNvXs4_NtNtCs*_11shoal_mesos*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber3fmt*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E14max_level_hint*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E17register_callsite*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E7enabled*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredNtNtNtNtCs*_10shoal_host*
     .text._RNvXs4_NtNtCs*_3std3net*
-    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtCs*_10shoal_disk*
+    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderINtNtCs*_4core*
     .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXs4_NtNtCs*_4core3net*
-    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_5alloc*
+    .text._RNvXs4_NtNtCs*_4core3net11socket_addrNtB?_10Socket*
+    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_4core6option*
+    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc*
+    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_9shoal_api*
+    .text._RNvXs4_NtNtCs*_5tokio4task*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_17shoal_controllers*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtCs*_9shoal_api*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6Resultu*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTTNtNtCs*_5alloc*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXs4_NtNtNtCs*_10hyper_util6client*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6option6Optionm*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultNtNtCs*_15shoal_dataplane*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6Resultb*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultuNtNtCs*_5alloc*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleNtNtCs*_5alloc*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_4core*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTNtNtCs*_12shoal_ledger*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleb*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleu*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandley*
-    .text._RNvXs5_NtCs*_10serde_json*
+    .text._RNvXs4_NtNtNtCs*_6rustls*
+    .text._RNvXs4_NtNtNtNtCs*_10hyper_util*
+    .text._RNvXs5_NtCs*_10serde_json4readNtB?_9SliceReadNtB?_4Read9parse_str*
     .text._RNvXs5_NtCs*_11shoal_agent*
+    .text._RNvXs5_NtCs*_13shoal_builtin4runsNtB?_4Runs*
+    .text._RNvXs5_NtNtCs*_10shoal_node3dev*
     .text._RNvXs5_NtNtCs*_11shoal_mesos*
+    .text._RNvXs5_NtNtCs*_4http*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_4sync*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_5boxed*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_5bytes*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_9shoal_api*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTTNtNtCs*_9shoal_api*
-    .text._RNvXs5_NtNtCs*_5tokio4util17idle_notified_setINtB?_9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleu*
-    .text._RNvXs5_NtNtNtCs*_5tokio*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_disk*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTNtNtCs*_9shoal_api2id*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTNtNtCs*_9shoal_api5level*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTTNtNtCs*_9shoal_api2id*
+    .text._RNvXs5_NtNtCs*_5tokio4util17idle_notified_setINtB?_9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtB?_4wake4Wake11wake_by_refCs*_17shoal_agent_shell*
+    .text._RNvXs5_NtNtNtCs*_5tokio2io4util8read_int*
+    .text._RNvXs5_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs5r_NtNtCs*_11shoal_mesos*
     .text._RNvXs61_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs6_NtCs*_7reqwest8redirectNtB?_19TowerRedirectPolicyINtNtNtCs*_10tower_http15follow_redirect6policy6PolicyNtNtNtB?_10async_impl4body4BodyNtNtB?_5error5ErrorE10on_request*
     .text._RNvXs6_NtNtCs*_10serde_json*
-    .text._RNvXs6_NtNtCs*_10shoal_node8commands*
     .text._RNvXs6_NtNtCs*_4core3fmt3numj*
-    .text._RNvXs6_NtNtCs*_4core3net*
-    .text._RNvXs6_NtNtCs*_5tokio4sync*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync*
+    .text._RNvXs6_NtNtCs*_4core3net11socket_addrNtB?_12Socket*
+    .text._RNvXs6_NtNtCs*_4core3net7ip_addr*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderINtNtCs*_5alloc*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderNtNtNtCs*_4core3net*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_5bytes*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_14shoal_floating*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync9broadcast4RecvNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync9broadcast4RecvTNtNtCs*_9shoal_api*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_5alloc3vec*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8Receiverb*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync*
-    .text._RNvXs6_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverbE14wait_for_innerNCNCNCNvMNtCs*_11shoal_proxy*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverbE14wait_for_innerNCNCNvMs_NtCs*_10shoal_host*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_4core6option*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc3vec*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync3ArcNtNtCs*_9shoal_pki5store10TrustStateEE0ENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync3ArcSNtNtCs*_9shoal_api*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync4Weak*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtNtNtCs*_5alloc*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_10shoal_site*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_11shoal_chaos*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_11shoal_proxy*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_15shoal_telemetry*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_18shoal_master_shell*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_9shoal_api*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implb*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implu*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCNCNvMs5_NtNtB?_4sync*
+    .text._RNvXs6_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connection*
     .text._RNvXs6_NtNtNtCs*_5tokio7runtime*
+    .text._RNvXs7_NtCs*_10serde_json*
     .text._RNvXs7_NtCs*_12shoal_ledger6sorted*
-    .text._RNvXs7_NtCs*_12shoal_offers7derived*
+    .text._RNvXs7_NtCs*_12shoal_offers*
     .text._RNvXs7_NtCs*_3std*
     .text._RNvXs7_NtCs*_4core3fmtNtB?_9Arguments*
     .text._RNvXs7_NtCs*_4foca*
-    .text._RNvXs7_NtNtCs*_10shoal_node*
+    .text._RNvXs7_NtNtCs*_10shoal_node8commands4tree*
     .text._RNvXs7_NtNtCs*_3std*
-    .text._RNvXs7_NtNtCs*_4core3fmt*
+    .text._RNvXs7_NtNtCs*_4core3fmt5floatd*
     .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeNtNtCs*_9shoal_api2id*
-    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTNtNtCs*_9shoal_api*
+    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTNtNtCs*_9shoal_api2id*
+    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTmNtNtCs*_5alloc*
+    .text._RNvXs8_NtNtCs*_10shoal_node*
     .text._RNvXs8_NtNtCs*_11shoal_mesos*
     .text._RNvXs8_NtNtCs*_16shoal_serve_core*
-    .text._RNvXs8_NtNtCs*_17shoal_agent_shell7runtime*
-    .text._RNvXs8_NtNtCs*_4core3fmt*
-    .text._RNvXs8_NtNtNtCs*_4core*
-    .text._RNvXs8_NtNtNtCs*_5tokio*
+    .text._RNvXs8_NtNtCs*_17shoal_agent_shell*
+    .text._RNvXs8_NtNtCs*_3std2io5error*
+    .text._RNvXs8_NtNtCs*_4core3fmt3numj*
+    .text._RNvXs8_NtNtCs*_7reqwest*
+    .text._RNvXs8_NtNtNtCs*_4core3fmt3num*
+    .text._RNvXs8_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ClientNtNtNtCs*_7reqwest*
+    .text._RNvXs8_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs9_NtNtCs*_11shoal_mesos*
     .text._RNvXs9_NtNtNtCs*_4core3fmt*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxINtNtB?_7oneshot*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_peer*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_11shoal_agent*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_12shoal_client*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_11shoal_mesos*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api6notice6NoticeNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api7session13MasterMessageNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxTNtNtCs*_9shoal_api*
     .text._RNvXsC_NtCs*_12tracing_core*
     .text._RNvXsC_NtCs*_9hashbrown*
     .text._RNvXsC_NtNtCs*_12clap_builder*
     .text._RNvXsC_NtNtCs*_4core*
-    .text._RNvXsD_NtNtCs*_4http*
     .text._RNvXsE_NtCs*_5bytes*
     .text._RNvXsE_NtCs*_9shoal_api*
     .text._RNvXsE_NtNtCs*_11shoal_mesos*
     .text._RNvXsE_NtNtCs*_4core*
     .text._RNvXsF_NtNtCs*_11shoal_mesos*
+    .text._RNvXsF_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4KeysNtNtB?_6string*
     .text._RNvXsG_NtNtCs*_11shoal_mesos*
     .text._RNvXsH_NtNtCs*_4http*
     .text._RNvXsH_NtNtNtCs*_12clap_builder*
+    .text._RNvXsI_NtNtNtCs*_4core*
+    .text._RNvXsJ_NtNtCs*_4http*
     .text._RNvXsK_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v18ResourceNtB?_7Message3put*
     .text._RNvXsK_NtNtCs*_4core*
     .text._RNvXsL_NtNtCs*_11shoal_mesos*
-    .text._RNvXsM_NtCs*_9shoal_api*
-    .text._RNvXsM_NtNtNtCs*_5alloc*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtB?_6string6StringNtNtCs*_9shoal_api*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtCs*_9shoal_api*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3setINtB?_10DifferenceNtNtB?_6string6StringENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_images*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3setINtB?_10DifferenceNtNtCs*_9shoal_api*
     .text._RNvXsR_NtCs*_9shoal_api2idNtB?_5Index*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfINtNtB?_4sync3ArceEINtNtCs*_4core*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtNtCs*_4core3net*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_11shoal_chaos*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id11Container*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id11Launch*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_4sync*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_4time*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfx*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfy*
-    .text._RNvXsV_NtCs*_12shoal_config*
     .text._RNvXsV_NtCs*_5alloc*
-    .text._RNvXsW_NtCs*_3std*
     .text._RNvXsX_NtCs*_10prometheus*
-    .text._RNvXsX_NtCs*_12shoal_config*
+    .text._RNvXsX_NtCs*_13shoal_builtin*
     .text._RNvXsX_NtNtCs*_4core3fmt*
+    .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_10shoal_http*
     .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
-    .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_10shoal_host*
     .text._RNvXsY_NtCs*_5alloc*
     .text._RNvXsZ_NtCs*_5alloc*
     .text._RNvXs_NtCs*_10prometheus*
-    .text._RNvXs_NtCs*_10serde_json*
-    .text._RNvXs_NtCs*_10shoal_http5replyNtB?_9Reply*
+    .text._RNvXs_NtCs*_10shoal_http*
+    .text._RNvXs_NtCs*_12hyper_rustls*
     .text._RNvXs_NtCs*_12rand_xoshiro*
     .text._RNvXs_NtCs*_12shoal_config10given_tags*
+    .text._RNvXs_NtCs*_12shoal_config12raft_profile*
     .text._RNvXs_NtCs*_12shoal_config6docker*
     .text._RNvXs_NtCs*_12shoal_config6images*
     .text._RNvXs_NtCs*_12shoal_config7network*
     .text._RNvXs_NtCs*_12shoal_config9isolation*
+    .text._RNvXs_NtCs*_12shoal_config9kv_values*
     .text._RNvXs_NtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api*
     .text._RNvXs_NtCs*_12shoal_quorum*
-    .text._RNvXs_NtCs*_16shoal_membership*
+    .text._RNvXs_NtCs*_13shoal_builtin*
     .text._RNvXs_NtCs*_16shoal_serve_core*
+    .text._RNvXs_NtCs*_5tower*
+    .text._RNvXs_NtCs*_7reqwest*
+    .text._RNvXs_NtCs*_7socket*
     .text._RNvXs_NtCs*_8httpdate*
     .text._RNvXs_NtCs*_9shoal_api5agent*
-    .text._RNvXs_NtNtCs*_10serde_json5value5indexe*
-    .text._RNvXs_NtNtCs*_10shoal_node3dev*
+    .text._RNvXs_NtNtCs*_10hyper_util6common*
+    .text._RNvXs_NtNtCs*_10hyper_util7service*
+    .text._RNvXs_NtNtCs*_10shoal_auth5audit7requestNtB?_7Tracked*
+    .text._RNvXs_NtNtCs*_10shoal_node3dev5flags*
     .text._RNvXs_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs_NtNtCs*_12shoal_config8settings*
-    .text._RNvXs_NtNtNtCs*_10shoal_host9telemetry7metrics*
+    .text._RNvXs_NtNtCs*_13shoal_builtin8services5trash*
+    .text._RNvXs_NtNtCs*_14http_body_util11combinators*
+    .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime5trash*
     .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime6window*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryENtNtCs*_4core6marker4SyncNtB??_4SendEL_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry*
-    .text._RNvXs_NtNtCs*_4core3str*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber13event_enabled*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber20on_register_dispatch*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber5event*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
+    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtCs*_16shoal_serve_core*
+    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_4core3str7pattern*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNCNCNvMs_NtNtNtCs*_10hyper_util*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMs_NtNtCs*_18shoal_master_shell*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCINvNtCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCINvNtCs*_18shoal_master_shell*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNCNvMNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNvNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4ring*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtCs*_5tokio7runtime4task8NotifiedINtNtB?_4sync3ArcNtNtNtB??_9scheduler14current_thread6HandleEEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_site*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_11shoal_agent*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_master*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_16rustls_pki_types*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_16shoal_membership*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes5bytes5BytesENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes5bytes5BytesENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10raft_proto*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10shoal_site*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_11shoal_lanes*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtNtCs*_5tokio*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTINtNtB?_4sync*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_12shoal_quorum*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtB?_6string*
-    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtCs*_10serde_json*
+    .text._RNvXs_NtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_4core*
+    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtCs*_8shoal_v16quorum*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTINtNtB?_4sync*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtCs*_4core*
+    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTRNtNtNtCs*_13shoal_builtin*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvXNtCs*_12shoal_config*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvXNtCs*_12shoal_config*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtCs*_16shoal_membership*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtCs*_12shoal_config*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNCNvMNtNtNtCs*_10shoal_host*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMsf_NtCs*_10prometheus*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterTRNtNtCs*_12shoal_client*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters5chain5ChainINtNtNtB??_5array4iter8IntoIterB??_Kj4_EINtNtB?_9into_iter*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_agent*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_config*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_network5lease*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_16shoal_membership*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_16shoal_serve_core*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_17shoal_controllers*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v16agents*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v17members*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6Node*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5offer5Offer*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5offer7OfferedEINtB?_18SpecFromIterNestedB??_INtNtNtNtB?_11collections*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5terms*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_10raft_proto*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_mesos5proto*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_lanes*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_3std*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTIB?_ReEIB?_mEEEINtB?_18Spec*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringB??_EEINtB?_18Spec*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_7metrics*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtNtCs*_4core*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3Vecm*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3Vecy*
-    .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper*
-    .text._RNvXs_NtNtCs*_5hyper6common*
+    .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper5proto2h16encode9ChunkSizeNtNtB?_5bytes5BytesERShENtNtB?_8buf_impl3Buf15chunks_vectoredCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper5proto2h16encode9ChunkSizeNtNtB?_5bytes5BytesERShENtNtB?_8buf_impl3Buf7advanceCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5hyper4body8incomingNtB?_8Incoming*
+    .text._RNvXs_NtNtCs*_5hyper6common3bufINtB?_7BufListINtNtNtNtB?_5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtB??_3buf8buf_impl3Buf7advanceCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5hyper6common4date*
     .text._RNvXs_NtNtCs*_5tokio4time5sleep*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMNtCs*_10shoal_peer6dialerNtB??_4Dial4open0EEENtNtNtB?_6future6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCINvNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs5_NtCs*_10shoal_peer*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs_NtCs*_10shoal_host*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMsb_NtNtB?_4sync*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB??_7Mailbox3ask00ENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtNtNtB?_3net*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs3_NtCs*_10shoal_peer*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_http*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_peer9handshake11first_frame*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_peer9handshake4open0ENtNtNtCs*_4core6future6future6Future4pollB?_*
-    .text._RNvXs_NtNtCs*_5tokio7runtime*
+    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNCNvMNtCs*_11shoal_proxy*
+    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNvMNtCs*_18shoal_serve_native*
+    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNvNtCs*_11shoal_proxy*
+    .text._RNvXs_NtNtCs*_5tokio7runtime7runtime*
+    .text._RNvXs_NtNtCs*_5tower*
     .text._RNvXs_NtNtCs*_6base*
+    .text._RNvXs_NtNtCs*_7reqwest10async_impl6client*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerINtNtB?_7flavors*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_master*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_offers*
-    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer13serialize_seq*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer13serialize_str*
+    .text._RNvXs_NtNtNtCs*_10shoal_host*
     .text._RNvXs_NtNtNtCs*_18tracing_subscriber*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtB?_6filter*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapIB?_INtNtB?_7flatten*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapIB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapINtNtB?_4take*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_4take*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_6filter6FilterIB??_IB??_INtNtB?_7flatten*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_6filter6FilterINtNtB?_10filter_map*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_3map*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMap*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_5chain*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMapINtNtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvB??_7lasting*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvNtCs*_12shoal_offers*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNvMs0_B??_B??_12is_revocable*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_3std*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6copied*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtB?_5chain*
+    .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitINtNtB?_6result*
+    .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitINtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitTNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterINtNtB?_4sync*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterINtNtB?_4sync3ArceEB??_INtNtNtB?_3vec*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtB?_6string6StringB??_INtNtNtB?_3vec*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtB?_6string6StringNtNtB?_7set_val*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id7Agent*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_4core*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterRNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtNtCs*_5hyper5proto2h16encode*
-    .text._RNvXs_NtNtNtCs*_5tokio*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_8restarts*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_8upgrades*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeTNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtNtCs*_5hyper5proto2h16encodeINtB?_10EncodedBufNtNtCs*_5bytes5bytes5BytesENtNtNtB??_3buf8buf_impl3Buf7advanceCs*_10shoal_node*
+    .text._RNvXs_NtNtNtCs*_5tokio7runtime*
+    .text._RNvXs_NtNtNtCs*_6rustls6crypto4ring5tls13NtB?_13Aes*
     .text._RNvXs_NvMs_NtNtCs*_5alloc*
-    .text._RNvXsa_NtCs*_3std2fs*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_NtNtNtCs*_12clap_builder*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_NtNtNtCs*_3std*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_hEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id4Name*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map10ExtraValueNtNtB?_5value11HeaderValueEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtCs*_3url*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_11shoal_proxy*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_12shoal_config*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_12shoal_master*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus5proto9LabelPairENtNtCs*_4core5clone5Clone5cloneB?_*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus5proto9LabelPairENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_host*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_auth*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_host*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_site5fault5FaultENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy8protocol*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_client9transport8EndpointENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_config*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_images*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9Attribute*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std4path7PathBufENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std4path7PathBufENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_kv6access5Scope*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id4Role*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_11shoal_agent*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell8settings*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_6lettre*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string6StringNtNtCs*_12tracing_core*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtNtB?_11collections*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_6string*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_12clap_builder*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTReNtNtB?_6string*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id11Framework*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id4Name*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id6Node*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTlNtCs*_20signal_hook_registry*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VechENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E12downcast_raw*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E8on_event*
     .text._RNvXsa_NtNtCs*_4core3net*
+    .text._RNvXsa_NtNtNtCs*_10hyper_util*
     .text._RNvXsa_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtB??_3buf8buf_impl3Buf15chunks_vectoredCs*_10shoal_node*
     .text._RNvXsb_NtCs*_4core3fmtNtB?_9Formatter*
     .text._RNvXsb_NtNtCs*_18tracing_subscriber*
-    .text._RNvXsb_NtNtNtCs*_3std*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection10ConnectionNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection6Stream*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer4link*
+    .text._RNvXsb_NtNtNtCs*_3std3sys*
+    .text._RNvXsb_NtNtNtCs*_3std4sync*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtB?_7oneshot*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_11shoal_agent*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_peer*
@@ -3788,14 +6096,16 @@ SECTIONS {
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_9shoal_api*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_16shoal_membership*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_master_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
     .text._RNvXsc_NtCs*_10prometheus9histogram*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherINtNtCs*_10prometheus*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherNtNtCs*_10prometheus*
-    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core6result6ResultNtNtNtB??_3net*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParserh*
+    .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParsermENtB?_14AnyValueParser15possible_values*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_15Bool*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_17String*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNtB?_18Path*
@@ -3804,9 +6114,15 @@ SECTIONS {
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvMsc_NtCs*_12shoal_config*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtCs*_9shoal_cli5flags11quorum_size*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserNvNtNtCs*_10shoal_node*
+    .text._RNvXsc_NtNtCs*_12futures_util6future6futureINtB?_3MapINtNtB?_10try_future*
+    .text._RNvXsc_NtNtCs*_12futures_util6future6futureINtB?_3MapINtNtNtB?_10try_future11into_future10IntoFutureINtB??_6Map*
+    .text._RNvXsc_NtNtCs*_12futures_util6future6futureINtB?_3MapINtNtNtB?_10try_future11into_future10IntoFutureINtNtNtCs*_10hyper_util*
+    .text._RNvXsc_NtNtCs*_12futures_util6future6futureINtB?_3MapINtNtNtB?_10try_future11into_future10IntoFutureINtNtNtNtNtCs*_5hyper*
+    .text._RNvXsc_NtNtCs*_4http*
     .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api*
     .text._RNvXsc_NtNtNtCs*_3std*
+    .text._RNvXsc_NtNtNtNtCs*_10hyper_util*
     .text._RNvXsd_NtCs*_10prometheus*
     .text._RNvXsd_NtCs*_12shoal_master*
     .text._RNvXsd_NtCs*_4core5tuple*
@@ -3815,30 +6131,39 @@ SECTIONS {
     .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core6result6ResultNtNtNtB??_3net*
     .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserNvNtCs*_9shoal_cli5flags11quorum_size*
     .text._RNvXsd_NtNtNtCs*_4core3fmt*
-    .text._RNvXsd_NtNtNtCs*_5tokio*
+    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_5bytes*
+    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_9shoal_api*
+    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtNtCs*_16shoal_membership*
+    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtNtCs*_18shoal_master_shell*
     .text._RNvXse_NtCs*_12shoal_config*
+    .text._RNvXse_NtCs*_7reqwest*
     .text._RNvXse_NtCs*_9shoal_api*
     .text._RNvXse_NtNtCs*_4core3fmt*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3Vec*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3VecNtNtNtCs*_12clap_builder*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtNtB?_4sync*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10prometheus*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_11shoal_agent*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_ledger*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_offers*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_config*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master4peer*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master5input*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_offers5query*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_17shoal_controllers*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_4raft*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api5agent*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_10raft_proto*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12clap_builder*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12shoal_master*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_16shoal_membership*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string6StringNtNtCs*_10serde_json*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_12shoal_client*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_13shoal_network*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_16shoal_membership*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_7metrics*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id4Role*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id5Index*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Agent*
@@ -3846,39 +6171,65 @@ SECTIONS {
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api4time*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTRNtNtCs*_9shoal_api*
     .text._RNvXse_NtNtCs*_5tokio*
-    .text._RNvXse_NtNtNtCs*_4core*
+    .text._RNvXse_NtNtCs*_7reqwest*
+    .text._RNvXse_NtNtNtCs*_10hyper_util*
+    .text._RNvXse_NtNtNtCs*_4core3fmt3num*
     .text._RNvXsf_NtCs*_4core3fmtb*
+    .text._RNvXsf_NtCs*_7reqwest*
     .text._RNvXsf_NtCs*_9shoal_api6member*
     .text._RNvXsf_NtNtCs*_12clap_builder*
-    .text._RNvXsf_NtNtCs*_5tokio*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvINtNtCs*_5alloc*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvNtNtNtCs*_4core*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvTNtNtCs*_9shoal_api*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvTyINtNtCs*_4core*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTINtNtCs*_5alloc*
+    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EEENtNtNtB?_3ops4drop4Drop4dropCs*_12shoal_client*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringB?_EENtNtNtCs*_4core*
+    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_3vec*
+    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_4sync*
+    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTTNtNtCs*_5alloc*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTjINtNtNtCs*_3std*
     .text._RNvXsh_Cs*_4slog*
     .text._RNvXsh_NtCs*_12shoal_config*
     .text._RNvXsh_NtCs*_12tracing_core*
     .text._RNvXsh_NtCs*_4core3fmte*
-    .text._RNvXsh_NtNtCs*_5tokio*
+    .text._RNvXsh_NtCs*_4http*
+    .text._RNvXsh_NtNtCs*_12clap_builder*
     .text._RNvXsi_NtCs*_3std*
     .text._RNvXsi_NtCs*_4foca*
     .text._RNvXsi_NtNtCs*_3std2io5stdioNtB?_10StdoutLockNtB?_5Write9write_all*
+    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest*
     .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtCs*_10shoal_disk*
-    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXsi_NtNtNtCs*_4core*
+    .text._RNvXsi_NtNtNtCs*_4core3fmt*
+    .text._RNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatINtNtNtCs*_5alloc*
     .text._RNvXsj_NtCs*_12shoal_config*
     .text._RNvXsj_NtCs*_3std*
+    .text._RNvXsj_NtNtNtCs*_10hyper_util*
     .text._RNvXsj_NtNtNtCs*_4core*
     .text._RNvXsk_NtCs*_12shoal_config*
     .text._RNvXsk_NtCs*_7metrics*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterINtNtB?_4sync*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_11shoal_trash*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_images*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_master*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_16shoal_serve_core*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringTNtNtCs*_12shoal_keeper*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtB??_4time*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdm*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeym*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api5agent*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtNtCs*_13shoal_builtin*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTINtNtCs*_4core*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTNtNtCs*_9shoal_api*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4Itery*
@@ -3887,59 +6238,94 @@ SECTIONS {
     .text._RNvXsl_NtNtCs*_12clap_builder*
     .text._RNvXsl_NtNtCs*_18tracing_subscriber*
     .text._RNvXsm_NtCs*_12shoal_config*
+    .text._RNvXsm_NtCs*_13shoal_builtin*
     .text._RNvXsm_NtCs*_8protobuf*
     .text._RNvXsm_NtNtCs*_4core*
-    .text._RNvXsm_NtNtNtCs*_5alloc*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function5FnMutu*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function6FnOnceu*
+    .text._RNvXsm_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_16shoal_membership*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function5FnMutuEp6OutputINtNtB??_6result6ResultuNtNtNtCs*_3std2io5error5ErrorENtNtB??_6marker4SyncNtB??_4SendEL_EENtNtB??_4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function6FnOnceuEp6OutputuNtNtB??_6marker4SendEL_EENtNtB??_4drop4Drop4dropCs*_17shoal_agent_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_http*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_client*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_5hyper*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10prometheus*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_agent*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_agent6record*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_client9transport*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_config*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4lazy*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4peer*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master5event*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_13shoal_ingress*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_serve_core*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_7metrics*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_kv5apply*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v15sites*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v16status*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v17members*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api10constraint15RoleConstraintsENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7Machine*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api4task12Shared*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5terms*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_agent*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api4task12SharedFolderENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent8Host*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_14shoal_floating*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_serve_core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5offer*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api6member*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api7session*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api7session10TaskReportENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10raft_proto*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_images*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_11shoal_lanes*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers9allocator4plan*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers9allocator8minimums*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_13shoal_network*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell6notify5queue*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell6notify8channels*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceENtNtNtCs*_5regex*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEtEENtNtNtCs*_4core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_12shoal_quorum*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_16shoal_membership*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Node*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api3job*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyy*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api3job8JobRunIdINtNtCs*_4core6option6OptionNtNtNtCs*_13shoal_builtin4jobs3row9OutputRowEEENtNtNtB??_3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTyNtNtCs*_12shoal_quorum*
     .text._RNvXsp_NtNtCs*_3std*
     .text._RNvXsq_NtCs*_5alloc6string*
     .text._RNvXsr_NtCs*_4http*
     .text._RNvXsr_NtNtCs*_4http*
     .text._RNvXsr_NtNtNtCs*_5alloc*
-    .text._RNvXss_NtNtCs*_4core*
-    .text._RNvXst_NtCs*_12tracing_core*
+    .text._RNvXss_NtCs*_8shoal_kv*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_host*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_3std*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_3std*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtCs*_9shoal_api*
+    .text._RNvXst_NtNtCs*_4core3str*
     .text._RNvXsu_Cs*_4itoay*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_auth*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_host*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_3std*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_5alloc*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api2id*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api5level*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api6member*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_3std*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtCs*_9shoal_api*
@@ -3948,41 +6334,78 @@ SECTIONS {
     .text._RNvXsu_NtNtCs*_4core*
     .text._RNvXsu_NtNtCs*_4http*
     .text._RNvXsv_NtNtCs*_11shoal_mesos*
-    .text._RNvXsy_NtCs*_9shoal_api*
+    .text._RNvXsv_NtNtCs*_4core3str7patternNtB?_11StrSearcherNtB?_8Searcher10next_match*
+    .text._RNvXsw_NtCs*_8shoal_kv*
+    .text._RNvXsy_NtCs*_9shoal_api5agent*
+    .text._RNvXsy_NtCs*_9shoal_api8resource*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api*
-    .text._RNvYINtNtCs*_12shoal_ledger*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Role*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Task*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_10prometheus*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtCs*_4core*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTTINtNtCs*_4core*
+    .text._RNvYINtNtCs*_12shoal_ledger5proto5ProtoNtNtCs*_12shoal_master*
     .text._RNvYINtNtNtCs*_18tracing_subscriber*
     .text._RNvYINtNtNtCs*_6cipher*
-    .text._RNvYNCNKNvNtCs*_11shoal_mesos*
     .text._RNvYNCNKNvNtCs*_12thread_local*
-    .text._RNvYNCNKNvNtCs*_9shoal_api*
-    .text._RNvYNCNKNvNtNtCs*_5hyper*
+    .text._RNvYNCNKNvNtCs*_7metrics*
+    .text._RNvYNCNKNvNtNtCs*_18tracing_subscriber*
     .text._RNvYNCNKNvNtNtCs*_5tokio*
     .text._RNvYNCNKNvNvMNtNtCs*_3std*
+    .text._RNvYNCNKNvNvNtCs*_10shoal_http*
+    .text._RNvYNCNKNvNvNtNtCs*_10shoal_auth*
     .text._RNvYNCNKNvNvNtNtCs*_10shoal_http*
     .text._RNvYNCNKNvNvXsa_NtNtCs*_18tracing_subscriber*
-    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSs13_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsY_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsd_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtCs*_16shoal_serve_core5route4OURSsf_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtCs*_10shoal_host*
     .text._RNvYNCNvNtCs*_9shoal_api*
     .text._RNvYNCNvNtNtCs*_12shoal_config*
-    .text._RNvYNCNvNtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvYNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native4ROOTs3_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2l_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2q_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEsd_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEsu_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route7foreign11MESOS_EXACT0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route7foreign5MESOS0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RNvYNCNvNtNtNtCs*_10shoal_host*
     .text._RNvYNCNvNtNtNtNtCs*_3std*
+    .text._RNvYNCNvNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RNvYNCNvNvNtCs*_12shoal_client*
     .text._RNvYNCNvXNtCs*_12shoal_config*
-    .text._RNvYNtNtCs*_12shoal_ledger*
-    .text._RNvYNtNtCs*_12shoal_master*
-    .text._RNvYNtNtCs*_3std*
-    .text._RNvYNtNtCs*_9siphasher*
+    .text._RNvYNtNtCs*_11shoal_proxy8protocol6Routes*
+    .text._RNvYNtNtCs*_11shoal_proxy8protocol8GreetingNtNtCs*_5prost7message7Message13encode_to_vecCs*_10shoal_node*
+    .text._RNvYNtNtCs*_11shoal_proxy8protocol8NetworksNtNtCs*_5prost7message7Message13encode_to_vecB?_*
+    .text._RNvYNtNtCs*_12shoal_client*
+    .text._RNvYNtNtCs*_12shoal_master6config*
+    .text._RNvYNtNtCs*_12shoal_master6format*
+    .text._RNvYNtNtCs*_12shoal_offers3row12Framework*
+    .text._RNvYNtNtCs*_12shoal_offers3row18Completed*
+    .text._RNvYNtNtCs*_12shoal_offers3row8Counters*
+    .text._RNvYNtNtCs*_12shoal_offers3row8Offer*
+    .text._RNvYNtNtCs*_14http_body_util*
+    .text._RNvYNtNtCs*_16rustls_pki_types*
+    .text._RNvYNtNtCs*_3std2fs4FileNtNtB?_2io5Write*
+    .text._RNvYNtNtCs*_6webpki*
     .text._RNvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
     .text._RNvYNtNtNtCs*_18tracing_subscriber*
-    .text._RNvYNtNvXs_NtCs*_10serde_json*
+    .text._RNvYNtNtNtCs*_3std2io5error*
+    .text._RNvYNtNtNtCs*_4core3num*
+    .text._RNvYNtNtNtCs*_5tokio*
+    .text._RNvYNtNtNtCs*_6rustls6crypto*
+    .text._RNvYNtNtNtNtCs*_10hyper_util*
+    .text._RNvYNtNtNtNtCs*_5tokio*
+    .text._RNvYNtNtNtNtNtCs*_10hyper_util*
+    .text._RNvYNvNtNtCs*_10shoal_http*
+    .text._RNvYRShNtNtNtCs*_5bytes3buf8buf_impl3Buf13copy_to_bytesCs*_10shoal_node*
     .text.__floattidf*
     .text.__popcountdi*
     .text.__pthread_atfork*
