@@ -249,7 +249,12 @@ pub const PLANTED: &[Planted] = {
             &[crate::invariants::OVERRIDES_HOLD],
         ),
         planted(World::Sites, Machine(CountFailingProcesses), &[SITES_HEAL]),
-        planted(World::Sites, Machine(StopFailingStandbys), &[SITES_HEAL]),
+        // A standby that keeps taking over is held for an hour, so its service does not converge either.
+        planted(
+            World::Sites,
+            Machine(StopFailingStandbys),
+            &[SITES_HEAL, CONVERGENCE],
+        ),
         planted(World::Sites, Machine(ForgetFailingAgents), &[SITES_HEAL]),
         planted(World::Sites, Machine(LastBoxStaysIdle), &[SITES_HEAL]),
         planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
