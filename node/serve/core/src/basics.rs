@@ -76,7 +76,7 @@ pub async fn metrics(
     }
 }
 
-/// The body of [`metrics`].
+/// The body of [`metrics()`].
 pub async fn scrape(
     api: &Arc<Api>,
     form: Form,
