@@ -89,14 +89,13 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         let mut site = rollout.sites.remove(name).unwrap_or_default();
         let is_lingering = seen.object == Object::Stopping && !seen.is_dark;
         claim(&mut site, seen);
-        // A first deployment disturbs nothing, and a rollback is urgent.
-        site.awaits_window = seen.is_window_closed
-            && (1..rollout.target.number).contains(&site.version)
-            && rollout.target.restores.is_none();
+        site.awaits_window = awaits_window(rollout, &site, seen);
         // A site that the target drops keeps the earlier version until the target has passed all others.
         let is_kept = seen.in_earlier && !rollout.is_complete;
         if !rollout.is_removing && (seen.in_target || is_kept) {
             follow(rollout, &mut site, seen);
+            // Its first deployment may have just ended.
+            site.awaits_window = awaits_window(rollout, &site, seen);
         } else if site.owned.is_some() || site.phase() == Phase::Removing && is_lingering {
             site.set_phase(Phase::Removing);
         } else {
@@ -109,6 +108,13 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         start_wave(rollout, policy, seen);
         catch_up(rollout, seen);
     }
+}
+
+/// Whether a site's update must wait for its window. A first deployment disturbs nothing, and a rollback is urgent.
+fn awaits_window(rollout: &Rollout, site: &Site, seen: &Observation) -> bool {
+    seen.is_window_closed
+        && (1..rollout.target.number).contains(&site.version)
+        && rollout.target.restores.is_none()
 }
 
 /// Records what was observed, and whether the object is the one that the rollout created.

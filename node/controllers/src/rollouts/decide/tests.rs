@@ -249,3 +249,20 @@ fn a_closed_window_delays_updates_but_no_creation_or_rollback() {
     world.render();
     world.expect("a3c3 d3", Complete);
 }
+
+#[test]
+fn an_update_that_overtakes_a_first_deployment_waits_for_the_window() {
+    let mut world = World::new("a");
+    world.add('b');
+    world.site("b").is_window_closed = true;
+    let phase = |world: &World| world.rollout.sites["b"].phase();
+    let is_watched = (0..10).any(|_| {
+        world.step();
+        phase(&world) == Phase::Watching
+    });
+    assert!(is_watched);
+    world.define(2);
+    world.step();
+    assert_eq!(phase(&world), Phase::Idle);
+    assert_eq!(world.rollout.sites["b"].version, 1);
+}
