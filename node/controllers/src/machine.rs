@@ -78,6 +78,8 @@ enum Phase<C: Controller> {
 ///
 /// - At most one request is outstanding, so the view of a round includes every write that has succeeded.
 /// - A round continues only while this master leads in the term of its view.
+/// - Every request is [fenced](Request::Fenced) with that term. The machine learns late that its master was deposed,
+///   and the next leader must not apply a write that was derived from an old view.
 #[derive(Debug)]
 pub struct Machine<C: Controller> {
     controller: C,
@@ -110,10 +112,10 @@ impl<C: Controller> Machine<C> {
                 self.reset();
                 self.phase = Phase::Waiting(now + IDLE_TICK);
             }
-            Input::Wake(..) if self.term.is_none() => {
-                self.phase = Phase::Waiting(now + C::INTERVAL)
-            }
-            Input::Wake(_, calendar) => self.ask(Request::Read, Phase::Reading(calendar)),
+            Input::Wake(_, calendar) => match self.term {
+                Some(term) => self.ask(term, Request::Read, Phase::Reading(calendar)),
+                None => self.phase = Phase::Waiting(now + C::INTERVAL),
+            },
             Input::Answer(answer) => self.answered(now, answer),
             Input::Report(report) => self.controller.reported(report),
         }
@@ -155,11 +157,12 @@ impl<C: Controller> Machine<C> {
         self.outputs
             .extend(round.effects.drain(..).map(Output::Effect));
         if let Some((request, purpose)) = round.requests.pop_front() {
-            self.ask(request, Phase::Writing(round, purpose));
+            self.ask(round.view.term, request, Phase::Writing(round, purpose));
         }
     }
 
-    fn ask(&mut self, request: Request, phase: Phase<C>) {
+    fn ask(&mut self, term: Term, request: Request, phase: Phase<C>) {
+        let request = Request::Fenced(term, Box::new(request));
         self.outputs.push_back(Output::Request(Box::new(request)));
         self.phase = phase;
     }

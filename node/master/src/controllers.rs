@@ -45,7 +45,7 @@ pub async fn drive<C: Controller + Send + 'static>(
                     continue;
                 }
             };
-            let is_write = !matches!(request, Request::Read);
+            let is_write = !matches!(request.unfenced(), Request::Read);
             let answer = master.ask(request).await;
             turn.take_if(|_| is_write);
             has_conflict |= matches!(answer, Answer::Refused(Refused::Conflict));

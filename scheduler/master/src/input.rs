@@ -198,6 +198,19 @@ pub enum Request {
     FinalizeUpgrade,
     /// Commit changes together or not at all.
     Batch(Vec<crate::batch::Step>),
+    /// Handle a request only as the leader of this term. Its command is never forwarded to a later leader, and a
+    /// fenced read sees every earlier fenced command that will ever be applied, even one that timed out.
+    Fenced(Term, Box<Request>),
+}
+
+impl Request {
+    /// The request without its fence.
+    pub fn unfenced(&self) -> &Request {
+        let Request::Fenced(_, request) = self else {
+            return self;
+        };
+        request
+    }
 }
 
 /// A request to the coordination store.

@@ -60,6 +60,8 @@ pub struct Outstanding {
     pub expires: Instant,
     resend: Instant,
     sent: bool,
+    /// Whether it is of a [`crate::Request::Fenced`].
+    is_fenced: bool,
 }
 
 /// The commands of this master that are not applied yet.
@@ -136,6 +138,7 @@ impl Proposals {
             expires,
             resend: Instant::ZERO,
             sent: false,
+            is_fenced: false,
         };
         self.outstanding.insert(self.counter, outstanding);
         self.unsent.push(self.counter);
@@ -165,16 +168,49 @@ impl Proposals {
         }
     }
 
-    /// This master leads no longer: its decisions are void.
-    pub fn drop_decisions(&mut self) {
-        self.outstanding
-            .retain(|_, o| !matches!(o.waiter, Waiter::Decision(_)));
+    /// Ties the command that `ask` has just submitted, if there is one, to this master's leadership.
+    pub fn fence(&mut self, ask: Ask) {
+        if let Some(last) = self.outstanding.get_mut(&self.counter) {
+            last.is_fenced |= last.waiter == Waiter::Ask(ask);
+        }
     }
 
-    /// Removes the commands that a client waits for. Facts and decisions stay.
+    /// Whether a fenced command has timed out and can still be applied.
+    pub fn has_overdue(&self) -> bool {
+        let mut all = self.outstanding.values();
+        all.any(|it| it.is_fenced && it.expires == Instant::NEVER)
+    }
+
+    /// Removes the decisions and the fenced commands of a master that no longer leads, and returns their waiters.
+    pub fn end_leadership(&mut self) -> Vec<Waiter> {
+        let void = self.outstanding.extract_if(.., |_, it| {
+            it.is_fenced || matches!(it.waiter, Waiter::Decision(_))
+        });
+        void.map(|(_, it)| it.waiter).collect()
+    }
+
+    /// Times out the commands that a client waits for. Facts and decisions stay.
     pub fn take_asked(&mut self) -> Vec<Outstanding> {
-        let asked = (self.outstanding).extract_if(.., |_, one| one.expires != Instant::NEVER);
-        asked.map(|(_, outstanding)| outstanding).collect()
+        let asked = self.outstanding.iter();
+        let asked = asked.filter(|(_, it)| it.expires != Instant::NEVER);
+        self.time_out(asked.map(|(counter, _)| *counter).collect())
+    }
+
+    /// Removes commands whose clients stop waiting. A fenced one stays as a decision until its outcome is known.
+    fn time_out(&mut self, counters: Vec<u64>) -> Vec<Outstanding> {
+        let take = |counter| {
+            let taken = self.outstanding.remove(&counter)?;
+            if taken.is_fenced {
+                let overdue = Outstanding {
+                    waiter: Waiter::Decision(Decision::Other),
+                    expires: Instant::NEVER,
+                    ..taken.clone()
+                };
+                self.outstanding.insert(counter, overdue);
+            }
+            Some(taken)
+        };
+        counters.into_iter().filter_map(take).collect()
     }
 
     /// What is to be sent to the leader at this moment, in order.
@@ -212,9 +248,6 @@ impl Proposals {
                 self.unsent.push(*counter);
             }
         }
-        expired
-            .into_iter()
-            .filter_map(|counter| self.outstanding.remove(&counter))
-            .collect()
+        self.time_out(expired)
     }
 }

@@ -393,7 +393,9 @@ impl Master {
         }
         if led && (!leads || changed) {
             self.lead = None;
-            self.proposals.drop_decisions();
+            for waiter in self.proposals.end_leadership() {
+                self.refuse(waiter, Refused::Unanswered);
+            }
             if let Some((_, ask)) = self.members.asked.take() {
                 self.answer(ask, Answer::Refused(Refused::Unanswered));
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::call::{Call, Filters, FrameworkCall, ReconcileTask};
 use shoal_api::executor::Dismissal;
 use shoal_api::session::FileRead;
-use shoal_api::{AgentId, FrameworkId, OfferId, Plant, RaftId, StreamId, TaskId, TaskKey};
+use shoal_api::{AgentId, FrameworkId, OfferId, Plant, RaftId, StreamId, TaskId, TaskKey, Term};
 use shoal_builtin::RunsCommand;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
 use shoal_quorum::{MembershipChange, RaftRole};
@@ -27,10 +27,7 @@ impl Master {
         match request {
             Request::Call(call) => self.call(ask, call),
             Request::Read => self.when_certain(Then::Show(ask)),
-            Request::ReadStale => {
-                let view = self.view();
-                self.answer(ask, Answer::State(view));
-            }
+            Request::ReadStale => self.answer(ask, Answer::State(self.view())),
             Request::CreateRun(spec) => match spec.check() {
                 Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
                 Err(refusal) => self.answer(ask, Answer::Refused(Refused::Run(refusal))),
@@ -91,7 +88,16 @@ impl Master {
             Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
             Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
             Request::FinalizeUpgrade => self.finalize_upgrade(ask),
+            Request::Fenced(term, request) => self.fenced(ask, term, *request),
         }
+    }
+
+    fn fenced(&mut self, ask: Ask, term: Term, request: Request) {
+        if !self.status.leading || self.status.term != term || self.proposals.has_overdue() {
+            return self.answer(ask, Answer::Refused(Refused::Unavailable));
+        }
+        self.request(ask, request);
+        self.proposals.fence(ask);
     }
 
     /// A command to a built-in framework, which is there once the cluster is founded.

@@ -53,7 +53,7 @@ fn rotations(rounds: &[(u64, Duration, u64, u64)]) -> Vec<u64> {
         machine.step(now, Input::Wake(Records::default(), CREATED + age));
         while let Some(output) = machine.poll_output() {
             match output {
-                Output::Request(request) if matches!(*request, Request::Read) => {
+                Output::Request(request) if matches!(request.unfenced(), Request::Read) => {
                     machine.step(now, Input::Answer(Answer::State(view(seen))));
                 }
                 Output::Request(_) => machine.step(now, Input::Answer(Answer::Done)),

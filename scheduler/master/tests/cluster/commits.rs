@@ -101,3 +101,72 @@ fn a_ledger_that_grows_is_written_ever_more_seldom() {
     let seldom = snapshots(Tuning::default().snapshot_expansion);
     assert!((2..10).contains(&seldom), "{seldom}");
 }
+
+fn fenced(term: Term, request: Request) -> Request {
+    Request::Fenced(term, Box::new(request))
+}
+
+fn is_refused(answer: &Answer, why: &Refused) -> bool {
+    matches!(answer, Answer::Refused(refused) if refused == why)
+}
+
+fn runs(cluster: &Cluster) -> usize {
+    let leader = &cluster.masters[&cluster.leader()];
+    leader.state().runs.runs().count()
+}
+
+/// The leader appends a fenced command, and its messages are lost. Returns the leader, its term and the request.
+fn strand_a_fenced_command(cluster: &mut Cluster) -> (RaftId, Term, Ask) {
+    cluster.run(Duration::from_secs(5));
+    let (leader, ask) = (cluster.leader(), Ask(u64::MAX));
+    let term = cluster.masters[&leader].leadership().term;
+    let request = fenced(term, run_of_three());
+    give(cluster, leader, Input::Request { ask, request });
+    (leader, term, ask)
+}
+
+#[test]
+fn only_the_leader_of_its_term_accepts_a_fenced_request() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let follower = *cluster.masters.keys().find(|id| **id != leader).unwrap();
+    let term = cluster.masters[&leader].leadership().term;
+    for (master, term) in [(follower, term), (leader, Term(term.0 - 1))] {
+        let answer = cluster.ask(master, fenced(term, run_of_three()));
+        assert!(is_refused(&answer, &Refused::Unavailable), "{answer:?}");
+    }
+    cluster.ask(leader, fenced(term, run_of_three()));
+    assert_eq!(runs(&cluster), 1);
+}
+
+#[test]
+fn a_deposed_leader_does_not_forward_a_fenced_command() {
+    let mut cluster = Cluster::new(3);
+    let (leader, _, ask) = strand_a_fenced_command(&mut cluster);
+    let paused = cluster.masters.remove(&leader).unwrap();
+    cluster.run(Duration::from_secs(5));
+    cluster.masters.insert(leader, paused);
+    cluster.run(Duration::from_secs(3));
+    assert_eq!(runs(&cluster), 0);
+    assert!(is_refused(&cluster.answers[&ask], &Refused::Unanswered));
+}
+
+#[test]
+fn a_fenced_read_is_refused_while_a_timed_out_command_can_still_apply() {
+    let tuning = Tuning {
+        request_timeout: Duration::from_millis(1),
+        ..Tuning::default()
+    };
+    let mut cluster = Cluster::tuned(3, &tuning);
+    let (leader, term, _) = strand_a_fenced_command(&mut cluster);
+    cluster.now = cluster.now + Duration::from_millis(200);
+    give(&mut cluster, leader, Input::Wake);
+    let answer = cluster.ask(leader, fenced(term, Request::Read));
+    assert!(is_refused(&answer, &Refused::Unavailable), "{answer:?}");
+    cluster.run(Duration::from_secs(2));
+    let Answer::State(view) = cluster.ask(leader, fenced(term, Request::Read)) else {
+        panic!("the command is applied, so the read succeeds");
+    };
+    assert_eq!(view.state.runs.runs().count(), 1);
+}

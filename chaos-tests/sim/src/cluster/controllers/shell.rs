@@ -213,7 +213,7 @@ impl Cluster {
         self.last_ask += 1;
         let ask = Ask(self.last_ask);
         let is_restart = matches!(
-            &request,
+            request.unfenced(),
             Request::ChangeServices(ServicesCommand::Change { changes, .. }) if changes[0].wanted == Wanted::Restart
         );
         let is_refused = self.injects(100);
