@@ -163,11 +163,15 @@ impl World {
     }
 
     fn connect(&mut self, at: usize) {
+        self.connect_as(at, env!("CARGO_PKG_VERSION"));
+    }
+
+    fn connect_as(&mut self, at: usize, version: &str) {
         let (conn, agent) = (self.cluster.conn(), &mut self.agents[at]);
         let name = Name::new(&format!("a{at}")).unwrap();
         let mut hello = shoal_offers::sample::hello(NodeId(100 + at as u128), &name);
         hello.info.resources = Resources::parse("cpus:4;mem:64;disk:999;ports:[1-999]").unwrap();
-        hello.info.version = Arc::from(env!("CARGO_PKG_VERSION"));
+        hello.info.version = Arc::from(version);
         (hello.number, hello.agent, agent.conn) = (conn.0, agent.id, Some(conn));
         let report = |(assignment, _): &(Arc<Assignment>, u64)| TaskReport {
             assignment: Arc::clone(assignment),

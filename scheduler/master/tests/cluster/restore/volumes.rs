@@ -2,6 +2,7 @@
 
 use shoal_api::named::NamedMount;
 use shoal_api::service::{Constraint, Field, Rule, Unreachable};
+use shoal_api::session::SessionRefusal;
 use shoal_api::task::Demand;
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::services::Cancel;
@@ -206,11 +207,15 @@ fn an_agent_with_a_resized_volume_waits_until_a_restored_level_2_is_finalized() 
 
     world.restore(backup);
     assert_eq!(world.state().level(), FormatLevel(2));
-    world.connect(owner);
-    let told = std::mem::take(&mut world.cluster.to_agents);
-    let told = Vec::from_iter(told.into_iter().map(|(_, _, message)| message));
-    let refusal = shoal_api::session::SessionRefusal::NotFinalized;
-    assert_eq!(told, [MasterMessage::Refused(refusal)]);
+    for (version, refusal) in [
+        ("0.2.0", SessionRefusal::Unavailable),
+        (env!("CARGO_PKG_VERSION"), SessionRefusal::NotFinalized),
+    ] {
+        world.connect_as(owner, version);
+        let told = std::mem::take(&mut world.cluster.to_agents);
+        let told = Vec::from_iter(told.into_iter().map(|(_, _, message)| message));
+        assert_eq!(told, [MasterMessage::Refused(refusal)]);
+    }
 
     finalize(&mut world);
     world.connect(0);
