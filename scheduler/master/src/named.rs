@@ -10,6 +10,7 @@ use shoal_api::operation::Step;
 use shoal_api::service::Deployed;
 use shoal_api::{AgentId, ServiceId, ServiceRefusal, TaskKey};
 use shoal_builtin::jobs::JobsCommand;
+use shoal_builtin::services::transfers::Subject;
 use shoal_builtin::services::{ServiceChange, ServicesCommand};
 use shoal_offers::{Effect, OffersCommand, Standing};
 
@@ -221,10 +222,12 @@ impl Join<'_> {
         let is_newer = services.hold().is_some();
         for task in tasks.filter(|it| it.row.holds() && it.row.standing == Standing::Orphan) {
             let spec = &task.row.assignment.spec;
-            for NamedMount { name, created, .. } in spec.named_volumes() {
+            for mount @ NamedMount { name, created, .. } in spec.named_volumes() {
                 let user = spec.user.as_deref().unwrap_or_default();
                 if !services.named.bind(name, agent, *created, &[user]) && is_newer {
                     services.named.rebind(name, agent, *created);
+                    let subject = Subject::Named(name.to_string());
+                    services.reinstate_copy(&subject, agent, &mount.terms());
                 }
             }
         }

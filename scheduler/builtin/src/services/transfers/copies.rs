@@ -160,6 +160,16 @@ impl Services {
         self.transfers.superseded.remove(&(agent, key.to_owned()));
     }
 
+    /// Keeps a superseded copy out of the trash if it has this volume, which has become authoritative again. That
+    /// happens when a move is cancelled after a restore, and its target then reports a task.
+    pub fn reinstate_copy(&mut self, subject: &Subject, agent: AgentId, volume: &Terms) {
+        let (all, key) = (&mut self.transfers.superseded, (agent, subject.key()));
+        let listed = all.get(&key).map(|row| row.0.volumes()).unwrap_or_default();
+        if listed.iter().any(|it| *it.terms == *volume) {
+            all.remove(&key);
+        }
+    }
+
     pub(super) fn note_snapshots(&mut self, subject: &Subject, fleet: &dyn Fleet) {
         if let Some(agent) = self.agent_of(subject) {
             let copy = self.current_copy(subject, agent, fleet);
@@ -230,6 +240,9 @@ impl Services {
             self.supersede(&subject, orphan.agent, copy, fleet);
             self.end(orphan.instance, out);
             return false;
+        }
+        for volume in &used {
+            self.reinstate_copy(&subject, orphan.agent, volume);
         }
         let copy = VolumeCopy::new(row.agent, &others, fleet);
         self.supersede(&subject, row.agent, copy, fleet);

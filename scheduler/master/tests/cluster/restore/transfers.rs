@@ -240,6 +240,41 @@ fn a_restored_cutover_without_a_task_waits_for_the_operator() {
 }
 
 #[test]
+fn a_target_that_returns_with_a_task_keeps_its_copy_after_a_cancellation() {
+    for is_named in [false, true] {
+        let mut world = World::new();
+        world.apply(match is_named {
+            true => volumes::sharing(&["/data"], 1),
+            false => database(1),
+        });
+        let to = world.running()[0];
+        let start = match is_named {
+            true => Start::of_move(Subject::Named("/data".to_owned()), world.id_of(to)),
+            false => world.move_to(to),
+        };
+        let subject = start.subject.clone();
+        world.command(transfers::start(start));
+        world.succeed(1);
+        let backup = world.backup();
+        world.succeed(1);
+        let volumes = |world: &World| {
+            let fleet = world.state().fleet();
+            world.services().volumes_of(&subject, &fleet)
+        };
+        let moved = volumes(&world);
+
+        world.restore(backup);
+        world.connect(1 - to);
+        world.command(transfers::cancel(world.transfer().id));
+        world.connect(to);
+        world.pass(30);
+        assert_eq!(world.trashed()[to], 0, "named: {is_named}");
+        assert_eq!((world.running()[to], volumes(&world)), (1, moved));
+        assert!(world.services().transfers.is_idle());
+    }
+}
+
+#[test]
 fn a_drain_marks_its_agent_gone_only_after_the_volumes_have_moved() {
     for is_drained in [false, true] {
         let mut world = World::with_database();

@@ -10,7 +10,7 @@ use shoal_offers::AgentOrder;
 
 use super::*;
 
-fn sharing(names: &[&str], config: u64) -> ServiceSpec {
+pub(super) fn sharing(names: &[&str], config: u64) -> ServiceSpec {
     let mounts = names.iter().map(|name| NamedMount {
         name: (*name).into(),
         at: (*name).into(),
