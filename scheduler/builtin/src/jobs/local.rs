@@ -320,6 +320,11 @@ impl Jobs {
         if old.is_some_and(|pin| pin.run.is_some()) {
             return;
         }
+        // The leader planned this pin before the schedule was moved back, and will plan it again.
+        let is_ahead = progress.taken > Some(self.latest_plausible(row, now.wall));
+        if is_ahead && self.is_rewound(job, now.wall) {
+            return;
+        }
         let (written, urgency, since) = (row.written, row.spec.urgency, row.beginning.written);
         // What the agent told since the leader looked counts.
         let newer = old.filter(|pin| pin.since == since && pin.progress.taken > progress.taken);

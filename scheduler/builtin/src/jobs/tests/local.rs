@@ -40,20 +40,25 @@ pub(super) fn info(host: &str) -> AgentInfo {
 }
 
 impl World {
-    /// What a leader does each second, with agents `a` and `b`; says what is to be ended.
-    pub(super) fn look(&mut self) -> Vec<Consequence> {
+    /// The pins that a leader proposes for the agents `a` and `b`.
+    pub(super) fn plan_pins(&self) -> Vec<JobsCommand> {
         let infos = [(World::agent(), info("a")), (other(), info("b"))];
         let there = infos.iter().map(|(agent, info)| {
             let registered = at("2025-12-31T00:00:00Z");
             (*agent, Candidate { info, registered })
         });
         let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
-        let (mut ends, time) = (Vec::new(), self.now.time);
-        for job in self.jobs.locals().collect::<Vec<u64>>() {
-            if let Some(order) = self.jobs.repin(job, &there, &infos.to_vec(), time) {
-                ends.extend(self.apply(JobsCommand::Pin(order.clone())).unwrap());
-                assert_eq!(self.apply(JobsCommand::Pin(order)), Ok(Vec::new()));
-            }
+        let repin = |job| self.jobs.repin(job, &there, &infos.to_vec(), self.now.time);
+        let orders = self.jobs.locals().filter_map(repin);
+        orders.map(JobsCommand::Pin).collect()
+    }
+
+    /// What a leader does each second, with agents `a` and `b`; says what is to be ended.
+    pub(super) fn look(&mut self) -> Vec<Consequence> {
+        let mut ends = Vec::new();
+        for command in self.plan_pins() {
+            ends.extend(self.apply(command.clone()).unwrap());
+            assert_eq!(self.apply(command), Ok(Vec::new()));
         }
         ends
     }

@@ -112,6 +112,24 @@ fn an_agent_that_followed_the_jump_gets_a_pin_from_the_present() {
 }
 
 #[test]
+fn a_pin_that_was_planned_before_the_correction_is_planned_again() {
+    let (mut world, pin) = World::with_local_job(30 * DAY);
+    world.report_run(pin, "2026-01-31T00:00:00Z");
+    world.hear(pin, TaskState::Failed);
+    world.pass(PIN_AGAIN.as_secs());
+    let [stale] = &world.plan_pins()[..] else {
+        panic!("the agent gets the job again");
+    };
+    assert_eq!(world.set_clock("2026-01-01T00:02:30Z"), 1);
+    world.apply(stale.clone()).unwrap();
+    assert!(!(world.jobs).waits_for_clock(world.row("tidy"), world.now.wall));
+    world.pass(PIN_AGAIN.as_secs());
+    world.look();
+    let pin = world.place()[0];
+    assert_eq!(world.progress(pin).taken, Some(at("2026-01-01T00:02:30Z")));
+}
+
+#[test]
 fn a_late_report_of_a_short_jump_stops_the_pin() {
     let (mut world, pin) = World::with_local_job(7_200);
     assert_eq!(world.set_clock("2026-01-01T00:02:30Z"), 1);
