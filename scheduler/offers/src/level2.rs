@@ -16,3 +16,8 @@ pub(crate) fn ties_maintenance_to_addresses(level: FormatLevel) -> bool {
 pub(crate) fn refuses_resized_volumes(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
+
+/// Whether a restored ledger reports the end of a task again, although it lists that task as completed.
+pub(crate) fn ends_completed_tasks_again(level: FormatLevel) -> bool {
+    level <= FormatLevel(2)
+}

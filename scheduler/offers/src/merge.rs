@@ -128,7 +128,7 @@ impl Offers {
             (None, Some(down)) => down.incarnation < context.incarnation,
             (None, None) => hello.agent.is_some_and(|id| id.origin != context.origin),
         };
-        let strangers = self.find_strangers(agent, hello, restored)?;
+        let strangers = self.find_strangers(agent, hello, restored, context.header.level())?;
         let drops_launches = restored || fit == Fit::Shrink;
         let mut held = Resources::new();
         if let Some(agent) = agent {
@@ -240,12 +240,13 @@ impl Offers {
     /// The reports of tasks that have no row and get one.
     ///
     /// What has ended and has no row was acknowledged: it is to be forgotten. Only after a restore
-    /// may its end be news.
+    /// may its end be news, unless the ledger lists the task as completed.
     fn find_strangers(
         &self,
         agent: Option<AgentId>,
         hello: &Hello,
         restored: bool,
+        level: FormatLevel,
     ) -> Result<Vec<usize>, SessionRefusal> {
         let invalid = |why: String| Err(SessionRefusal::Invalid(Arc::from(why)));
         let mut keys: Vec<&TaskKey> = hello.tasks.iter().map(|t| &t.assignment.key).collect();
@@ -268,7 +269,11 @@ impl Offers {
             let news = restored
                 && !key.task.is_executor()
                 && !self.completed_frameworks.contains(&key.framework);
-            if row.is_none() && (!ended || news) {
+            let is_completed = || {
+                !level2::ends_completed_tasks_again(level)
+                    && (self.completed_tasks.iter()).any(|(_, task)| task.assignment.key == *key)
+            };
+            if row.is_none() && (!ended || (news && !is_completed())) {
                 strangers.push(at);
             }
         }

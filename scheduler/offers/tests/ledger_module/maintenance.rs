@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::world::{self, World};
 use shoal_api::call::{AgentName, Filters, InverseAnswer};
-use shoal_api::notice::Notice;
+use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::session::SessionRefusal;
 use shoal_api::{
     AgentId, Capability, Dice, FrameworkId, Instant, Machine, NodeId, OfferId, Role, StreamId,
@@ -152,11 +152,15 @@ impl Stage {
         let [(_, Notice::Update(status))] = world::notices(&effects)[..] else {
             panic!("it is told to run");
         };
+        self.acknowledge(agent, status);
+    }
+
+    fn acknowledge(&mut self, agent: AgentId, status: &TaskStatus) {
         let command = OffersCommand::Acknowledged {
             framework: self.framework.clone(),
             stream: STREAM,
             agent: AgentName::Id(agent),
-            task: Arc::from(task),
+            task: Arc::clone(&status.task),
             update: status.update.unwrap(),
         };
         self.apply(command).0.unwrap();
@@ -290,6 +294,30 @@ fn a_machine_that_is_down_has_no_agent_until_it_is_up_again() {
     assert_eq!(stage.agent("a"), agent, "it keeps its id");
     assert_eq!(stage.world.offers.down_agents().count(), 0);
     stage.world.offers.check().unwrap();
+}
+
+#[test]
+fn from_level_3_a_lost_task_does_not_end_again_after_a_restore() {
+    for (level, updates) in [(2, 1), (3, 0)] {
+        let mut stage = Stage::new();
+        stage.world.level = level;
+        stage.run("a", "t");
+        let key = stage.world.offers.tasks().next().unwrap().key.clone();
+        stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+        stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+        let lost = stage.world.offers.head_update(&key).unwrap();
+        assert_eq!(lost.state, TaskState::Lost);
+        stage.acknowledge(stage.agent("a"), &lost);
+        stage.world.progress("a", &key, TaskState::Killed);
+        stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+
+        stage.world.incarnation += 1;
+        let (opened, effects) = stage.world.open("a", NodeId(1));
+        opened.unwrap();
+        let notices = world::notices(&effects);
+        assert_eq!(notices.len(), updates, "level {level}: {notices:?}");
+        assert_eq!(stage.world.agents["a"].tasks.len(), updates);
+    }
 }
 
 impl Stage {
