@@ -66,7 +66,7 @@ impl Master {
             self.agent_dials(conn, hello);
             return;
         }
-        let Some(session) = self.sessions.heard(conn, self.now) else {
+        let Some(session) = self.sessions.heard(conn, &message, self.now) else {
             self.outputs.push_back(Output::CloseSession(conn));
             return;
         };

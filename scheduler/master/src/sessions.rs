@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::member::MemberStatus;
+use shoal_api::session::AgentMessage;
 use shoal_api::site::{REMOTE_PING, REMOTE_SILENCE};
 use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
 
@@ -20,9 +21,9 @@ const CLOSE_AFTER: Duration = Duration::from_secs(15);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long an agent may say nothing to a launch before it is pinged, which it answers whatever its disk does. Ours.
 const PING_ASKED: Duration = Duration::from_secs(1);
-/// How long it may say nothing to a launch before its session is closed: then it can be heard by another master, or its
-/// runs can begin elsewhere, while there is time. Ours.
-const CLOSE_ASKED: Duration = Duration::from_millis(3_500);
+/// How long a ping may stay unanswered while a launch is, before the session is closed. The agent can then report to
+/// another master, or its runs can start elsewhere, before their deadline. A ping from before the launch counts too.
+const CLOSE_ASKED: Duration = Duration::from_millis(2_500);
 /// How much of the time between two looks at the sessions counts as silence. Ours: looks are a tenth of a second apart, and a
 /// master that took longer (it was stopped, or read a snapshot) has neither asked nor listened meanwhile.
 const LOOKS_APART: Duration = Duration::from_millis(300);
@@ -57,9 +58,9 @@ pub struct Session {
     /// Whether the agent is in a remote site: outside the gossip, behind a slow and metered link.
     is_remote: bool,
     heard: Instant,
-    /// When it was pinged, if it has said nothing since.
+    /// When the unanswered ping was sent.
     pinged: Option<Instant>,
-    /// The first launch since then.
+    /// When the first unanswered launch was sent.
     asked: Option<Instant>,
 }
 
@@ -75,6 +76,24 @@ impl Session {
         for at in times.chain(&mut self.pinged).chain(&mut self.asked) {
             *at = (*at + deaf).min(now);
         }
+    }
+}
+
+/// Whether a message shows that the agent receives launches. A later update of a task does not.
+fn is_reply(message: &AgentMessage) -> bool {
+    match message {
+        AgentMessage::Pong => true,
+        AgentMessage::Update(update) => update.sequence == 1,
+        AgentMessage::Updates(updates) => updates.iter().any(|update| update.sequence == 1),
+        AgentMessage::Hello(_)
+        | AgentMessage::Stale { .. }
+        | AgentMessage::Restarting { .. }
+        | AgentMessage::FilePiece { .. }
+        | AgentMessage::Words(_)
+        | AgentMessage::Override(_)
+        | AgentMessage::VolumeTrashed(_)
+        | AgentMessage::Room(_)
+        | AgentMessage::Lends { .. } => false,
     }
 }
 
@@ -156,12 +175,19 @@ impl Sessions {
         self.open.get(&agent).copied()
     }
 
-    /// One session, which has just been heard from.
-    pub fn heard(&mut self, conn: Conn, now: Instant) -> Option<&mut Session> {
+    /// Notes a message of a session, and returns the session.
+    pub fn heard(
+        &mut self,
+        conn: Conn,
+        message: &AgentMessage,
+        now: Instant,
+    ) -> Option<&mut Session> {
         let session = self.by_conn.get_mut(&conn)?;
         session.heard = now;
-        session.pinged = None;
-        session.asked = None;
+        if session.asked.is_none() || session.is_remote || is_reply(message) {
+            session.pinged = None;
+            session.asked = None;
+        }
         Some(session)
     }
 
@@ -225,7 +251,9 @@ impl Sessions {
             };
             let asked = session.pinged.map(|at| now.since(at));
             let is_gone = has_failed && asked.is_some_and(|asked| asked >= ANSWER_WITHIN);
-            if silent >= CLOSE_AFTER || is_gone || unanswered >= CLOSE_ASKED {
+            let blocks_launch =
+                session.asked.is_some() && asked.is_some_and(|asked| asked >= CLOSE_ASKED);
+            if silent >= CLOSE_AFTER || is_gone || blocks_launch {
                 due.push(Due::Silent(*conn));
             } else if asked.is_none()
                 && (silent >= PING_AFTER || is_doubted || unanswered >= PING_ASKED)

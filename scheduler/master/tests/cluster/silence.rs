@@ -84,6 +84,41 @@ fn an_agent_that_says_nothing_to_a_launch_is_given_up_soon() {
 }
 
 #[test]
+fn only_a_pong_or_a_first_update_answers_a_launch() {
+    for (sequence, is_answer) in [(None, true), (Some(1), true), (Some(3), false)] {
+        let (mut cluster, stage) = with_launch();
+        let mut tasks = cluster.masters[&stage.on].state().offers.tasks();
+        let mut other = tasks.next().unwrap().row.assignment.key.clone();
+        drop(tasks);
+        other.task = TaskId::new("other").unwrap();
+        cluster.run(Duration::from_secs(2));
+        let update = sequence.map(|it| cluster.status(&other, it, TaskState::Running));
+        let message = update.map_or(AgentMessage::Pong, AgentMessage::Update);
+        let conn = stage.agent_conn;
+        cluster.step(stage.on, Input::Session { conn, message });
+        cluster.run(Duration::from_secs(2));
+        assert_eq!(is_connected(&cluster), is_answer, "{sequence:?}");
+    }
+}
+
+#[test]
+fn a_ping_from_before_the_launch_counts_against_the_agent() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let stage = Stage::set(&mut cluster, leader);
+    stage.live(&mut cluster, 1);
+    // The ping goes out after 5 s.
+    cluster.run(Duration::from_secs(7));
+    let accept = stage.accept(stage.offer.id);
+    assert!(matches!(cluster.ask(leader, accept), Answer::Done));
+    cluster.run(Duration::from_millis(300));
+    assert!(is_connected(&cluster));
+    cluster.run(Duration::from_millis(600));
+    assert!(!is_connected(&cluster));
+}
+
+#[test]
 fn a_master_that_stood_still_holds_that_against_no_agent() {
     for seconds in [4, 20] {
         let (mut cluster, stage) = with_launch();
