@@ -32,7 +32,7 @@ use crate::timer::Timer;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Session {
     masters: Vec<HostPort>,
-    /// Which of `masters` is dialled next.
+    /// The position in the dialling order that is tried next.
     next: usize,
     /// Attempts that failed since the last session opened.
     failures: usize,
@@ -108,8 +108,13 @@ impl Agent {
         if !idle || !wants || self.keeper == Keeper::Unheard {
             return;
         }
-        let masters = &self.session.masters;
-        let Some(to) = masters.get(self.session.next % masters.len().max(1)) else {
+        let mut masters: Vec<&HostPort> = self.session.masters.iter().collect();
+        // The master of the lost session may be unreachable, and would cost a timeout. A remote site usually loses
+        // its uplink instead, and may have a route to only that master.
+        if !self.config.info.is_confined() {
+            masters.sort_by_key(|at| self.session.holder.as_ref() == Some(at));
+        }
+        let Some(&to) = masters.get(self.session.next % masters.len().max(1)) else {
             return;
         };
         let to = to.clone();
