@@ -75,8 +75,8 @@ impl Master {
         };
         match message {
             AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
-            AgentMessage::Update(update) => self.queue_updates(agent, epoch, [update]),
-            AgentMessage::Updates(updates) => self.queue_updates(agent, epoch, updates),
+            AgentMessage::Update(update) => self.queue_updates(conn, agent, epoch, [update]),
+            AgentMessage::Updates(updates) => self.queue_updates(conn, agent, epoch, updates),
             AgentMessage::Pong => {}
             // The agent knows a newer session than this one: this one is over.
             AgentMessage::Stale { .. } => self.drop_session(conn),
@@ -118,10 +118,12 @@ impl Master {
 
     fn queue_updates(
         &mut self,
+        conn: Conn,
         agent: AgentId,
         epoch: Epoch,
-        updates: impl IntoIterator<Item = StatusUpdate>,
+        updates: impl IntoIterator<Item = StatusUpdate> + AsRef<[StatusUpdate]>,
     ) {
+        self.note_starts(conn, agent, updates.as_ref());
         let queue = self.updates.entry((agent, epoch)).or_default();
         for mut update in updates {
             if level1::stores_no_pids(self.state.level()) {
@@ -146,6 +148,7 @@ impl Master {
             || !self.is_known()
             || self.status.leader.is_none()
             || self.stands_aside()
+            || hello.agent.is_some_and(|agent| self.has_overdue_start(agent))
             // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
             || self.state.charter.identity().is_none()
             // It obeys a newer life of the cluster: this master's is over, or not yet applied here.
@@ -185,6 +188,9 @@ impl Master {
             self.stats.bad_messages += 1;
             self.drop_session(conn);
             return;
+        }
+        for report in &hello.tasks {
+            self.note_starts(conn, report.assignment.agent, &report.updates);
         }
         let command = OffersCommand::SessionOpened {
             hello,

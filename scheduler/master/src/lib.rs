@@ -59,6 +59,7 @@ mod required_level;
 mod sessions;
 pub mod site_settings;
 mod snapshot;
+mod starts;
 pub mod state;
 mod streams;
 pub mod teams;

@@ -22,6 +22,7 @@ use crate::peer::{LedgerMessage, PeerMessage};
 use crate::proposals::{Outstanding, Proposals, Waiter};
 use crate::reads::{Reads, Then};
 use crate::sessions::Sessions;
+use crate::starts::Starts;
 use crate::state::{LedgerCommand, State};
 use crate::streams::Streams;
 use crate::upgrade::Protocols;
@@ -46,6 +47,7 @@ pub struct Master {
     pub(crate) state: State,
     pub(crate) proposals: Proposals,
     pub(crate) sessions: Sessions,
+    pub(crate) starts: Starts,
     pub(crate) plans: crate::edge::SentPlans,
     pub(crate) protocols: Protocols,
     pub(crate) streams: Streams,
@@ -146,6 +148,7 @@ impl Master {
             now,
             wall: Timestamp::default(),
             sessions: Sessions::default(),
+            starts: Starts::new(),
             plans: crate::edge::SentPlans::default(),
             protocols: Protocols::default(),
             streams: Streams::default(),
@@ -506,6 +509,7 @@ impl Master {
         self.expire_touches();
         self.keep_files();
         self.keep_sessions();
+        self.check_starts();
         self.send_site_plans();
         self.keep_streams();
         self.announce();

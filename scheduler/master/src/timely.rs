@@ -21,11 +21,12 @@ use crate::state::LedgerCommand;
 const FIRED_AT_ONCE: usize = 1_000;
 /// Times that are worked out at once, after a long while without a leader; the rest follows. Ours.
 const TIMES_AT_ONCE: u32 = 10_000;
-/// How long an agent may take to say that a run began before it is asked whether the agent is heard of at all. Ours.
-const SAYS_WITHIN: Duration = Duration::from_secs(2);
+/// How long after its launch a run is moved at the earliest. It covers a report that its master cannot commit
+/// (`starts.rs`), and then one dial that times out after 2 s.
+const SAYS_WITHIN: Duration = Duration::from_secs(4);
 /// How long an agent must not be heard of before its runs begin elsewhere: it dials another master meanwhile, and tells
 /// that one what began. Ours.
-const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
+pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
 /// How long a master may not answer the leader before nothing counts as heard of the agents whose sessions it holds:
 /// what they say does not get through, whatever the gossip knows of it. Ours.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(1_500);

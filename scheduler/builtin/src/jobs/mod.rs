@@ -322,6 +322,11 @@ impl Jobs {
         })
     }
 
+    /// Whether a run was sent to an agent that has not reported its start.
+    pub fn is_sent(&self, id: JobRunId) -> bool {
+        self.sent.contains(&id)
+    }
+
     /// Whether a run waits for an offer, and may begin.
     pub fn is_waiting(&self) -> bool {
         !self.queue.is_empty() && !self.is_paused()

@@ -31,6 +31,7 @@ mod long;
 mod placing;
 mod restore;
 mod silence;
+mod starts;
 mod subscriptions;
 mod upgrade;
 
@@ -43,6 +44,8 @@ struct Cluster {
     opened: BTreeMap<Conn, (FrameworkId, StreamId)>,
     events: BTreeMap<RaftId, Vec<EntryEvents>>,
     next: u64,
+    /// A master whose messages to the others are lost.
+    muted: Option<RaftId>,
 }
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -104,6 +107,7 @@ impl Cluster {
             opened: BTreeMap::new(),
             events: BTreeMap::new(),
             next: 0,
+            muted: None,
         };
         for id in 1..=count {
             for on in &ids {
@@ -133,6 +137,7 @@ impl Cluster {
             for (id, master) in &mut self.masters {
                 while let Some(output) = master.poll_output() {
                     match output {
+                        Output::Send { .. } if self.muted == Some(*id) => {}
                         Output::Send { to, message } => {
                             let node = NodeId(u128::from(id.0));
                             let input = Input::Peer {
