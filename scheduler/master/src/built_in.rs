@@ -375,6 +375,17 @@ impl Join<'_> {
         matters.then_some((instance.service, trigger))
     }
 
+    /// Applies the rules of a newly raised format level to the pins of jobs.
+    pub(crate) fn recheck_pins(&mut self) {
+        let now = Moment {
+            level: self.state.level(),
+            ..self.moment()
+        };
+        let mut ends = Vec::new();
+        self.state.jobs.recheck_pins(now, &mut ends);
+        self.end_runs(ends);
+    }
+
     fn observe_job(&mut self, status: &TaskStatus) {
         let Some(run) = JobRunId::parse(&status.task) else {
             return;

@@ -512,6 +512,7 @@ impl Join<'_> {
                 if !level1::counts_instances(self.state.level()) {
                     self.state.services.assign_all_indexes();
                 }
+                self.recheck_pins();
                 Outcome::Charter
             }
             None => Outcome::Malformed,

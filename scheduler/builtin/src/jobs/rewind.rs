@@ -14,7 +14,7 @@ use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
 
 use super::calendar::later;
-use super::{Consequence, JobRow, Jobs, Moment};
+use super::{Consequence, JobRow, Jobs, Moment, level2};
 use crate::limits::{CLOCK_AHEAD, CLOCK_JUMP, JOB_GAPS, PIN_AGAIN};
 
 /// A job's latest gaps, oldest first.
@@ -93,6 +93,23 @@ impl Jobs {
         };
         // If the leader's clock is behind, the agent is right.
         later(row.taken.map_or(now, |taken| taken.max(now)), tolerance)
+    }
+
+    /// Restarts the pins that are implausibly far ahead, when the format level is raised. Level 2 accepts reports that
+    /// later levels refuse, and a restore can lower the level just after a jump.
+    pub fn recheck_pins(&mut self, now: Moment, out: &mut Vec<Consequence>) {
+        if level2::judges_reports_in_isolation(now.level) {
+            return;
+        }
+        let mut ahead = Vec::new();
+        for (_, row) in self.locals().filter_map(|job| self.numbered(job)) {
+            let latest = Some(self.latest_plausible(row, now.wall));
+            let pins = (self.pins_of(row.number)).filter(|(_, pin)| pin.progress.taken > latest);
+            ahead.extend(pins.map(|(agent, _)| (row.number, agent)));
+        }
+        for key in ahead {
+            self.restart_pin(key, PIN_AGAIN, now, out);
+        }
     }
 
     /// Records a gap if a job that is about to fire has been due for long.

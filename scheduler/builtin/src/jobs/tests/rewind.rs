@@ -159,3 +159,25 @@ fn a_restored_ledger_stops_a_pin_that_is_hours_ahead() {
     world.apply(JobsCommand::Tick).unwrap();
     assert!(world.report_run(pin, "2026-01-01T02:00:00Z"));
 }
+
+#[test]
+fn raising_the_level_stops_a_pin_that_a_restored_ledger_of_level_2_accepted() {
+    for (due, is_ahead) in [
+        ("2026-01-01T02:00:00Z", true),
+        ("2026-01-01T00:01:00Z", false),
+    ] {
+        let (mut world, pin) = World::with_local_job(60);
+        world.now.level = FormatLevel(2);
+        world.jobs.begin_life(1_000, world.now);
+        world.apply(JobsCommand::Tick).unwrap();
+        assert!(!world.report_run(pin, due));
+        let mut ends = Vec::new();
+        world.jobs.recheck_pins(world.now, &mut ends);
+        assert_eq!(ends, []);
+
+        world.now.level = FormatLevel(3);
+        world.jobs.recheck_pins(world.now, &mut ends);
+        assert_eq!(ends.len(), usize::from(is_ahead), "{due}");
+        assert!(!(world.jobs).waits_for_clock(world.row("tidy"), world.now.wall));
+    }
+}
