@@ -133,65 +133,7 @@ impl Cluster {
     /// Carries everything until nothing more is said.
     fn settle(&mut self) {
         loop {
-            let mut inputs: Vec<(RaftId, Input)> = Vec::new();
-            for (id, master) in &mut self.masters {
-                while let Some(output) = master.poll_output() {
-                    match output {
-                        Output::Send { .. } if self.muted == Some(*id) => {}
-                        Output::Send { to, message } => {
-                            let node = NodeId(u128::from(id.0));
-                            let input = Input::Peer {
-                                from: *id,
-                                node,
-                                message,
-                            };
-                            inputs.push((to, input));
-                        }
-                        Output::Persist { ticket, .. } => {
-                            inputs.push((*id, Input::Persisted(ticket)));
-                        }
-                        Output::SaveSnapshot(snapshot) => {
-                            inputs.push((*id, Input::SnapshotSaved(snapshot.index)));
-                        }
-                        Output::TakeSnapshot { index, image } => {
-                            let chunks: Arc<[Bytes]> = image.write();
-                            inputs.push((*id, Input::SnapshotReady { index, chunks }));
-                        }
-                        Output::ToAgent { conn, message } => {
-                            self.to_agents.push((*id, conn, message));
-                        }
-                        Output::StreamOpened {
-                            conn,
-                            framework,
-                            stream,
-                        } => {
-                            self.opened.insert(conn, (framework, stream));
-                        }
-                        Output::ToStream { conn, notice } => self.notices.push((*id, conn, notice)),
-                        Output::Answer { ask, answer } => {
-                            self.answers.insert(ask, answer);
-                        }
-                        Output::Halt { why } | Output::TooOld { why } => {
-                            panic!("master {id} halts: {why}")
-                        }
-                        Output::StreamRefused { refused, .. } => panic!("refused: {refused}"),
-                        Output::Compact(_)
-                        | Output::CloseSession(_)
-                        | Output::CloseStream(_)
-                        | Output::Status(_)
-                        | Output::Book(_)
-                        | Output::EventsSkipped(_)
-                        | Output::KvAnswer { .. }
-                        | Output::KvApplied(_)
-                        | Output::LevelRaised(_)
-                        | Output::CommandSkipped { .. }
-                        | Output::Stopped => {}
-                        Output::Events(entry) => {
-                            self.events.entry(*id).or_default().push(entry);
-                        }
-                    }
-                }
-            }
+            let inputs = self.take_outputs();
             if inputs.is_empty() {
                 return;
             }
@@ -201,6 +143,70 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Records the outputs of all masters, and returns the inputs that they cause.
+    fn take_outputs(&mut self) -> Vec<(RaftId, Input)> {
+        let mut inputs: Vec<(RaftId, Input)> = Vec::new();
+        for (id, master) in &mut self.masters {
+            while let Some(output) = master.poll_output() {
+                match output {
+                    Output::Send { .. } if self.muted == Some(*id) => {}
+                    Output::Send { to, message } => {
+                        let node = NodeId(u128::from(id.0));
+                        let input = Input::Peer {
+                            from: *id,
+                            node,
+                            message,
+                        };
+                        inputs.push((to, input));
+                    }
+                    Output::Persist { ticket, .. } => {
+                        inputs.push((*id, Input::Persisted(ticket)));
+                    }
+                    Output::SaveSnapshot(snapshot) => {
+                        inputs.push((*id, Input::SnapshotSaved(snapshot.index)));
+                    }
+                    Output::TakeSnapshot { index, image } => {
+                        let chunks: Arc<[Bytes]> = image.write();
+                        inputs.push((*id, Input::SnapshotReady { index, chunks }));
+                    }
+                    Output::ToAgent { conn, message } => {
+                        self.to_agents.push((*id, conn, message));
+                    }
+                    Output::StreamOpened {
+                        conn,
+                        framework,
+                        stream,
+                    } => {
+                        self.opened.insert(conn, (framework, stream));
+                    }
+                    Output::ToStream { conn, notice } => self.notices.push((*id, conn, notice)),
+                    Output::Answer { ask, answer } => {
+                        self.answers.insert(ask, answer);
+                    }
+                    Output::Halt { why } | Output::TooOld { why } => {
+                        panic!("master {id} halts: {why}")
+                    }
+                    Output::StreamRefused { refused, .. } => panic!("refused: {refused}"),
+                    Output::Compact(_)
+                    | Output::CloseSession(_)
+                    | Output::CloseStream(_)
+                    | Output::Status(_)
+                    | Output::Book(_)
+                    | Output::EventsSkipped(_)
+                    | Output::KvAnswer { .. }
+                    | Output::KvApplied(_)
+                    | Output::LevelRaised(_)
+                    | Output::CommandSkipped { .. }
+                    | Output::Stopped => {}
+                    Output::Events(entry) => {
+                        self.events.entry(*id).or_default().push(entry);
+                    }
+                }
+            }
+        }
+        inputs
     }
 
     fn run(&mut self, time: Duration) {
