@@ -128,7 +128,7 @@ impl Jobs {
         let before_edit = before_edit.filter(|_| !level1::retakes_times(now.level));
         let left = row.left.map(|left| left.saturating_sub(found.times()));
         let next = found.next.filter(|_| left != Some(0));
-        self.note_gap(job, from, now);
+        self.note_gap(job, from, found, now);
         self.set_time(&name, job, next);
         self.jobs.update(&name, |row| {
             row.left = left;

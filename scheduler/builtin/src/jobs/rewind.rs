@@ -13,7 +13,7 @@ use shoal_api::{AgentId, FormatLevel, Timestamp};
 use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
 
-use super::calendar::later;
+use super::calendar::{Due, later};
 use super::{Consequence, JobRow, Jobs, Moment, level2};
 use crate::limits::{CLOCK_AHEAD, CLOCK_JUMP, JOB_GAPS, PIN_AGAIN};
 
@@ -113,14 +113,18 @@ impl Jobs {
     }
 
     /// Records a gap if a job that is about to fire has been due for long.
-    pub(super) fn note_gap(&mut self, job: u64, due: Timestamp, now: Moment) {
-        let is_late = later(due, CLOCK_JUMP) < now.wall && now.level >= FormatLevel(3);
+    ///
+    /// The times in `found` can be later than `now`: the clock may have been corrected since the leader chose them, or
+    /// since it ended the lost period of a restore.
+    pub(super) fn note_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
+        let end = found.last().map_or(now.wall, |last| last.max(now.wall));
+        let is_late = later(due, CLOCK_JUMP) < end && now.level >= FormatLevel(3);
         let Some((_, row)) = self.numbered(job).filter(|_| is_late) else {
             return;
         };
         let gap = Gap {
             start: row.taken.unwrap_or(row.written).as_nanos(),
-            end: now.wall.as_nanos(),
+            end: end.as_nanos(),
             next: due.as_nanos(),
             left: row.left,
             was_enabled: row.spec.switch == Switch::On,
@@ -128,7 +132,7 @@ impl Jobs {
         // A new job with a start in the past is late too, and so is one that makes up for each time after a gap.
         let mut gaps = self.gaps.get(&job).cloned().unwrap_or_default().0;
         let known_until = gaps.all.last().map_or(row.written.as_nanos(), |it| it.end);
-        if later(Timestamp::from_nanos(known_until), CLOCK_JUMP) < now.wall {
+        if later(Timestamp::from_nanos(known_until), CLOCK_JUMP) < end {
             gaps.all.push(gap);
             gaps.all.drain(..gaps.all.len().saturating_sub(JOB_GAPS));
             self.gaps.insert(job, Proto(gaps));

@@ -181,3 +181,37 @@ fn raising_the_level_stops_a_pin_that_a_restored_ledger_of_level_2_accepted() {
         assert!(!(world.jobs).waits_for_clock(world.row("tidy"), world.now.wall));
     }
 }
+
+#[test]
+fn a_schedule_resumes_if_only_the_first_entry_after_a_restore_had_the_wrong_clock() {
+    let mut world = World::new();
+    world.set("a", spec(every(3_600, None))).unwrap();
+    world.jobs.begin_life(1_000, world.now);
+    world.set_clock("2026-01-31T00:00:00Z");
+    world.apply(JobsCommand::Tick).unwrap();
+    world.set_clock("2026-01-01T02:30:00Z");
+    world.pass(0);
+
+    assert_eq!(world.set_clock("2026-01-01T02:31:00Z"), 1);
+    assert_eq!(world.row("a").next, Some(at("2026-01-01T03:00:00Z")));
+    world.pass(29 * 60);
+    assert_eq!(world.run(TaskState::Finished).len(), 1);
+}
+
+#[test]
+fn a_schedule_resumes_if_the_clock_is_corrected_between_a_decision_and_its_entry() {
+    let mut world = World::new();
+    world.set("a", spec(every(3_600, None))).unwrap();
+    let (job, from) = (world.row("a").number, world.row("a").next.unwrap());
+    let found = (world.jobs).find_due(job, at("2026-01-31T00:00:00Z"), world.now.level);
+    let fire = JobsCommand::Fire {
+        job,
+        from,
+        found: found.unwrap(),
+        unheard: Vec::new(),
+    };
+    world.apply(fire).unwrap();
+
+    assert_eq!(world.set_clock("2026-01-01T00:01:00Z"), 1);
+    assert_eq!(world.row("a").next, Some(at("2026-01-01T01:00:00Z")));
+}
