@@ -495,10 +495,9 @@ impl Workshop {
         (means, root, cancel): (&Means, Option<&Root>, &Cancel),
     ) -> Result<Request, String> {
         let assignment = &spawn.assignment;
-        let make = || {
-            let made = (self.sandboxes).make(assignment.agent, &spawn.task, spawn.container);
-            made.map_err(|error| format!("cannot create the sandbox: {error}"))
-        };
+        let (agent, task, container) = (assignment.agent, &spawn.task, spawn.container);
+        let failed = |error| format!("cannot create the sandbox: {error}");
+        let make = || self.sandboxes.make(agent, task, container).map_err(failed);
         (self.sandboxes)
             .link_host_volumes(assignment, &spawn.host_volumes, identity.as_ref())
             .map_err(|error| format!("cannot set up a volume of the executor: {error}"))?;
@@ -518,8 +517,7 @@ impl Workshop {
         };
         let uris = assignment.spec.uris();
         if is_first && !uris.is_empty() {
-            let failed = |error| format!("cannot create the sandbox: {error}");
-            let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+            let sandbox = self.sandboxes.path(agent, task, container);
             fetch::empty(&sandbox).map_err(failed)?;
             make()?;
             // First: a volume is not linked where something stands.
@@ -531,7 +529,7 @@ impl Workshop {
                 return Err(why);
             }
         }
-        let sandbox = make()?;
+        let sandbox = (self.sandboxes.make_from_spare(agent, task, container)).map_err(failed)?;
         link(&sandbox)?;
         let shared = shared.into_iter().map(|shared| shared.folder);
         let volumes = self.make_volumes(spawn, identity.as_ref(), shared)?;

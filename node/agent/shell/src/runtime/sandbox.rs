@@ -88,12 +88,29 @@ impl Sandboxes {
         let executor = self.executor(&agent.to_string(), task);
         let sandbox = self.path(agent, task, container);
         let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        let has_spare = self.has_spare.swap(false, Ordering::Relaxed);
-        if !has_spare || self.take_spare(&executor, &sandbox).is_err() {
-            make_folders(&executor, &sandbox)?;
-        }
+        make_folders(&executor, &sandbox)?;
         point(&executor.join("runs/latest"), &container.to_string())?;
         Ok(sandbox)
+    }
+
+    /// Like [`Self::make`], but may use the spare sandbox. Call it only if nothing is left to fetch: the spare has a
+    /// `stdout`, which later starts take as proof that the downloads are complete.
+    ///
+    /// # Errors
+    /// A directory or the link cannot be created.
+    pub fn make_from_spare(
+        &self,
+        agent: AgentId,
+        task: &TaskKey,
+        container: ContainerId,
+    ) -> io::Result<PathBuf> {
+        if self.has_spare.load(Ordering::Relaxed) {
+            let executor = self.executor(&agent.to_string(), task);
+            let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+            self.has_spare.store(false, Ordering::Relaxed);
+            let _optional = self.take_spare(&executor, &self.path(agent, task, container));
+        }
+        self.make(agent, task, container)
     }
 
     /// Makes the next sandbox, for a task that then only has to give its folders their names.
@@ -462,7 +479,7 @@ mod tests {
             sandboxes.make_spare();
             let old = File::open(spare.join(NEXT)).unwrap();
             old.set_modified(SystemTime::UNIX_EPOCH).unwrap();
-            let made = sandboxes.make(AGENT, &key(id, launch), container(launch));
+            let made = sandboxes.make_from_spare(AGENT, &key(id, launch), container(launch));
             made.unwrap()
         };
         let first = make("a", 1);
@@ -475,6 +492,17 @@ mod tests {
         assert!(runs.join("latest").is_dir());
         let hour = Duration::from_secs(3600);
         assert_eq!(sandboxes.sweep(&BTreeSet::new(), hour), 0);
+    }
+
+    #[test]
+    fn a_sandbox_that_awaits_downloads_has_no_stdout_although_a_spare_exists() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(dir.path());
+        // The first task of a framework never gets the spare.
+        sandboxes.make(AGENT, &key("a", 1), container(1)).unwrap();
+        sandboxes.make_spare();
+        let made = sandboxes.make(AGENT, &key("b", 2), container(2)).unwrap();
+        assert!(!made.join("stdout").exists());
     }
 
     #[test]
