@@ -104,6 +104,8 @@ pub const PREEMPTION_WAIT: Duration = Duration::from_secs(10);
 pub const PREEMPTION_HOLD: Duration = Duration::from_secs(120);
 /// Services evaluated in one preemption pass, which runs every second. Ours.
 pub const PREEMPTION_LOOKS: usize = 20;
+/// How long an orphan may keep its service's first new instance pending. Agents with free room can reconnect meanwhile.
+pub const BLOCKING_ORPHAN_WAIT: Duration = Duration::from_secs(30);
 /// Templates of one task.
 pub const TEMPLATES: usize = 32;
 /// Bytes of all templates of one task, before they are rendered.

@@ -1,16 +1,18 @@
 //! The leader stops the tasks from after a restored backup that duplicate newer ones.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::{Incarnation, InstanceId, Timestamp};
 use shoal_builtin::jobs::local::PinOrder;
-use shoal_builtin::services::Fate;
+use shoal_builtin::services::{Fate, Moment};
 use shoal_offers::{OffersCommand, Standing, TaskRef};
 
 use crate::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
 use crate::limits::PIN_KILLS;
 use crate::master::Master;
+use crate::preemption::{crowds, is_within_quota};
 use crate::proposals::Decision;
 use crate::state::{LedgerCommand, State};
 
@@ -43,15 +45,32 @@ impl State {
         }
     }
 
-    /// The orphans of services that were created again and are healthy, and those that the services module stopped
-    /// while it did not know their service, and so could not name their tasks.
-    fn replaced_instances(&self) -> Vec<TaskRef<'_>> {
+    /// The orphans that leave no room for the first instance of a service that was created again.
+    fn blocking_instances(&self, now: Moment) -> BTreeSet<InstanceId> {
+        let (services, fleet, crowds) =
+            (&self.services, self.fleet(), LazyCell::new(|| crowds(self)));
+        let waiting = services.unmanaged().filter(|it| {
+            let row = services.service(&it.path);
+            it.is_replaced == Some(false)
+                && row.is_some_and(|row| is_within_quota(&self.offers, &row.goal.spec))
+        });
+        let blocking = waiting
+            .filter_map(|it| services.blocking_orphans(&it.path, now.with(&fleet), || &crowds[..]));
+        blocking.flatten().collect()
+    }
+
+    /// The orphans of services that were created again and are healthy or blocked by them, and those that the services
+    /// module stopped while it did not know their service, and so could not name their tasks.
+    fn replaced_instances(&self, now: Moment) -> Vec<TaskRef<'_>> {
         if !self.services.was_restored() {
             return Vec::new();
         }
         let unmanaged = self.services.unmanaged();
         let replaced = unmanaged.filter(|it| it.is_replaced == Some(true));
         let replaced: BTreeSet<_> = replaced.flat_map(|it| it.tasks).collect();
+        let blocking = self.blocking_instances(now);
+        let is_blocking =
+            |task: &str| InstanceId::parse(task).is_some_and(|id| blocking.contains(&id));
         let is_stopping = |task: &str| {
             let instance = InstanceId::parse(task).and_then(|id| self.services.instance(id));
             instance
@@ -63,7 +82,7 @@ impl State {
         let orphans = tasks.filter(|task| task.row.standing == Standing::Orphan);
         let surplus = orphans.filter(|task| {
             let id = task.key.task.as_str();
-            replaced.contains(id) || is_stopping(id)
+            replaced.contains(id) || is_blocking(id) || is_stopping(id)
         });
         surplus.collect()
     }
@@ -74,10 +93,12 @@ impl Master {
         if self.state.incarnation() == Incarnation(1) {
             return;
         }
+        let Some(lead) = &self.lead else { return };
+        let now = Moment::new(lead.ledger_time(self.now), self.wall);
         let state = self.state.clone();
         for (tasks, stream) in [
             (state.orphaned_pins(), JOBS_STREAM),
-            (state.replaced_instances(), SERVICES_STREAM),
+            (state.replaced_instances(now), SERVICES_STREAM),
         ] {
             let alive = tasks
                 .iter()

@@ -49,7 +49,7 @@ pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
 }
 
 /// The agents that could start something, and are to stay.
-fn crowds(state: &State) -> Vec<Crowd<'_>> {
+pub(crate) fn crowds(state: &State) -> Vec<Crowd<'_>> {
     let offers = &state.offers;
     let agents = offers.agents();
     let agents = agents.filter(|(id, row)| row.has_room() && offers.orders(*id).is_none());

@@ -2,17 +2,20 @@
 //!
 //! Their orphans are instances without a service, so nothing replaces them. A service that is created at the same path
 //! takes over their service number, and with it the instances and their volumes. If they are reported only after that,
-//! the leader stops those without volumes once the new service is healthy.
+//! the leader stops those without volumes once the new service is healthy, or earlier if they leave it no room.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::{FormatLevel, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{FormatLevel, InstanceId, Resources, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
 use super::{
-    Consequence, Context, Others, Pace, ServiceChange, Services, ServicesCommand, Wanted, level2,
+    Consequence, Context, Crowd, Others, Pace, ServiceChange, ServiceRow, Services,
+    ServicesCommand, Wanted, level2, reserved,
 };
+use crate::has_elapsed;
+use crate::limits::BLOCKING_ORPHAN_WAIT;
 
 /// A service number of an earlier incarnation that no current service has.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -46,10 +49,7 @@ impl Services {
             let placed = self.instances_of(*number);
             let placed = placed.filter_map(|(id, row)| Some(row.placed()?.tasks(id, &path)));
             let tasks: Vec<_> = placed.flatten().collect();
-            let has_volumes = self.homes_of(*number).next().is_some();
-            let newer = self.services.get(&path);
-            let newer = newer.filter(|newer| newer.number > *number && !has_volumes);
-            let is_replaced = newer.map(|newer| {
+            let is_replaced = self.successor(*number, &path).map(|newer| {
                 let instances = self.instances_of(newer.number);
                 let placed = instances.filter_map(|(_, it)| it.placed());
                 let (healthy, starting): (Vec<_>, Vec<_>) = placed.partition(|it| it.serves());
@@ -61,6 +61,57 @@ impl Services {
                 tasks,
                 is_replaced,
             })
+        })
+    }
+
+    /// The newer service that replaces the orphans of an unknown one. Orphans with volumes are left to the operator.
+    fn successor(&self, number: u64, path: &ServiceId) -> Option<&ServiceRow> {
+        let has_volumes = self.homes_of(number).next().is_some();
+        let newer = self.services.get(path);
+        newer.filter(|newer| newer.number > number && !has_volumes)
+    }
+
+    /// The orphans that must stop before the service at `path` can place its first instance. They are all on one agent,
+    /// so that the others keep serving. Returns `None` if the instance already fits, or would not fit without them either.
+    pub fn blocking_orphans<'a>(
+        &self,
+        path: &ServiceId,
+        now: Context<'_>,
+        crowds: impl FnOnce() -> &'a [Crowd<'a>],
+    ) -> Option<Vec<InstanceId>> {
+        let row = self.service(path).filter(|row| !self.is_dark(row.number))?;
+        let is_overdue = |since| has_elapsed(since, BLOCKING_ORPHAN_WAIT, now.wall);
+        let (first, _) = self.instances_of(row.number).next()?;
+        if !(self.instances_of(row.number)).all(|(_, it)| it.waits_since().is_some_and(is_overdue))
+        {
+            return None;
+        }
+        let orphans: BTreeSet<InstanceId> = (self.unknown_at(path))
+            .filter(|(number, _)| self.successor(*number, path).is_some())
+            .flat_map(|(number, _)| self.instances_of(number))
+            .filter(|(_, it)| it.placed().is_some_and(|it| is_overdue(it.staged)))
+            .map(|(id, _)| id)
+            .collect();
+        let filter = self.filter(row, &row.goal.spec, now);
+        let pinned = filter.pinned();
+        let mut allowed = crowds().iter().filter(|crowd| {
+            let instance = pinned.get(&crowd.agent).copied().unwrap_or(first);
+            filter.allows(instance, crowd.agent, crowd.info)
+        });
+        let fits = |free: &Resources| reserved::fit(free, &row.goal.spec, first).is_some();
+        if allowed.clone().any(|crowd| fits(&crowd.free)) {
+            return None;
+        }
+        allowed.find_map(|crowd| {
+            let (mut free, mut chosen) = (crowd.free.clone(), Vec::new());
+            for (id, held) in crowd.held.iter().filter(|(id, _)| orphans.contains(id)) {
+                free.add(held).ok()?;
+                chosen.push(*id);
+                if fits(&free) {
+                    return Some(chosen);
+                }
+            }
+            None
         })
     }
 

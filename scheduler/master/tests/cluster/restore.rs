@@ -212,6 +212,10 @@ impl World {
     fn pass(&mut self, seconds: u32) {
         for _ in 0..seconds * 4 {
             self.cluster.run(SECOND / 4);
+            let wall = Timestamp::default() + self.cluster.now.since(Instant::ZERO);
+            for id in Vec::from_iter(self.cluster.masters.keys().copied()) {
+                self.cluster.step(id, Input::Calendar(wall));
+            }
             for (_, conn, message) in std::mem::take(&mut self.cluster.to_agents) {
                 let at = self.agents.iter().position(|one| one.conn == Some(conn));
                 self.obey(at.unwrap(), conn, message);

@@ -118,6 +118,51 @@ fn late_orphans_give_their_port_to_the_service_that_was_applied_again() {
     assert!(world.tasks().is_disjoint(&orphans));
 }
 
+/// Both agents report an orphan on port 80 after its service was applied again with these resources.
+fn blocked_by_late_orphans(resources: &str) -> World {
+    let mut spec = web(2, 1);
+    (spec.ports[0].port, spec.ports[0].fixed) = (80, true);
+    let mut world = World::new();
+    let backup = world.backup();
+    world.apply(spec.clone());
+    world.restore(backup);
+    world.pass(60);
+    spec.task.resources = Resources::parse(resources).unwrap();
+    world.apply(spec);
+    world.pass(60);
+    world.connect(0);
+    world.connect(1);
+    world
+}
+
+#[test]
+fn one_late_orphan_stops_first_if_no_new_instance_fits() {
+    let mut world = blocked_by_late_orphans("cpus:0.1");
+    let orphans = world.tasks();
+    world.first_state = TaskState::Starting;
+    world.pass(20);
+    assert_eq!(world.tasks(), orphans);
+
+    world.pass(90);
+    assert_eq!(world.tasks().intersection(&orphans).count(), 1);
+
+    world.first_state = TaskState::Running;
+    for task in world.tasks().difference(&orphans) {
+        (0..2).for_each(|agent| world.report(agent, task, TaskState::Running));
+    }
+    world.pass(15);
+    assert_eq!((world.serving().len(), world.tasks().len()), (2, 2));
+    assert!(world.tasks().is_disjoint(&orphans));
+}
+
+#[test]
+fn late_orphans_keep_running_if_the_new_definition_fits_nowhere() {
+    let mut world = blocked_by_late_orphans("cpus:1000");
+    let orphans = world.tasks();
+    world.pass(120);
+    assert_eq!((orphans.len(), world.tasks()), (2, orphans));
+}
+
 #[test]
 fn a_repeated_apply_still_replaces_the_orphans() {
     let mut world = World::new();
