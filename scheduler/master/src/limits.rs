@@ -74,6 +74,9 @@ pub const SITE_RECOVERY: Duration = Duration::from_secs(30);
 pub const SITE_RESCUE_AFTER: Duration = Duration::from_secs(12);
 /// How long an instance waits for room before an idle standby of its service is killed for it.
 pub const STANDBY_YIELD: Duration = Duration::from_secs(3);
+/// How long idle standbys stay after `standby` is lowered. By then each agent has reported, or has lost its session.
+pub const STANDBY_REMOVAL_DELAY: Duration =
+    shoal_api::site::REMOTE_SILENCE.saturating_add(Duration::from_secs(5));
 /// The first wait before a standby or the pin of a lane is launched again on the same agent. It then doubles.
 pub const PIN_RETRY_MIN: Duration = Duration::from_secs(2);
 /// The longest such wait.

@@ -13,7 +13,7 @@ use shoal_offers::TaskRef;
 
 use super::Site;
 use super::pins::{Changes, Missing};
-use crate::limits::STANDBY_YIELD;
+use crate::limits::{STANDBY_REMOVAL_DELAY, STANDBY_YIELD};
 use crate::state::State;
 
 /// Adds the standbys of a site that are missing or surplus.
@@ -100,6 +100,10 @@ pub(super) fn rescue(state: &State, site: &Site<'_>, changes: &mut Changes) {
     }
 }
 
+fn wanted(spec: &ServiceSpec) -> usize {
+    spec.site().map_or(0, |policy| policy.standby) as usize
+}
+
 fn agent_of(task: &TaskRef<'_>) -> AgentId {
     task.row.assignment.agent
 }
@@ -112,6 +116,7 @@ fn is_serving(task: &TaskRef<'_>) -> bool {
 struct Service<'a> {
     state: &'a State,
     site: &'a Site<'a>,
+    id: &'a ServiceId,
     row: &'a ServiceRow,
     /// The agent of each reachable instance.
     instances: Vec<AgentId>,
@@ -123,7 +128,7 @@ struct Service<'a> {
 }
 
 impl<'a> Service<'a> {
-    fn new(state: &'a State, site: &'a Site<'a>, id: &ServiceId, row: &'a ServiceRow) -> Self {
+    fn new(state: &'a State, site: &'a Site<'a>, id: &'a ServiceId, row: &'a ServiceRow) -> Self {
         let placed = state.services.instances_of(row.number);
         let placed = placed.filter_map(|(_, one)| one.placed());
         let placed = placed.filter(|one| one.fate == Fate::Stays && one.lost.is_none());
@@ -132,6 +137,7 @@ impl<'a> Service<'a> {
         Service {
             state,
             site,
+            id,
             row,
             instances: placed.map(|one| one.agent).collect(),
             standbys: standbys.collect(),
@@ -156,7 +162,7 @@ impl<'a> Service<'a> {
         if goal.former.is_some() {
             return;
         }
-        let wanted = goal.spec.site().map_or(0, |policy| policy.standby) as usize;
+        let wanted = wanted(&goal.spec);
         let (kept, mut surplus) = self.sort(wanted);
         let mut taken: Vec<AgentId> = kept.iter().map(agent_of).collect();
         let mut is_complete = kept
@@ -177,10 +183,28 @@ impl<'a> Service<'a> {
             is_complete = false;
         }
         // Successors come first. Those that fit nowhere get the room of their predecessors.
-        surplus.retain(|task| is_complete && !is_serving(task));
+        surplus
+            .retain(|task| is_complete && self.is_known_idle(task) && !self.was_just_reduced(wall));
         changes
             .kill
             .extend(surplus.iter().map(|one| one.key.clone()));
+    }
+
+    /// A disconnected agent may have started its standby since its last report.
+    fn is_known_idle(&self, task: &TaskRef<'_>) -> bool {
+        let agent = self.state.offers.agent(agent_of(task));
+        !is_serving(task) && agent.is_some_and(|row| row.is_connected())
+    }
+
+    /// Whether `standby` was lowered so recently that the report of an earlier takeover may still arrive.
+    fn was_just_reduced(&self, wall: Timestamp) -> bool {
+        let versions = || self.state.services.versions(self.id);
+        versions()
+            .zip(versions().skip(1))
+            .any(|((_, old), (at, new))| {
+                wanted(&new.spec) < wanted(&old.spec)
+                    && !shoal_builtin::has_elapsed(at, STANDBY_REMOVAL_DELAY, wall)
+            })
     }
 
     /// A standby and its sidecars.

@@ -369,3 +369,44 @@ fn any_service_avoids_a_failing_agent_unless_it_has_data_there_or_no_other_agent
         );
     }
 }
+
+/// A shop 15 s after its service was applied without standbys, and the agent of its former standby.
+fn with_standby_removed() -> (Shop, usize) {
+    let (mut shop, mut spec) = (deployed(till(1)), till(1));
+    let holder = (0..3).find(|at| !shop.hosts().contains(at)).unwrap();
+    spec.demands = vec![Demand::Site(Arc::new(SitePolicy {
+        standby: 0,
+        ..SitePolicy::clone(spec.site().unwrap())
+    }))];
+    shop.deploy(Wanted::Spec(Box::new(spec)));
+    (shop, holder)
+}
+
+#[test]
+fn a_removed_standby_keeps_serving_if_its_takeover_is_reported_late() {
+    let (mut shop, holder) = with_standby_removed();
+    let conn = shop.conns[holder].unwrap();
+    for (state, picture) in [
+        (TaskState::Running, ["I", "I", "S"]),
+        (TaskState::Starting, ["", "I", "I"]),
+    ] {
+        let task = shop.tasks(holder).next().expect("the standby still exists");
+        let update = shop.cluster.status(task.key, task.row.sequence + 1, state);
+        let message = AgentMessage::Update(update);
+        shop.cluster.step(MASTER, Input::Session { conn, message });
+        shop.run(60);
+        assert_eq!(shop.picture(), picture);
+    }
+}
+
+#[test]
+fn a_removed_standby_is_not_killed_while_its_agent_is_disconnected() {
+    let (mut shop, holder) = with_standby_removed();
+    shop.run(18);
+    shop.cut(holder);
+    shop.run(10);
+    assert_eq!(shop.picture(), ["I", "I", "S"]);
+    shop.connect(holder);
+    shop.run(10);
+    assert_eq!(shop.picture(), ["", "I", "I"]);
+}
