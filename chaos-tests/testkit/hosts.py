@@ -186,7 +186,7 @@ class Cluster:
         first = self.hosts[0]
         self.environment = common | {"SHOAL_CONTEXT": str(first.directory / "admin.toml")}
         first.enrol(master_roles, "init")
-        until(f"{first.log} shows a running node", lambda: "node started" in first.log.read_text())
+        until(f"{first.log} shows a running cluster", lambda: "format level reached" in first.log.read_text())
         master_token, agent_token = re.findall(r"shoal_join_\S+", first.log.read_text())
         for host in self.masters[1:]:
             host.enrol(master_roles, "join", master_token)
