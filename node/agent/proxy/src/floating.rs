@@ -3,14 +3,16 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use shoal_api::{AgentInfo, NodeId};
+use shoal_api::AgentInfo;
 use shoal_master::State;
 use shoal_peer::{Connection, Identity};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 pub use crate::protocol::FloatingReport as Report;
 use crate::protocol::Greeting;
+use crate::reports::Reports;
 use crate::{follow, limits};
 
 /// Connects the proxy to the election.
@@ -72,17 +74,18 @@ pub async fn report(
 pub struct Hub {
     /// That of its own agent.
     pub own: watch::Sender<Option<Report>>,
-    /// On a master, at most one of each agent, oldest first.
-    received: watch::Sender<Vec<(NodeId, Arc<Report>)>>,
+    /// On a master, those of the agents, with the time of their arrival.
+    received: Reports<(Instant, Arc<Report>)>,
 }
 
 impl Hub {
     /// The reports of connected agents, newest first.
     pub fn reports<'a>(&self, state: &'a State) -> Vec<(&'a AgentInfo, Arc<Report>)> {
-        let received = self.received.borrow();
-        let connected = received.iter().rev().filter_map(|(node, report)| {
+        let mut received = Vec::from_iter(self.received.by_node());
+        received.sort_by_key(|(_, it)| it.0);
+        let connected = received.iter().rev().filter_map(|(node, it)| {
             let row = state.offers.agent(state.offers.agent_of(*node)?)?;
-            row.is_connected().then(|| (&*row.info, Arc::clone(report)))
+            row.is_connected().then(|| (&*row.info, Arc::clone(&it.1)))
         });
         connected.collect()
     }
@@ -97,13 +100,7 @@ impl Hub {
                 .take(limits::ROUTES_FAILURE_CHARS)
                 .collect()
         });
-        let report = Arc::new(report);
-        self.received.send_modify(|all| {
-            all.retain(|(other, _)| *other != node);
-            all.push((node, Arc::clone(&report)));
-        });
-        drop(connection.reader.next().await);
-        self.received
-            .send_modify(|all| all.retain(|(_, it)| !Arc::ptr_eq(it, &report)));
+        let (entry, closed) = ((Instant::now(), Arc::new(report)), connection.reader.next());
+        self.received.hold(node, entry, closed).await;
     }
 }

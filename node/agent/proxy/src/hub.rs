@@ -1,7 +1,7 @@
 //! A master's side of the connections for routes: sends routes to agents, and collects their reports.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,21 +13,19 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::limits;
-use crate::protocol::{Failure, Greeting, Routes};
-
-/// The newest report of each agent. The connection that brought a report removes it.
-type Reports = BTreeMap<NodeId, (Arc<[Failure]>, Vec<Fault>)>;
+use crate::protocol::{Failure, Forwarding, Greeting, Routes};
+use crate::reports::Reports;
 
 /// The routes that one master offers, and the failures that agents have reported to it.
 #[derive(Debug, Default)]
 pub struct Hub {
     /// Encoded once for all agents. `None` while this master cannot keep them current.
     routes: watch::Sender<Option<Bytes>>,
-    reports: Mutex<Reports>,
+    reports: Reports<(Arc<[Failure]>, Vec<Fault>)>,
     /// The same for private networks.
     pub networks: crate::networks::Hub,
     /// The problems of agents with forwarding logs and metrics.
-    pub forwarding: crate::forwarding::Reports,
+    pub forwarding: Reports<Forwarding>,
     /// The holders of floating addresses.
     pub floating: crate::floating::Hub,
 }
@@ -54,7 +52,8 @@ impl Hub {
 
     /// The ports that agents cannot publish, by node.
     pub fn failures(&self) -> BTreeMap<NodeId, Arc<[Failure]>> {
-        self.reports()
+        self.reports
+            .by_node()
             .iter()
             .map(|(node, it)| (*node, Arc::clone(&it.0)))
             .collect()
@@ -62,14 +61,10 @@ impl Hub {
 
     /// The faults that a member of a site has reported.
     pub fn site_faults(&self, node: NodeId) -> Vec<Fault> {
-        self.reports()
-            .get(&node)
+        self.reports
+            .get(node)
             .map(|it| it.1.clone())
             .unwrap_or_default()
-    }
-
-    fn reports(&self) -> MutexGuard<'_, Reports> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves one agent. The offered routes must come from a linearizable read that began after it connected.
@@ -79,7 +74,7 @@ impl Hub {
             return;
         };
         if let Some(report) = greeting.forwarding {
-            return self.forwarding.hold(connection, report).await;
+            return crate::forwarding::hold_report(&self.forwarding, connection, report).await;
         }
         let certificate = connection.peer.certificate.as_ref();
         if certificate.is_some_and(|it| it.identity.site.is_some()) && !is_open_to_sites(&greeting)
@@ -134,13 +129,10 @@ impl Hub {
             let printable = failure.error.chars().filter(|c| !c.is_control());
             failure.error = printable.take(limits::ROUTES_FAILURE_CHARS).collect();
         }
-        let (node, report) = (connection.peer.node, Arc::<[Failure]>::from(failures));
-        self.reports().insert(node, (Arc::clone(&report), faults));
-        drop(connection.reader.next().await);
-        let mut reports = self.reports();
-        if (reports.get(&node)).is_some_and(|newest| Arc::ptr_eq(&newest.0, &report)) {
-            reports.remove(&node);
-        }
+        let (node, closed) = (connection.peer.node, connection.reader.next());
+        self.reports
+            .hold(node, (failures.into(), faults), closed)
+            .await;
     }
 }
 

@@ -25,6 +25,7 @@ mod probes;
 pub mod protocol;
 mod proxy_header;
 mod relay;
+pub mod reports;
 pub mod setup;
 pub mod site;
 pub mod table;

@@ -1,7 +1,6 @@
 //! A master's side: sends the table to its peers, and collects reports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::limits;
 use crate::protocol::Networks;
+use crate::reports::Reports;
 
 /// The table that one master offers, and what agents have reported to it.
 #[derive(Debug, Default)]
@@ -20,8 +20,8 @@ pub struct Hub {
     table: watch::Sender<Option<(BTreeSet<NodeId>, Bytes)>>,
     /// The tunnels that agents ask to register. The allocator removes them.
     pub tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
-    /// The problems of each agent. The connection that brought them removes them.
-    pub problems: watch::Sender<BTreeMap<NodeId, Arc<Vec<String>>>>,
+    /// The problems of each agent.
+    pub problems: Reports<Vec<String>>,
 }
 
 impl Hub {
@@ -84,11 +84,7 @@ impl Hub {
                     .take(limits::ROUTES_FAILURE_CHARS)
                     .collect::<String>()
             });
-        let own = Arc::new(Vec::from_iter(problems));
-        self.problems
-            .send_modify(|all| drop(all.insert(node, Arc::clone(&own))));
-        drop(connection.reader.next().await);
-        self.problems
-            .send_modify(|all| all.retain(|_, it| !Arc::ptr_eq(it, &own)));
+        let (problems, closed) = (Vec::from_iter(problems), connection.reader.next());
+        self.problems.hold(node, problems, closed).await;
     }
 }

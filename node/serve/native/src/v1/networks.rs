@@ -33,7 +33,7 @@ impl Call<'_> {
                 .is_some_and(|row| visibility::sees(&sight, &name, row)),
             (Err(_), Err(_)) => false,
         };
-        let problems = self.api.routes.networks.problems.borrow().clone();
+        let problems = self.api.routes.networks.problems.by_node();
         let mut list = NetworkList {
             range: Range::of(&state.records, CLUSTER).all.to_string(),
             ..NetworkList::default()

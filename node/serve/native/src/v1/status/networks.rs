@@ -14,10 +14,7 @@ use super::{Inspector, problem};
 
 impl Inspector<'_> {
     pub(super) fn network_problems(&self, api: &Api) -> Vec<Problem> {
-        let (state, reports) = (
-            &self.view.state,
-            api.routes.networks.problems.borrow().clone(),
-        );
+        let (state, reports) = (&self.view.state, api.routes.networks.problems.by_node());
         let reports = reports
             .iter()
             .filter_map(|(node, all)| Some((*node, all.first()?.as_str())));
