@@ -103,7 +103,8 @@ class Scenario:
         prices.write_text("old\n")
         self.expect("Every service is covered")
         prices.write_text("newer\n")
-        timed("a run fetches the current file", lambda: "newer" in runs.read_text())
+        # The first run catches up on a past time, so any holder may take it. Each holder renews only its own copy.
+        timed("two runs fetch the current file", lambda: runs.read_text().count("newer") >= 2)
         sick, other, _ = self.boxes()
         self.site.cut()
         (self.directory / f"broken-{sick.name}").touch()
