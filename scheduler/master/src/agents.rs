@@ -81,14 +81,8 @@ impl Master {
             // The agent knows a newer session than this one: this one is over.
             AgentMessage::Stale { .. } => self.drop_session(conn),
             AgentMessage::Restarting { back_within } => {
-                let restarting = Some(back_within.min(RESTART_MOST));
                 self.sessions.remove(conn);
-                let command = OffersCommand::SessionClosed {
-                    agent,
-                    epoch,
-                    restarting,
-                };
-                self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+                self.submit_close(agent, epoch, Some(back_within.min(RESTART_MOST)));
                 self.outputs.push_back(Output::CloseSession(conn));
             }
             AgentMessage::FilePiece { request, piece } => {
@@ -255,12 +249,7 @@ impl Master {
     fn session_opened(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
         if self.sessions.get(conn).is_none() {
             // It went away while its opening was on the way.
-            let command = OffersCommand::SessionClosed {
-                agent,
-                epoch,
-                restarting: None,
-            };
-            self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+            self.submit_close(agent, epoch, None);
             return;
         }
         if let Some(older) = self.sessions.opened(conn, agent, epoch) {
@@ -444,16 +433,16 @@ impl Master {
     }
 
     pub(crate) fn session_closed(&mut self, conn: Conn) {
-        let Some(session) = self.sessions.remove(conn) else {
-            return;
-        };
-        let Phase::Open { agent, epoch } = session.phase else {
-            return;
-        };
+        if let Some((agent, epoch)) = self.sessions.close(conn, self.now) {
+            self.submit_close(agent, epoch, None);
+        }
+    }
+
+    fn submit_close(&mut self, agent: AgentId, epoch: Epoch, restarting: Option<Duration>) {
         let command = OffersCommand::SessionClosed {
             agent,
             epoch,
-            restarting: None,
+            restarting,
         };
         self.submit(LedgerCommand::Offers(command), Waiter::Fact);
     }
@@ -464,6 +453,12 @@ impl Master {
     }
 
     pub(crate) fn keep_sessions(&mut self) {
+        for (agent, epoch) in self.sessions.take_due_closes(self.now) {
+            // After a successful redirect, the ledger has a newer session.
+            if self.commanded(agent) == Some(epoch) {
+                self.submit_close(agent, epoch, None);
+            }
+        }
         let members = &self.members;
         let due = self.sessions.due(self.now, |node| members.status(node));
         for due in due {

@@ -550,6 +550,7 @@ impl Master {
         }
         if let Some(info) = self.state.charter.master_on(home) {
             let peer = info.peer.clone();
+            self.sessions.redirect(conn, self.now);
             self.tell_agent(conn, shoal_api::session::MasterMessage::Move { peer });
         }
     }

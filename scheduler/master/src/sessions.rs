@@ -27,6 +27,9 @@ const CLOSE_ASKED: Duration = Duration::from_millis(2_500);
 /// How much of the time between two looks at the sessions counts as silence. Ours: looks are a tenth of a second apart, and a
 /// master that took longer (it was stopped, or read a snapshot) has neither asked nor listened meanwhile.
 const LOOKS_APART: Duration = Duration::from_millis(300);
+/// How long a redirected agent counts as connected without a connection. It is shorter than [`CLOSE_ASKED`], so a failed
+/// redirect delays a launch less than a silent agent does.
+const REDIRECT_GRACE: Duration = Duration::from_secs(2);
 
 /// Tasks in the order of their launches: a new one is the last, and is found so without a look at any text.
 #[derive(Debug, Default)]
@@ -62,6 +65,8 @@ pub struct Session {
     pinged: Option<Instant>,
     /// When the first unanswered launch was sent.
     asked: Option<Instant>,
+    /// When the agent was last redirected to another master.
+    redirected: Option<Instant>,
 }
 
 impl Session {
@@ -128,6 +133,8 @@ pub enum Due {
 pub struct Sessions {
     by_conn: BTreeMap<Conn, Session>,
     open: BTreeMap<AgentId, Conn>,
+    /// Sessions that redirected agents have closed, with the end of their grace period.
+    deferred_closes: BTreeMap<(AgentId, Epoch), Instant>,
     /// When [`Sessions::due`] was asked last.
     looked: Instant,
 }
@@ -151,6 +158,7 @@ impl Sessions {
             heard: now,
             pinged: None,
             asked: None,
+            redirected: None,
         };
         self.by_conn.insert(conn, session);
         true
@@ -205,6 +213,42 @@ impl Sessions {
             self.open.remove(&agent);
         }
         Some(session)
+    }
+
+    /// Records that the agent was told to connect to another master.
+    pub fn redirect(&mut self, conn: Conn, now: Instant) {
+        if let Some(session) = self.by_conn.get_mut(&conn) {
+            session.redirected = Some(now);
+        }
+    }
+
+    /// Removes a closed connection, and returns its session if the ledger must close that now.
+    ///
+    /// A redirected agent closes its connection before it opens the next session. That is not an outage, so the close
+    /// is deferred to [`Sessions::take_due_closes`].
+    pub fn close(&mut self, conn: Conn, now: Instant) -> Option<(AgentId, Epoch)> {
+        let session = self.remove(conn)?;
+        let Phase::Open { agent, epoch } = session.phase else {
+            return None;
+        };
+        let deadline = session.redirected.map(|at| at + REDIRECT_GRACE);
+        let Some(deadline) = deadline.filter(|deadline| now < *deadline) else {
+            return Some((agent, epoch));
+        };
+        self.deferred_closes.insert((agent, epoch), deadline);
+        None
+    }
+
+    /// Removes and returns the deferred closes whose grace period has ended.
+    pub fn take_due_closes(&mut self, now: Instant) -> Vec<(AgentId, Epoch)> {
+        let mut due = Vec::new();
+        self.deferred_closes.retain(|session, deadline| {
+            if *deadline <= now {
+                due.push(*session);
+            }
+            now < *deadline
+        });
+        due
     }
 
     /// All connections, also those whose session does not stand so far.

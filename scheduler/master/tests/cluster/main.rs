@@ -29,6 +29,7 @@ mod fleet;
 mod hoarding;
 mod long;
 mod placing;
+mod redirects;
 mod restore;
 mod silence;
 mod starts;
