@@ -5,6 +5,13 @@
 
 use std::collections::BTreeMap;
 
+/// The format level of each key and value that release 0.3.0 lacks. A master of an older release cannot decode a
+/// definition that has one, so it is refused until the upgrade is finalized.
+///
+/// A path starts at a service, a job, a lane or a sidecar. It passes through lists, `*` stands for any name, and
+/// `=WORD` at its end stands for one value. It also covers the keys below it.
+pub const KEY_LEVELS: &[(&str, u16)] = &[];
+
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.
 macro_rules! table {
     ($(#[$meta:meta])* pub struct $name:ident { $($(#[$key_meta:meta])* pub $key:ident: $type:ty,)* }) => {
@@ -34,6 +41,7 @@ mod effective;
 mod file;
 mod forms;
 mod job;
+mod level;
 mod network;
 mod policy;
 mod private_network;
@@ -51,6 +59,7 @@ pub use forms::{OneOrMany, Short, Shorthand};
 pub use job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
 };
+pub use level::keys_above;
 pub use network::{HostPort, Network, Port, PortMapping, Protocol, ProxyProtocol};
 pub use policy::{
     Autoscale, Backoff, KillFirst, Offline, OnFailure, Pod, Priority, Restart, ServiceEvent,

@@ -16,7 +16,7 @@ use shoal_marathon::App;
 use shoal_workload::KeyError;
 use shoal_workload::compile::{self, CompiledJob};
 
-use crate::model::{Job, Lane, Service};
+use crate::model::{Job, Lane, Service, keys_above};
 
 /// The first level that stores workloads.
 const LEVEL: FormatLevel = FormatLevel(3);
@@ -30,12 +30,32 @@ fn needs_level() -> Vec<KeyError> {
     }]
 }
 
+/// Refuses the keys that the masters of this level cannot decode.
+fn check_keys(workload: &impl serde::Serialize, level: FormatLevel) -> Result<(), Vec<KeyError>> {
+    if level == FormatLevel::NEWEST {
+        return Ok(());
+    }
+    let newer = keys_above(level, &serde_json::json!(workload)).into_iter();
+    let errors = Vec::from_iter(newer.map(|(path, needed)| KeyError {
+        path: path.split('.').map(str::to_owned).collect(),
+        message: format!(
+            "needs format level {needed}; upgrade all masters, then run `shoal upgrade finalize`"
+        ),
+    }));
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors)
+    }
+}
+
 /// A service as a ledger of this level stores it. If it replaces another, call [`crate::export::keep_equivalent`] next.
 ///
 /// # Errors
 /// The keys that are invalid, or that the level is too low.
 pub fn service(name: &str, service: &Service, level: FormatLevel) -> Result<App, Vec<KeyError>> {
     let (id, mut spec) = compile::service(name, service)?;
+    check_keys(service, level)?;
     if level < LEVEL {
         spec = level2::service(name, service).ok_or_else(needs_level)?;
     }
@@ -57,6 +77,7 @@ pub fn job(
         spec,
         demands,
     } = compile::job(name, job, now)?;
+    check_keys(job, level)?;
     if level < LEVEL {
         return level2::job(name.as_str(), job, now).ok_or_else(needs_level);
     }
@@ -79,6 +100,7 @@ pub fn job(
 /// The keys that are invalid, or that the level is too low.
 pub fn lane(name: &str, lane: &Lane, level: FormatLevel) -> Result<LaneSpec, Vec<KeyError>> {
     let spec = compile::lane(name, lane)?;
+    check_keys(lane, level)?;
     job(name, &lane.as_job(), level, compile::VALIDATED_AT)?;
     Ok(spec)
 }
