@@ -1,11 +1,12 @@
-//! The container settings of a task that Mesos lacks. All of them need format level 3.
+//! The container settings of a task that Mesos lacks.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::FormatLevel;
 use crate::isolation::CapabilitySet;
-use crate::task::{Demand, Limited, ProcessLimit, TaskSpec};
+use crate::task::{Command, Demand, Limited, ProcessLimit, TaskSpec};
 
 /// In `extra_hosts`, the address of the agent. Source: Docker.
 pub const HOST_GATEWAY: &str = "host-gateway";
@@ -61,6 +62,67 @@ pub enum Setting {
     ImageEnvironment,
     /// The task is authorized as root, and runs as this user of its image. An empty name is the image's `USER`.
     ImageUser(Arc<str>),
+    /// The container starts, restarts and is named as under Docker.
+    DockerRules,
+    /// The container has Docker's capabilities, seccomp filter, masked paths and device rules.
+    Confined,
+    /// The agent refuses to start the container as root.
+    NonRoot,
+    /// The container runs with `no_new_privs`.
+    NoNewPrivileges,
+    /// PID 1 forwards signals and reaps orphans.
+    Init,
+    /// A supplementary group: a name in the image, or a number.
+    Group(Arc<str>),
+    /// The most processes and threads.
+    PidsLimit(u32),
+    /// The container is in the agent's PID namespace.
+    HostPid,
+    /// The container is in the PID namespace of its pod's main container.
+    PodPid,
+    /// The IP address of a name server.
+    NameServer(Arc<str>),
+    /// A search domain.
+    DnsSearch(Arc<str>),
+    /// An option of `resolv.conf`.
+    DnsOption(Arc<str>),
+    /// A command that runs in the container after it has started.
+    PostStart(Command),
+    /// The variant of the image, as `OS/ARCHITECTURE[/VARIANT]`.
+    Platform(Arc<str>),
+}
+
+impl Setting {
+    /// The lowest level at which masters and agents can decode it.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            Setting::WorkingDir(_)
+            | Setting::ExtraHost(..)
+            | Setting::ReadOnly
+            | Setting::StopSignal(_)
+            | Setting::Sysctl(_)
+            | Setting::Capabilities(_)
+            | Setting::Device(_)
+            | Setting::Access(_)
+            | Setting::File(_)
+            | Setting::ImageEnvironment
+            | Setting::ImageUser(_) => FormatLevel(3),
+            Setting::DockerRules
+            | Setting::Confined
+            | Setting::NonRoot
+            | Setting::NoNewPrivileges
+            | Setting::Init
+            | Setting::Group(_)
+            | Setting::PidsLimit(_)
+            | Setting::HostPid
+            | Setting::PodPid
+            | Setting::NameServer(_)
+            | Setting::DnsSearch(_)
+            | Setting::DnsOption(_)
+            | Setting::PostStart(_)
+            | Setting::Platform(_) => FormatLevel(4),
+        }
+    }
 }
 
 /// A file that the agent writes before the task starts.
@@ -173,6 +235,34 @@ pub struct Settings<'a> {
     pub image_environment: bool,
     /// See [`Setting::ImageUser`].
     pub image_user: Option<&'a str>,
+    /// See [`Setting::DockerRules`].
+    pub docker_rules: bool,
+    /// See [`Setting::Confined`].
+    pub confined: bool,
+    /// See [`Setting::NonRoot`].
+    pub non_root: bool,
+    /// See [`Setting::NoNewPrivileges`].
+    pub no_new_privileges: bool,
+    /// See [`Setting::Init`].
+    pub init: bool,
+    /// See [`Setting::Group`].
+    pub groups: Vec<&'a str>,
+    /// See [`Setting::PidsLimit`].
+    pub pids_limit: Option<u32>,
+    /// See [`Setting::HostPid`].
+    pub host_pid: bool,
+    /// See [`Setting::PodPid`].
+    pub pod_pid: bool,
+    /// See [`Setting::NameServer`].
+    pub name_servers: Vec<&'a str>,
+    /// See [`Setting::DnsSearch`].
+    pub dns_search: Vec<&'a str>,
+    /// See [`Setting::DnsOption`].
+    pub dns_options: Vec<&'a str>,
+    /// See [`Setting::PostStart`].
+    pub post_start: Vec<&'a Command>,
+    /// See [`Setting::Platform`].
+    pub platform: Option<&'a str>,
     /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.
     pub raises_priority: bool,
 }
@@ -207,6 +297,20 @@ impl<'a> Settings<'a> {
             Setting::File(file) => self.files.push(file),
             Setting::ImageEnvironment => self.image_environment = true,
             Setting::ImageUser(name) => self.image_user = Some(name),
+            Setting::DockerRules => self.docker_rules = true,
+            Setting::Confined => self.confined = true,
+            Setting::NonRoot => self.non_root = true,
+            Setting::NoNewPrivileges => self.no_new_privileges = true,
+            Setting::Init => self.init = true,
+            Setting::Group(it) => self.groups.push(it),
+            Setting::PidsLimit(it) => self.pids_limit = Some(*it),
+            Setting::HostPid => self.host_pid = true,
+            Setting::PodPid => self.pod_pid = true,
+            Setting::NameServer(it) => self.name_servers.push(it),
+            Setting::DnsSearch(it) => self.dns_search.push(it),
+            Setting::DnsOption(it) => self.dns_options.push(it),
+            Setting::PostStart(it) => self.post_start.push(it),
+            Setting::Platform(it) => self.platform = Some(it),
         }
     }
 }

@@ -89,8 +89,11 @@ impl Demand {
             | Demand::SiteTask(_)
             | Demand::Lane(_)
             | Demand::LaneTask(_) => FormatLevel(2),
-            Demand::Container(_)
-            | Demand::Role(_)
+            Demand::Container(all) => all
+                .iter()
+                .map(|it| it.required_level())
+                .fold(FormatLevel(3), Ord::max),
+            Demand::Role(_)
             | Demand::Constraints(_)
             | Demand::NamedVolumes(_)
             | Demand::PrivateNetworks(_)

@@ -139,7 +139,16 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
             !spec.holding.disk_selectors().is_empty() || spec.task_level() > FormatLevel::FIRST
         })
     };
+    let has_level_4_tasks = |change: &ServiceChange| {
+        (change.wanted.spec()).is_some_and(|it| it.task_level() == FormatLevel(4))
+    };
     match command {
+        ServicesCommand::Change { changes, .. } if changes.iter().any(has_level_4_tasks) => {
+            FormatLevel(4)
+        }
+        ServicesCommand::ChangeIndexes { change, .. } if has_level_4_tasks(change) => {
+            FormatLevel(4)
+        }
         ServicesCommand::Change { changes, .. } if changes.iter().any(is_guarded) => FormatLevel(2),
         ServicesCommand::Change { changes, .. } if changes.iter().any(has_new_fields) => {
             FormatLevel(2)

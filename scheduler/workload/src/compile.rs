@@ -15,6 +15,7 @@ mod named;
 mod network;
 mod policy;
 mod private_network;
+mod runtime;
 mod service;
 mod supervision;
 mod task;

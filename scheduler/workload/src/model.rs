@@ -10,7 +10,21 @@ use std::collections::BTreeMap;
 ///
 /// A path starts at a service, a job, a lane or a sidecar. It passes through lists, `*` stands for any name, and
 /// `=WORD` at its end stands for one value. It also covers the keys below it.
-pub const KEY_LEVELS: &[(&str, u16)] = &[];
+pub const KEY_LEVELS: &[(&str, u16)] = &[
+    ("dns", 4),
+    ("groups", 4),
+    ("image.confined", 4),
+    ("image.docker_rules", 4),
+    ("image.inspected", 4),
+    ("image.non_root", 4),
+    ("image.platform", 4),
+    ("init_process", 4),
+    ("no_new_privileges", 4),
+    ("pid", 4),
+    ("pids_limit", 4),
+    ("post_start", 4),
+    ("project", 4),
+];
 
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.
 macro_rules! table {
@@ -52,7 +66,7 @@ mod workload;
 
 pub use check::{Check, Health, PortRef, Ready};
 pub use constraint::Constraint;
-pub use container::{Capabilities, Device, Tmpfs, Ulimit, UlimitRange, Word};
+pub use container::{Capabilities, Device, Dns, Pid, Tmpfs, Ulimit, UlimitRange, Word};
 pub use effective::NetworkMode;
 pub use file::File;
 pub use forms::{OneOrMany, Short, Shorthand};
@@ -70,8 +84,8 @@ pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;
 pub use sites::is_site_name;
 pub use task::{
-    Command, DiskType, EnvValue, Fetch, Image, Ipc, Limits, Pull, Runtime, SecretRef, Template,
-    Volume,
+    Command, DiskType, EnvValue, Fetch, Image, Inspected, Ipc, Limits, Pull, Runtime, SecretRef,
+    Template, Volume,
 };
 pub use workload::{Container, Job, Lane, Service};
 

@@ -136,12 +136,32 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         files: _,
         image_environment: _,
         image_user: _,
+        docker_rules: _,
+        confined: _,
+        non_root: _,
+        no_new_privileges: _,
+        init: _,
+        groups,
+        pids_limit: _,
+        host_pid,
+        pod_pid: _,
+        name_servers: _,
+        dns_search: _,
+        dns_options: _,
+        post_start: _,
+        platform: _,
     } = settings;
     let added = capabilities.map(|it| it.add).filter(|set| set.0 != 0);
     let sysctl = sysctls.iter().find(|it| !it.is_safe());
     (added.map(|set| format!("the capabilities {set}")))
         .or_else(|| sysctl.map(|it| format!("the sysctl {}", it.name)))
         .or_else(|| devices.first().map(|it| format!("the device {}", it.host)))
+        .or_else(|| host_pid.then(|| "the agent's PID namespace".to_owned()))
+        .or_else(|| {
+            groups
+                .iter()
+                .find_map(|it| of_user(&format!("nobody:{it}")))
+        })
         .or_else(|| raises_priority.then(|| "the ulimit nice or rtprio".to_owned()))
 }
 

@@ -61,6 +61,7 @@ pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
             .ok_or("unknown signal; use a name such as \"SIGQUIT\", or a number from 1 to 64");
         all.extend(key.accept("stop_signal", number).map(Setting::StopSignal));
     }
+    all.extend(super::runtime::settings(key, own));
     let before = demands.len();
     if let Some(name) = &own.hostname {
         let why = format!("must have 1 to {HOSTNAME_BYTES} letters, digits, `-`, `_` and `.`");
@@ -84,7 +85,9 @@ pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
 }
 
 fn has_docker_defaults(own: &Container) -> bool {
-    own.image.as_ref().is_some_and(|it| it.0.docker_defaults)
+    own.image
+        .as_ref()
+        .is_some_and(|it| it.0.docker_defaults || it.0.docker_rules)
 }
 
 /// The name for [`Setting::ImageUser`], if the image decides which ids the task has.
@@ -135,7 +138,7 @@ pub(super) fn check_network(key: &Key, own: &Container, mode: NetworkMode) {
     }
 }
 
-fn is_name(name: &str) -> bool {
+pub(super) fn is_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     !name.is_empty() && !name.starts_with('-') && name.chars().all(is_plain)
 }

@@ -150,3 +150,25 @@ by_forms!(Ulimit, |generator| {
     "description": "A number, \"unlimited\", or `{ soft = 1024, hard = 4096 }`.",
     "anyOf": [{ "type": "integer", "minimum": 0 }, { "const": "unlimited" }, generator.subschema_for::<UlimitRange>()],
 });
+
+table! {
+    /// How a container resolves names outside the cluster.
+    pub struct Dns {
+        /// The IP addresses of the name servers. Default: those of the agent.
+        pub servers: Vec<String>,
+        /// The search domains. Default: those of the agent.
+        pub search: Vec<String>,
+        /// The options of `resolv.conf`, such as `["ndots:2"]`. Default: those of the agent.
+        pub options: Vec<String>,
+    }
+}
+
+words! {
+    /// A PID namespace that a container joins.
+    pub enum Pid {
+        /// That of the agent.
+        Host,
+        /// That of the main container of its pod.
+        Pod,
+    }
+}

@@ -102,11 +102,34 @@ table! {
         /// Whether the image's user applies even if it is root, `user` names a user of the image, and `$HOST` and `$PORT`
         /// are not set. Unless `user` is numeric, the token must be allowed to run tasks as root. Default: false.
         pub docker_defaults: bool,
+        /// Whether the container starts, restarts and is named as under Docker. It implies `docker_defaults` and
+        /// `confined`. Default: false, and true in a Compose file.
+        pub docker_rules: bool,
+        /// Whether the container has Docker's capabilities, seccomp filter, masked paths and device rules. Default: false.
+        pub confined: bool,
+        /// Whether the agent refuses to start the container as root. Default: false.
+        pub non_root: bool,
+        /// The variant of the image, such as `"linux/arm64"`. Default: that of the agent.
+        pub platform: Option<String>,
+        /// What an agent found in the image when a Compose file was applied. It does not affect the tasks.
+        pub inspected: Option<Inspected>,
         /// Whether the container has all capabilities and devices. It must run as root, on an agent with
         /// `allow_privileged` or a Docker daemon. Default: false.
         pub privileged: bool,
         /// Options of `docker run`, such as `{ cap-add = ["NET_ADMIN", "SYS_TIME"] }`. They need a Docker daemon.
         pub docker_options: BTreeMap<String, OneOrMany<String>>,
+    }
+}
+
+table! {
+    /// The properties of an image that decide how a Compose service is deployed.
+    pub struct Inspected {
+        /// The digest of the image.
+        pub digest: String,
+        /// Its `USER`. Empty for root.
+        pub user: String,
+        /// The paths that it declares as `VOLUME`.
+        pub volumes: Vec<String>,
     }
 }
 

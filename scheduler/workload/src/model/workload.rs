@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::check::{Check, Health, Ready};
 use super::constraint::Constraint;
-use super::container::{Capabilities, Device, Tmpfs, Ulimit, Word};
+use super::container::{Capabilities, Device, Dns, Pid, Tmpfs, Ulimit, Word};
 use super::forms::{OneOrMany, Short};
 use super::job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
@@ -85,6 +85,20 @@ macro_rules! task {
                 pub capabilities: Capabilities,
                 /// Devices for the container, such as `["/dev/ttyUSB0"]`. The agent's `allowed_devices` must list them.
                 pub devices: Vec<Short<Device>>,
+                /// Whether PID 1 of the container is an init process that forwards signals and reaps orphans. Default: false.
+                pub init_process: bool,
+                /// More groups for the container's user, as names in the image or as numbers.
+                pub groups: Vec<Word>,
+                /// The most processes and threads in the container. Default: the agent's setting.
+                pub pids_limit: Option<u32>,
+                /// The PID namespace that the container joins. Default: one of its own.
+                pub pid: Option<Pid>,
+                /// Whether the container's programs cannot gain privileges. Default: false.
+                pub no_new_privileges: bool,
+                /// The container's name servers, search domains and resolver options.
+                pub dns: Dns,
+                /// Commands that run in order in the container after it has started.
+                pub post_start: Vec<Command>,
                 /// Free-form metadata. Changing a label of a service replaces its instances. The tasks of a job or a
                 /// lane find the label `team` in `$SHOAL_LABEL_TEAM`.
                 pub labels: BTreeMap<String, String>,
@@ -202,6 +216,8 @@ container! {
         pub notify: Vec<ServiceEvent>,
         /// The email addresses that receive the notifications, separated by commas.
         pub owner: Option<String>,
+        /// The Compose project that deployed the service, for `shoal apply --remove-orphans`. A change restarts nothing.
+        pub project: Option<String>,
         /// More containers in each instance, by name. They make the service a pod.
         pub sidecars: BTreeMap<String, Container>,
         /// The settings of the pod as a whole. This key makes a pod even without sidecars.
@@ -293,7 +309,7 @@ macro_rules! own_container {
     ($name:ident $($key:ident)*) => {
         own_container!($name: command args image cpus memory disk user env env_file fetch volumes gpus limits kill_timeout tty
             seccomp ipc shm_size entrypoint working_dir hostname extra_hosts tmpfs read_only stop_signal ulimits sysctls
-            capabilities devices labels $($key)*);
+            capabilities devices init_process groups pids_limit pid no_new_privileges dns post_start labels $($key)*);
     };
     ($name:ident: $($key:ident)*) => {
         impl $name {

@@ -49,6 +49,13 @@ const TASK_KEYS: &[&str] = &[
     "ulimits = { core = 0, memlock = { soft = 1, hard = 'unlimited' } }",
     "capabilities.drop = ['ALL']",
     "templates.a = { content = '{{', verbatim = true }",
+    "init_process = true\nimage = 'a'",
+    "groups = ['audio', 7]\nimage = 'a'",
+    "pids_limit = 9\nimage = 'a'",
+    "pid = 'host'\nimage = 'a'",
+    "no_new_privileges = true\nimage = 'a'",
+    "dns.servers = ['192.0.2.1']\nimage = 'a'",
+    "post_start = ['true']\nimage = 'a'",
     "labels.team = 'shop'",
     "ports.http = {}",
     "health.command = 'true'",
@@ -145,17 +152,17 @@ fn compiled(kind: &str, key: &str) -> Result<String, String> {
         .map_err(|errors| KeyError::join(&errors))?;
     Ok(match &workload {
         Workload::Service(own) => {
-            let mut spec = service("a", own, LEVEL).unwrap().spec;
+            let mut spec = service("a", own, FormatLevel::NEWEST).unwrap().spec;
             check(&std::mem::take(&mut spec.definition));
             spec.config = 0;
             format!("{spec:?}")
         }
         Workload::Job(own) => {
-            let mut job = job("a", own, LEVEL, VALIDATED_AT).unwrap();
+            let mut job = job("a", own, FormatLevel::NEWEST, VALIDATED_AT).unwrap();
             check(&std::mem::take(&mut job.spec.definition));
             format!("{job:?}")
         }
-        Workload::Lane(own) => format!("{:?}", lane("a", own, LEVEL).unwrap()),
+        Workload::Lane(own) => format!("{:?}", lane("a", own, FormatLevel::NEWEST).unwrap()),
     })
 }
 
@@ -186,6 +193,19 @@ fn every_task_key_takes_effect_in_every_kind_or_is_refused_with_a_reason() {
                 (other, _) => panic!("{name}: {key}: {other:?}"),
             }
         }
+    }
+}
+
+#[test]
+fn a_key_of_level_4_is_refused_until_the_upgrade_is_finalized() {
+    for keys in [
+        "project = 'a'",
+        "sidecars.b.image = { name = 'a', confined = true }",
+    ] {
+        let own: Service = toml::from_str(&format!("image = 'a'\n{keys}")).unwrap();
+        let errors = KeyError::join(&service("a", &own, LEVEL).unwrap_err());
+        assert!(errors.contains("needs format level 4"), "{errors}");
+        assert!(service("a", &own, FormatLevel(4)).is_ok());
     }
 }
 
