@@ -63,8 +63,8 @@ fn project(input: &[u8]) -> Verdict {
         ..Request::default()
     };
     let mut report = Report::default();
-    let translation =
-        load(&request, &files, &mut report).and_then(|it| translate(&it, &files, &mut report));
+    let translation = load(&request, &files, &mut report)
+        .and_then(|it| translate(&it, &files, &Default::default(), &mut report));
     assert_eq!(translation.is_some(), report.errors.is_empty());
     let documents = Vec::from_iter(translation.map(|it| it.document));
     read(

@@ -3,6 +3,7 @@
 //! [`load()`] follows the Compose specification and gives a [`Project`]. [`translate()`] turns that into a native
 //! document, whose values keep the positions of their Compose keys. This crate does no IO: the caller supplies [`Files`].
 
+mod context;
 mod files;
 pub mod limits;
 mod load;
@@ -12,6 +13,7 @@ mod tests;
 mod translate;
 mod tree;
 
+pub use context::{Context, Rules};
 pub use files::{Entry, Files};
 pub use load::{FILE_NAMES, Project, Request, is_compose, load};
 pub use report::Report;

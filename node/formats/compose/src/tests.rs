@@ -38,7 +38,7 @@ fn read(keys: &str, others: &[(&str, &str)]) -> Outcome {
     let project = load(&request, &files, &mut report);
     let translation = project
         .as_ref()
-        .and_then(|it| translate(it, &files, &mut report));
+        .and_then(|it| translate(it, &files, &Default::default(), &mut report));
     assert_eq!(translation.is_some(), report.errors.is_empty());
     let line = |it: &Diagnostic| {
         let (path, position) = report.locate(it.position);

@@ -11,12 +11,14 @@ mod local;
 mod mounts;
 mod names;
 mod network;
+mod runtime;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use shoal_document::{Content, Node, Position};
 
+use crate::context::{Context, Rules};
 use crate::files::Files;
 use crate::load::Project;
 use crate::report::Report;
@@ -49,7 +51,12 @@ pub struct LocalData {
 }
 
 /// Translates a project. Returns `None` after it has reported an error.
-pub fn translate(project: &Project, files: &dyn Files, report: &mut Report) -> Option<Translation> {
+pub fn translate(
+    project: &Project,
+    files: &dyn Files,
+    context: &Context,
+    report: &mut Report,
+) -> Option<Translation> {
     let name = names::label(&project.name);
     let mut result = Translation {
         disabled: project
@@ -71,6 +78,7 @@ pub fn translate(project: &Project, files: &dyn Files, report: &mut Report) -> O
             project,
             name,
             written,
+            rules: context.rules(name),
             is_stack,
             is_sidecar,
             rest: written.clone(),
@@ -79,6 +87,7 @@ pub fn translate(project: &Project, files: &dyn Files, report: &mut Report) -> O
             report,
         };
         container::translate(&mut service);
+        runtime::translate(&mut service);
         mounts::translate(&mut service, &local)?;
         mounts::grants(&mut service, files, &mut result.secrets)?;
         network::translate(&mut service);
@@ -112,6 +121,7 @@ struct Service<'a> {
     project: &'a Project,
     name: &'a str,
     written: &'a Node,
+    rules: Rules,
     /// Whether Swarm's defaults apply.
     is_stack: bool,
     /// Whether it runs in the network, and so in the pod, of another service.

@@ -135,7 +135,8 @@ impl Input {
         flags: &ComposeFlags,
         found: &mut shoal_compose::Report,
     ) -> Option<Vec<Definition>> {
-        let own = shoal_compose::translate(&self.load(flags, found)?, self, found)?;
+        let own =
+            shoal_compose::translate(&self.load(flags, found)?, self, &Default::default(), found)?;
         let source = |source: &str| native::source(&self.0[0].0, source);
         let objects = read::read(
             vec![own.document],

@@ -9,7 +9,7 @@ use crate::load::schema::{SERVICE, Shape};
 const MEANINGS: &[(&str, &str)] = &[
     (
         "",
-        "limits: {cpus: unlimited, memory: unlimited}, health: {image: true, failures: 0}, image: {name: i, docker_defaults: true}",
+        "limits: {cpus: unlimited, memory: unlimited}, health: {image: true, failures: 0}, image: {name: i, docker_rules: true}",
     ),
     (
         "",

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use shoal_document::Node;
 
 use super::{Service, size};
+use crate::context::Rules;
 use crate::tree::{Tree, placed};
 
 /// The keys whose values need no conversion, with their native names.
@@ -121,6 +122,9 @@ fn privileges(service: &mut Service<'_>) {
                 .native
                 .set("seccomp", placed("unconfined", option.position)),
             "apparmor:unconfined" | "label:disable" => {}
+            "no-new-privileges" | "no-new-privileges:true" if service.rules == Rules::Docker => {
+                service.native.put("no_new_privileges", true);
+            }
             "no-new-privileges" | "no-new-privileges:true" => {
                 service.report.warn(option.position, "no-new-privileges", "setuid never has an effect, but file capabilities do, unless the agent's `isolation` has `linux/nnp`");
             }

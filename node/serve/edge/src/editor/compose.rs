@@ -38,7 +38,8 @@ pub(super) fn translate(
     };
     let (files, mut report) = (Text(text), Report::default());
     let project = shoal_compose::load(&request, &files, &mut report);
-    let own = project.and_then(|it| shoal_compose::translate(&it, &files, &mut report));
+    let own = project
+        .and_then(|it| shoal_compose::translate(&it, &files, &Default::default(), &mut report));
     let own = own
         .filter(|_| report.errors.is_empty())
         .ok_or(report.errors)?;
