@@ -15,6 +15,7 @@ mod census;
 mod client;
 mod failure;
 mod fixtures;
+mod framing;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;
@@ -37,6 +38,7 @@ mod remount;
 mod resolve;
 mod rights;
 mod root;
+mod search_path;
 mod server;
 mod spawn;
 mod stack;

@@ -38,14 +38,13 @@ use crate::protocol::{
 };
 use crate::rights::{Rights, Step};
 use crate::root::Root;
+use crate::search_path::programs;
 use crate::tag::Tag;
 use crate::terminal::Terminal;
 use crate::{limits, open_files};
 
 /// What a shell-less script is given to, as `execvp` does it.
 const SHELL: &CStr = c"/bin/sh";
-/// Where programs are looked for if the task's environment has no PATH.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Why no process runs.
 #[derive(Debug)]
@@ -184,25 +183,6 @@ fn mount(mount: &Mount) -> Result<([CString; 4], u32), NulError> {
         text(&mount.options)?,
     ];
     Ok((texts, mount.flags))
-}
-
-/// Where the program may be, in the order in which it is tried.
-fn programs(spec: &Spec) -> Result<Vec<CString>, NulError> {
-    if spec.program.contains('/') {
-        return Ok(vec![CString::new(spec.program.as_str())?]);
-    }
-    let path = spec
-        .environment
-        .iter()
-        .rev()
-        .find(|(name, _)| name == "PATH")
-        .map_or(DEFAULT_PATH, |(_, value)| value);
-    path.split(':')
-        .map(|folder| {
-            let folder = if folder.is_empty() { "." } else { folder };
-            CString::new(format!("{folder}/{}", spec.program))
-        })
-        .collect()
 }
 
 /// Everything the child touches, in the parent's memory.

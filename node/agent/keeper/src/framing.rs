@@ -1,0 +1,74 @@
+//! The frames on the keeper's socket: a length, and that many bytes of `postcard`.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+
+use crate::limits;
+
+/// Why bytes are not a frame; the connection is of no use any more.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum FrameError {
+    /// Longer than allowed.
+    #[error("a frame of {0} bytes is longer than the {limit} allowed", limit = limits::FRAME_BYTES)]
+    TooLong(usize),
+    /// Not a message.
+    #[error("cannot decode a frame: {0}")]
+    Malformed(postcard::Error),
+}
+
+/// A message as a frame.
+///
+/// # Errors
+/// [`FrameError::TooLong`] if it does not fit in one.
+pub fn frame<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
+    let mut bytes = postcard::to_extend(message, vec![0; 4]).map_err(FrameError::Malformed)?;
+    let length = bytes.len() - 4;
+    if length > limits::FRAME_BYTES {
+        return Err(FrameError::TooLong(length));
+    }
+    let header = u32::try_from(length)
+        .expect("a frame is short")
+        .to_le_bytes();
+    bytes[..4].copy_from_slice(&header);
+    Ok(bytes)
+}
+
+/// Cuts what arrives into messages. Holds at most one frame and what was read with it.
+#[derive(Debug, Default)]
+pub struct Frames {
+    bytes: Vec<u8>,
+    taken: usize,
+}
+
+impl Frames {
+    /// Adds what arrived.
+    pub fn push(&mut self, bytes: &[u8]) {
+        if self.taken > 0 {
+            self.bytes.drain(..self.taken);
+            self.taken = 0;
+        }
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// The next whole message, if there is one.
+    ///
+    /// # Errors
+    /// [`FrameError`]; nothing that follows can be read either.
+    pub fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
+        let rest = &self.bytes[self.taken..];
+        let Some((header, rest)) = rest.split_first_chunk::<4>() else {
+            return Ok(None);
+        };
+        let length = u32::from_le_bytes(*header) as usize;
+        if length > limits::FRAME_BYTES {
+            return Err(FrameError::TooLong(length));
+        }
+        let Some(body) = rest.get(..length) else {
+            return Ok(None);
+        };
+        let message = postcard::from_bytes(body).map_err(FrameError::Malformed)?;
+        self.taken += 4 + length;
+        Ok(Some(message))
+    }
+}

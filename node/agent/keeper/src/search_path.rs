@@ -1,0 +1,27 @@
+//! Looks up a task's program in its `PATH`.
+
+use std::ffi::{CString, NulError};
+
+use crate::protocol::Spec;
+
+/// Where programs are looked for if the task's environment has no PATH.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Where the program may be, in the order in which it is tried.
+pub(crate) fn programs(spec: &Spec) -> Result<Vec<CString>, NulError> {
+    if spec.program.contains('/') {
+        return Ok(vec![CString::new(spec.program.as_str())?]);
+    }
+    let path = spec
+        .environment
+        .iter()
+        .rev()
+        .find(|(name, _)| name == "PATH")
+        .map_or(DEFAULT_PATH, |(_, value)| value);
+    path.split(':')
+        .map(|folder| {
+            let folder = if folder.is_empty() { "." } else { folder };
+            CString::new(format!("{folder}/{}", spec.program))
+        })
+        .collect()
+}
