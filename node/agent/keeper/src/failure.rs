@@ -17,6 +17,10 @@ pub(crate) fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Fai
                 error.step.what()
             ))
         }
+        Step::Root if cause.raw_os_error() == Some(libc::ELOOP) => Failure::Setup(format!(
+            "{}: /proc, /sys, /dev or the path of a mount is a symbolic link that cannot be followed",
+            error.step.what()
+        )),
         Step::Exec => {
             let text = format!("cannot execute '{}': {cause}", spec.program.escape_debug());
             // The exit status says the same; this is for whoever reads the file.

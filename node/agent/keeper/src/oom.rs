@@ -27,6 +27,8 @@ pub struct OomShield {
     cgroup: PathBuf,
     directory: File,
     kills_before: u64,
+    /// Whether an OOM kill takes the whole task again afterwards.
+    pub restores_group_kill: bool,
 }
 
 impl OomShield {
@@ -46,6 +48,7 @@ impl OomShield {
             cgroup: cgroup.clone(),
             directory,
             kills_before,
+            restores_group_kill: true,
         })
     }
 }
@@ -64,7 +67,10 @@ impl Drop for OomShield {
                 XattrFlags::empty(),
             );
         }
-        if self.directory.unlock().is_ok() && self.directory.try_lock().is_ok() {
+        if self.restores_group_kill
+            && self.directory.unlock().is_ok()
+            && self.directory.try_lock().is_ok()
+        {
             let _absent_in_v1 = groups::write(&self.cgroup.join(KILL_ALL), "1");
         }
     }

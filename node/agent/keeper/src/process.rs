@@ -114,6 +114,12 @@ pub(crate) fn takes(pid: u32, signal: Signal) -> bool {
     true
 }
 
+/// Whether a process is in `sigtimedwait`, as an init process is. Its status does not show the signals that it waits for.
+pub(crate) fn waits_for_signals(pid: u32) -> bool {
+    let call = fs::read_to_string(format!("/proc/{pid}/syscall")).unwrap_or_default();
+    call.starts_with(&format!("{} ", libc::SYS_rt_sigtimedwait))
+}
+
 /// As [`takes`]; nothing if it is too early to say. Who waits for a signal that it blocks sleeps, but who starts
 /// a child blocks all of them as well, for a moment in which it does not.
 fn status_takes(status: &str, signal: i32) -> Option<bool> {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::framing::{FrameError, Frames, frame};
 
 /// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
-pub const VERSION: u32 = 10;
+pub const VERSION: u32 = 11;
 /// Since this version there is [`Request::Confine`].
 pub const CONFINES: u32 = 2;
 /// Since this version there is [`Request::Seclude`].
@@ -34,6 +34,8 @@ pub const CGROUP_NAMESPACES: u32 = 9;
 pub const CONTAINER_SETTINGS: u32 = 9;
 /// Since this version there is [`Request::Lease`].
 pub const LEASES: u32 = 10;
+/// Since this version there are [`Part::Confined`] and [`Part::PidNamespace`].
+pub const CONFINED_CONTAINERS: u32 = 11;
 /// Where cgroups are mounted, on the host and in a container.
 pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 /// The name of the socket in the keeper's folder.
@@ -165,6 +167,13 @@ impl Request {
             | Request::Forget { .. }
             | Request::Shutdown { .. } => 1,
             Request::Confine { .. } => CONFINES,
+            Request::Seclude { seclusion, .. } | Request::Launch { seclusion, .. }
+                if seclusion
+                    .parts()
+                    .any(|it| matches!(it, Part::Confined { .. } | Part::PidNamespace(_))) =>
+            {
+                CONFINED_CONTAINERS
+            }
             Request::Seclude { seclusion, .. } | Request::Launch { seclusion, .. }
                 if seclusion.has_container_settings() =>
             {
@@ -301,8 +310,8 @@ pub struct Confinement {
     pub private: Option<Vec<Mount>>,
 }
 
-/// What a process does without, beside what a [`Confinement`] keeps from it, and what it sees instead. Places, a filter
-/// or fixtures imply that it can only lose rights.
+/// What a process does without, beside what a [`Confinement`] keeps from it, and what it sees instead. Without a root,
+/// places, a filter or fixtures imply `no_new_privs`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seclusion {
     /// Its rights of root; those that its user has without it.
@@ -327,12 +336,16 @@ pub struct Seclusion {
 }
 
 impl Seclusion {
+    /// The parts of its root, if it has one.
+    pub fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.root.iter().flat_map(|root| &root.parts)
+    }
+
     fn has_container_settings(&self) -> bool {
         let is_new =
             |it: &Fixture| matches!(it, Fixture::FileWithMode { .. } | Fixture::Sysctl { .. });
-        let mut parts = self.root.iter().flat_map(|root| &root.parts);
         self.fixtures.iter().any(is_new)
-            || parts.any(|it| {
+            || self.parts().any(|it| {
                 matches!(
                     it,
                     Part::Device { .. } | Part::Hostname(_) | Part::ReadOnly { .. }
@@ -438,6 +451,30 @@ pub enum Part {
         /// The directories that stay writable.
         except: Vec<String>,
     },
+    /// Root in the container is not trusted. This part comes first: it checks the mount points of the others.
+    Confined {
+        /// The one of [`Confinement::groups`] that enforces the rules for devices.
+        cgroup: String,
+        /// The only devices that the process may open or create.
+        devices: Vec<DeviceRule>,
+    },
+    /// The PID namespace at this path, for a process without [`Confinement::private`].
+    PidNamespace(String),
+}
+
+/// Permission to read a device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceRule {
+    /// Whether it is a block device.
+    pub is_block: bool,
+    /// Its major number.
+    pub major: u32,
+    /// Its minor number, or `None` for all.
+    pub minor: Option<u32>,
+    /// Whether the process may also write to it.
+    pub may_write: bool,
+    /// Whether the process may create a node for it.
+    pub may_create: bool,
 }
 
 impl Part {

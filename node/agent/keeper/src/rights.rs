@@ -138,6 +138,11 @@ impl Rights {
         })
     }
 
+    /// The descriptor that [`Rights::give_up`] needs.
+    pub fn descriptor(&self) -> Option<c_int> {
+        self.users.as_ref().map(|it| it.as_raw_fd())
+    }
+
     /// Gives it all up, for good.
     pub fn give_up(&self) -> Result<(), (Step, Errno)> {
         let failed = |step| move |error| (step, error);
@@ -151,13 +156,18 @@ impl Rights {
         }
         self.limit_capabilities()
             .map_err(failed(Step::Capabilities))?;
+        let no_new_privileges = self.no_new_privileges || places.is_some();
+        // Without `no_new_privs`, installing a filter needs SYS_ADMIN.
+        if !no_new_privileges && !self.filter.is_empty() {
+            filter(&self.filter).map_err(failed(Step::Filter))?;
+        }
         if let Some((uid, gid, groups)) = &self.user {
             become_user(*uid, *gid, groups).map_err(failed(Step::User))?;
         }
         self.keep_capabilities()
             .map_err(failed(Step::Capabilities))?;
         // Without that the kernel lets root only give up the rest.
-        if self.no_new_privileges || places.is_some() || !self.filter.is_empty() {
+        if no_new_privileges {
             rustix::thread::set_no_new_privs(true).map_err(failed(Step::Privileges))?;
         }
         if let Some(places) = places {
@@ -167,7 +177,7 @@ impl Rights {
             )
             .map_err(failed(Step::Places))?;
         }
-        if !self.filter.is_empty() {
+        if no_new_privileges && !self.filter.is_empty() {
             filter(&self.filter).map_err(failed(Step::Filter))?;
         }
         Ok(())
@@ -206,8 +216,20 @@ impl Rights {
 
     /// Its program has these, whoever its user is.
     fn keep_capabilities(&self) -> Result<(), Errno> {
-        let Some(effective) = self.capabilities.and_then(|both| both.effective) else {
+        let Some(Capabilities {
+            bounding,
+            effective,
+        }) = self.capabilities
+        else {
             return Ok(());
+        };
+        let Some(effective) = effective else {
+            // The program is looked up with the task's capabilities. The permitted set stays until it runs, so that
+            // the task's other processes cannot trace this one.
+            let mut sets = rustix::thread::capabilities(None)?;
+            sets.effective &= CapabilitySet::from_bits_retain(bounding);
+            sets.inheritable &= CapabilitySet::from_bits_retain(bounding);
+            return rustix::thread::set_capabilities(None, sets);
         };
         let set = CapabilitySet::from_bits_retain(effective);
         let sets = CapabilitySets {

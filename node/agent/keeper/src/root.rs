@@ -22,7 +22,7 @@ use crate::protocol::{self, Confinement, Part};
 use crate::remount::{attach, attach_restricted, remount};
 use crate::resolve::openat2;
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
-use crate::{spawn, stack};
+use crate::{descriptors, spawn, stack};
 
 /// The folder of a root in which its files are.
 const FILES: &CStr = c"root";
@@ -44,6 +44,8 @@ pub(crate) struct Root {
     is_nosuid: bool,
     owner: (Uid, Gid),
     parts: Vec<Ready>,
+    /// See [`descriptors::bound`].
+    pub descriptor_bound: Option<i32>,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,9 @@ enum What {
     Device(u32, Dev, (Uid, Gid)),
     Hostname(String),
     ReadOnly(Vec<Target>),
+    Confined,
+    /// The keeper has joined it before the child starts.
+    PidNamespace,
 }
 
 /// A path in a root, with all that is on the way to it: each path from the root, and its last name.
@@ -217,6 +222,7 @@ impl Root {
                 ]),
             },
             stack: None,
+            descriptor_bound: descriptors::bound(),
             is_nosuid: confinement.no_new_privileges,
             owner: (Uid::from_raw(root.owner), Gid::from_raw(root.owner)),
             parts: root.parts.iter().map(ready).collect::<Result<_, _>>()?,
@@ -265,6 +271,13 @@ impl Root {
         rustix::process::fchdir(&root)?;
         rustix::process::pivot_root(c".", c".")?;
         rustix::mount::unmount(c".", UnmountFlags::DETACH)?;
+        if self
+            .parts
+            .iter()
+            .any(|it| matches!(it.what, What::Confined))
+        {
+            descriptors::reopen_null()?;
+        }
         rustix::process::umask(umask);
         rustix::process::chdir(c"/")
     }
@@ -323,6 +336,8 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
             let owner = (Uid::from_raw(owner.0), Gid::from_raw(owner.1));
             (path, What::Device(*mode, *number, owner))
         }
+        Part::Confined { .. } => (&String::new(), What::Confined),
+        Part::PidNamespace(_) => (&String::new(), What::PidNamespace),
         Part::Hostname(name) => (&String::new(), What::Hostname(name.clone())),
         Part::ReadOnly { except } => {
             let except: Result<_, _> = except.iter().map(|path| Target::new(path)).collect();
@@ -396,6 +411,8 @@ impl Ready {
                 self.target.make(root, false, owner)?;
                 self.target.replace_with_device(root, *mode, *number, *user)
             }
+            What::Confined => refuse_linked_mount_points(root),
+            What::PidNamespace => Ok(()),
             What::Hostname(name) => rustix::system::sethostname(name.as_bytes()),
             What::ReadOnly(except) => make_read_only(root, except),
             What::Fixed => self.cover(root, |there| rustix::mount::open_tree(there, c"", CLONE)),
@@ -420,6 +437,18 @@ impl Ready {
             Err(error) => Err(error),
             Ok(there) => attach_restricted(&by(&there)?, &there, READ_ONLY),
         }
+    }
+}
+
+/// A link can resolve differently once its target is mounted over. The paths to mask below it would then seem absent.
+fn refuse_linked_mount_points(root: &OwnedFd) -> Result<(), Errno> {
+    let is_link = |name: &CStr| {
+        let found = rustix::fs::statat(root, name, AtFlags::SYMLINK_NOFOLLOW);
+        found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Symlink)
+    };
+    match [c"proc", c"sys", c"dev"].into_iter().any(is_link) {
+        true => Err(Errno::LOOP),
+        false => Ok(()),
     }
 }
 

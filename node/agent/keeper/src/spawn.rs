@@ -105,7 +105,8 @@ impl Prepared {
             directory: CString::new(spec.directory.as_str())?,
             rights: Rights::new(
                 spec.identity.as_ref(),
-                held.no_new_privileges,
+                held.no_new_privileges
+                    || (seclusion.root.is_none() && !seclusion.filter.is_empty()),
                 seclusion,
                 users,
             )?,
@@ -400,7 +401,7 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         {
             give_up_by(child, Step::Root, error);
         }
-        if let Some(Err(error)) = child.terminal.map(Terminal::attach) {
+        if let Err(error) = finish_descriptors(child) {
             give_up_by(child, Step::Output, error);
         }
         if libc::chdir(child.directory) < 0 {
@@ -420,6 +421,20 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         execute(child);
         give_up(child, Step::Exec)
     }
+}
+
+/// Attaches the terminal, and closes the keeper's descriptors in a container.
+///
+/// # Safety
+/// For the child only.
+unsafe fn finish_descriptors(child: &Child<'_>) -> Result<(), Errno> {
+    child.terminal.map_or(Ok(()), Terminal::attach)?;
+    if let Some(root) = child.root {
+        let bound = root.descriptor_bound.ok_or(Errno::MFILE)?;
+        // SAFETY: the later steps use only the descriptor of the user namespace.
+        unsafe { crate::descriptors::close_others(bound, child.rights.descriptor()) };
+    }
+    Ok(())
 }
 
 /// Enters the namespaces that exist before the process does.

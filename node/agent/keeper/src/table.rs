@@ -407,6 +407,8 @@ impl Table {
         let errors = open_output(&spec.stderr, spec)?;
         let groups = self.groups.make(key, &confinement.groups);
         let groups = groups.map_err(Failure::Setup)?;
+        crate::device_rules::enforce(seclusion).map_err(Failure::Setup)?;
+        let _joined = crate::pid_namespace::Joined::of(seclusion).map_err(Failure::Setup)?;
         let (stdout, stderr) = pipes
             .first()
             .zip(pipes.last())

@@ -54,7 +54,8 @@ impl Termination {
     /// Begins a termination. The next [`Termination::advance`] sends TERM, or `stop_signal` in its place.
     pub fn new(leader: Member, grace: Duration, stop_signal: Option<u8>) -> Termination {
         let signal = stop_signal.and_then(spawn::signal).unwrap_or(Signal::TERM);
-        let state = match process::takes(leader.pid, signal) {
+        let is_init = || stop_signal.is_some() && process::waits_for_signals(leader.pid);
+        let state = match process::takes(leader.pid, signal) || is_init() {
             true => Leader::Running,
             false => {
                 leader.signal(Signal::STOP);
