@@ -82,11 +82,11 @@ const PORTS: [libc::c_long; 6] = [
 const PORTS: [libc::c_long; 6] = [libc::SYS_vhangup; 6];
 
 /// Kinds of sockets that reach beyond the task's network: the machine's own crypto, and its host.
-const SOCKETS: [u32; 2] = [libc::AF_ALG as u32, 40];
+pub(super) const SOCKETS: [u32; 2] = [libc::AF_ALG as u32, 40];
 /// How a program may have the kernel behave: as always, and as older ones, which some ask for; or it only asks.
-const PERSONALITIES: [u32; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
+pub(super) const PERSONALITIES: [u32; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 /// What a new process may have for itself: nothing of what makes a namespace.
-const NAMESPACES: u32 = (libc::CLONE_NEWNS
+pub(super) const NAMESPACES: u32 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWCGROUP
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWIPC
@@ -95,7 +95,7 @@ const NAMESPACES: u32 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWNET) as u32;
 
 /// The first number that none of them has so far.
-const NEXT: c_long = libc::SYS_mseal + 1;
+pub(super) const NEXT: c_long = libc::SYS_mseal + 1;
 
 /// The processor as the kernel tells a filter of it. Source: `linux/audit.h`.
 pub(super) const PROCESSOR: u32 = if cfg!(target_arch = "x86_64") {
@@ -218,7 +218,7 @@ impl Program {
     }
 
     /// Goes on with the case of the number that was taken. Each holds from its own number on.
-    fn find(&mut self, cases: &[(u32, usize)]) -> usize {
+    pub fn find(&mut self, cases: &[(u32, usize)]) -> usize {
         if let [(_, to)] = cases {
             return *to;
         }
