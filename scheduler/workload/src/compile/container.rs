@@ -91,10 +91,22 @@ fn has_docker_defaults(own: &Container) -> bool {
 }
 
 /// The name for [`Setting::ImageUser`], if the image decides which ids the task has.
-pub(super) fn image_user(own: &Container) -> Option<&str> {
+fn image_user(own: &Container) -> Option<&str> {
     let name = own.user.as_deref().unwrap_or_default();
     let is_fixed = name == "root" || name.split(':').all(|it| it.parse::<u32>().is_ok());
-    (has_docker_defaults(own) && !is_fixed).then_some(name)
+    (is_non_root(own) || (has_docker_defaults(own) && !is_fixed)).then_some(name)
+}
+
+/// The user for which the task is authorized. An image can choose root, unless the agent refuses that.
+pub(super) fn authorized_user(own: &Container) -> Option<&str> {
+    match image_user(own) {
+        Some(_) => (!is_non_root(own)).then_some("root"),
+        None => own.user.as_deref(),
+    }
+}
+
+fn is_non_root(own: &Container) -> bool {
+    own.image.as_ref().is_some_and(|it| it.0.non_root)
 }
 
 fn check(key: &Key, own: &Container) {

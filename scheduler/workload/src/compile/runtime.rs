@@ -35,9 +35,33 @@ pub(super) fn settings(key: &Key, own: &Container) -> Vec<Setting> {
     all
 }
 
+fn is_confined(image: &Image) -> bool {
+    image.docker_rules || image.confined || image.non_root
+}
+
+/// Checks the keys that concern the other containers of a pod. The main container comes first.
+pub(super) fn check_pod(all: &[(Key, &Container)]) {
+    let mut with_volumes = all.iter().filter(|(_, it)| !it.volumes.is_empty());
+    let is_closed =
+        with_volumes.any(|(_, it)| it.image.as_ref().is_some_and(|it| is_confined(&it.0)));
+    for (index, (key, own)) in all.iter().enumerate() {
+        let why = "needs `image`: the volumes of a pod with a confined container are closed to the agent's users";
+        key.refuse_if(
+            is_closed && own.image.is_none() && !own.volumes.is_empty(),
+            "volumes",
+            why,
+        );
+        key.refuse_if(
+            index == 0 && own.pid == Some(Pid::Pod),
+            "pid",
+            "only a sidecar can join the pod's namespace",
+        );
+    }
+}
+
 fn of_image(key: &Key, own: &Image) -> Vec<Setting> {
     let mut all = Vec::from_iter(own.docker_rules.then_some(Setting::DockerRules));
-    all.extend((own.docker_rules || own.confined).then_some(Setting::Confined));
+    all.extend(is_confined(own).then_some(Setting::Confined));
     all.extend(own.non_root.then_some(Setting::NonRoot));
     if let Some(platform) = &own.platform {
         let why = "must have the form \"linux/arm64\" or \"linux/arm/v7\"";

@@ -128,6 +128,7 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
     let dependencies = dependencies.filter_map(|(index, name)| {
         path(&root.at("depends_on").item(index), &name.replace('_', "/"))
     });
+    super::runtime::check_pod(&containers);
     ServiceSpec {
         instances: root.within("instances", service.count(), 0..=INSTANCES as u32),
         task,

@@ -62,9 +62,7 @@ impl Task {
             command,
             context: Vec::new(),
             environment,
-            user: super::container::image_user(own)
-                .map_or(own.user.as_deref(), |_| Some("root"))
-                .map(Arc::from),
+            user: super::container::authorized_user(own).map(Arc::from),
             resources,
             uris: uris.collect(),
             constraints: Vec::new(),

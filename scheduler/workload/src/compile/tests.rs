@@ -289,6 +289,19 @@ fn a_user_that_the_image_resolves_is_authorized_as_root() {
 }
 
 #[test]
+fn a_non_root_image_is_confined_and_names_no_user_of_the_host() {
+    for (written, of_image) in [("", ""), ("user = 'db'", "db"), ("user = '7:8'", "7:8")] {
+        let spec = of_service(&format!(
+            "image = {{ name = 'a', non_root = true }}\n{written}"
+        ))
+        .unwrap();
+        let settings = Settings::among(&spec.demands);
+        assert!(settings.confined && settings.non_root && spec.task.user.is_none());
+        assert_eq!(settings.image_user, Some(of_image));
+    }
+}
+
+#[test]
 fn the_files_of_a_volume_are_decoded_bounded_and_stay_inside_it() {
     let with = |keys: &str| {
         of_service(&format!(

@@ -107,7 +107,8 @@ table! {
         pub docker_rules: bool,
         /// Whether the container has Docker's capabilities, seccomp filter, masked paths and device rules. Default: false.
         pub confined: bool,
-        /// Whether the agent refuses to start the container as root. Default: false.
+        /// Whether the container runs as a user of its image, and the agent refuses to start it as root. It implies
+        /// `confined`, and needs no token that may run tasks as root. Default: false.
         pub non_root: bool,
         /// The variant of the image, such as `"linux/arm64"`. Default: that of the agent.
         pub platform: Option<String>,

@@ -31,4 +31,11 @@ pub(super) fn translate(service: &mut Service<'_>) {
     if service.written.str("pid") == "host" {
         service.rename("pid", "pid");
     }
+    let main = format!(
+        "service:{}",
+        super::names::main(service.project, service.name)
+    );
+    if service.is_sidecar && service.rest.take_if("pid", |it| it == main).is_some() {
+        service.native.put("pid", "pod");
+    }
 }
