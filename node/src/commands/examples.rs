@@ -163,6 +163,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal cluster rotate-gossip-key"],
     ),
     (&["cluster", "enforce"], &["shoal cluster enforce"]),
+    (
+        &["cluster", "confine-images"],
+        &["shoal cluster confine-images on"],
+    ),
     (&["cluster", "backups"], &["shoal cluster backups"]),
     (
         &["cluster", "restore"],

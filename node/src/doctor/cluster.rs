@@ -14,6 +14,7 @@ use shoal_disk::DataDirectory;
 use shoal_gossip_shell::tags;
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::lifecycle::{ClusterStatus, STATUS_PATH};
 use shoal_v1::members::{ListedMember, LocalMember, MemberList};
 use shoal_v1::quorum::{Leader, Quorum};
 
@@ -65,12 +66,26 @@ pub fn look(
     }
     streams(id.as_deref(), &members, findings);
     findings.extend(full_disks(&members));
+    findings.extend(confinement(client));
     match config.site {
         Some(_) => findings.push(super::uplink::look(config)),
         None => quorum(client, own, &members, findings),
     }
     clocks(client, id.as_deref(), &members, findings);
     Ok(())
+}
+
+/// Only an admin of a cluster with TLS can read and change the setting.
+fn confinement(client: &Client) -> Option<Finding> {
+    let status: ClusterStatus = read(&client.get(STATUS_PATH).ok()?).ok()?;
+    Some(match status.confine_images {
+        true => ok("confinement", "agents confine every container"),
+        false => note(
+            "confinement",
+            "root in a container without `image.confined` has all capabilities of the host",
+            "run `shoal cluster confine-images on`; it restarts nothing",
+        ),
+    })
 }
 
 /// Why the members are unknown.

@@ -381,6 +381,7 @@ fn a_token_with_a_prefix_publishes_its_range_on_the_agents_address_or_on_loopbac
         role: TokenRole::Deployer,
         prefix: Prefix::parse("/shop").ok(),
         allow_root: false,
+        allow_container_root: false,
         allow_chaos: false,
         publish_ports: Some(80..=81),
         expires: None,

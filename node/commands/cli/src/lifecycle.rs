@@ -8,8 +8,9 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_v1::lifecycle::{
-    CaStatus, ClusterStatus, ENFORCE_PATH, Enforce, NODES_PATH, NodeEntry, NodeList, NodeTrust,
-    ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH, evict_path,
+    CONFINE_IMAGES_PATH, CaStatus, ClusterStatus, ConfineImages, ENFORCE_PATH, Enforce, NODES_PATH,
+    NodeEntry, NodeList, NodeTrust, ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH,
+    evict_path,
 };
 
 use crate::ask;
@@ -46,6 +47,14 @@ pub enum LifecycleCommand {
         /// Lock out live members that do not use a certificate.
         #[arg(long)]
         force: bool,
+    },
+    /// Give every task with an image Docker's capabilities, seccomp filter and device rules.
+    ///
+    /// A change restarts nothing, and applies to each task at its next start.
+    ConfineImages {
+        /// The new value.
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
     },
 }
 
@@ -100,6 +109,14 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             let line = format!("the gossip key is now {}\n", describe_key(&status));
             confirm(form, &to_json(&status), &line)
         }
+        LifecycleCommand::ConfineImages { state } => {
+            let body = to_json(&ConfineImages {
+                enabled: state == "on",
+            });
+            let line =
+                format!("confine-images is {state}; it applies to each task at its next start\n");
+            confirm(form, &client.post(CONFINE_IMAGES_PATH, &body)?, &line)
+        }
         LifecycleCommand::Enforce { force } => {
             let body = to_json(&Enforce { force: *force });
             let status = after_rotation(client, client.post(ENFORCE_PATH, &body)?)?;
@@ -139,6 +156,11 @@ fn describe(status: &ClusterStatus) -> String {
     let retiring = status.retiring_cas.iter();
     rows.extend(retiring.map(|ca| ("retiring CA", describe_ca(ca))));
     rows.extend([("gossip key", describe_key(status)), ("nodes", nodes)]);
+    rows.extend(
+        status
+            .confine_images
+            .then(|| ("images", "confined".to_owned())),
+    );
     if !status.without_certificate.is_empty() {
         rows.push(("without TLS", some_of(&status.without_certificate)));
     }

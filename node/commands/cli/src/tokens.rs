@@ -64,6 +64,9 @@ pub struct CreateFlags {
     /// Let a deployer run tasks as root or with access to the host. This gives it control of the machines.
     #[arg(long)]
     pub allow_root: bool,
+    /// Let a deployer run tasks as root in confined containers, without host paths, host namespaces or added capabilities.
+    #[arg(long, conflicts_with = "allow_root")]
+    pub allow_container_root: bool,
     /// Let a viewer or a deployer inject and halt faults with `shoal chaos`.
     #[arg(long, conflicts_with = "prefix")]
     pub allow_chaos: bool,
@@ -109,7 +112,12 @@ const COLUMNS: [ColumnOf<TokenInfo>; 7] = [
     ColumnOf::new("ROLE", |row| row.role.clone()),
     ColumnOf::new("PREFIX", |row| optional(row.prefix.as_ref())),
     ColumnOf::new("ROOT", |row| {
-        if row.allow_root { "yes" } else { "no" }.to_owned()
+        match (row.allow_root, row.allow_container_root) {
+            (true, _) => "yes",
+            (false, true) => "container",
+            (false, false) => "no",
+        }
+        .to_owned()
     }),
     ColumnOf::new("CHAOS", |row| {
         if row.allow_chaos { "yes" } else { "no" }.to_owned()
@@ -194,6 +202,7 @@ fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), 
         role: flags.role.clone(),
         prefix: flags.prefix.clone(),
         allow_root: flags.allow_root,
+        allow_container_root: flags.allow_container_root,
         allow_chaos: flags.allow_chaos,
         publish_ports: flags.publish_ports,
         ttl_seconds: flags.ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),

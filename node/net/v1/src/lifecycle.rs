@@ -13,6 +13,8 @@ pub const ROTATE_CA_PATH: &str = "/shoal/v1/cluster/rotate-ca";
 pub const ROTATE_GOSSIP_KEY_PATH: &str = "/shoal/v1/cluster/rotate-gossip-key";
 /// `POST` with an [`Enforce`] ends the migration to TLS and returns the [`ClusterStatus`].
 pub const ENFORCE_PATH: &str = "/shoal/v1/cluster/enforce";
+/// `POST` with a [`ConfineImages`] changes that setting and returns the [`ClusterStatus`].
+pub const CONFINE_IMAGES_PATH: &str = "/shoal/v1/cluster/confine-images";
 
 /// `POST` evicts the node with this name or id and returns its [`NodeEntry`].
 pub fn evict_path(node: &str) -> String {
@@ -40,6 +42,17 @@ pub struct ClusterStatus {
     pub evicted: usize,
     /// The names of live members that do not use a certificate.
     pub without_certificate: Vec<String>,
+    /// Whether agents confine every container that they start.
+    #[serde(default)]
+    pub confine_images: bool,
+}
+
+/// Sets whether agents confine every container that they start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConfineImages {
+    /// The new value. Running tasks are not affected.
+    pub enabled: bool,
 }
 
 /// A certificate authority.

@@ -59,6 +59,9 @@ pub struct NewToken {
     /// Whether it never expires.
     #[serde(default)]
     pub no_expiry: bool,
+    /// Whether it may run tasks as root in confined containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_container_root: bool,
 }
 
 /// A token without its secret.
@@ -86,6 +89,9 @@ pub struct TokenInfo {
     pub expires: Option<i64>,
     /// Whether it has expired, by the master's clock.
     pub expired: bool,
+    /// Whether it may run tasks as root in confined containers.
+    #[serde(default)]
+    pub allow_container_root: bool,
 }
 
 impl TokenInfo {

@@ -33,6 +33,7 @@ const UNCALLED = {
     "POST keyring/remove",
     "POST cluster/rotate-ca",
     "POST cluster/rotate-gossip-key",
+    "POST cluster/confine-images",
   ],
   "needs a lost agent, or a move that lasts": ["POST volumes/restore", "POST volumes/cancel"],
   "needs a site with jobs, snapshots and overrides, as in chaos-tests/edge/local.py": [

@@ -193,6 +193,7 @@ fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Opti
             role: TokenRole::Admin,
             prefix: None,
             allow_root: false,
+            allow_container_root: false,
             allow_chaos: false,
             publish_ports: None,
             expires: None,

@@ -44,6 +44,7 @@ pub(crate) fn caller<Body>(
         role: TokenRole::Admin,
         prefix: None,
         allow_root: true,
+        allow_container_root: false,
         allow_chaos: false,
         publish_ports: None,
         expires: None,

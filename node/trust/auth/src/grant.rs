@@ -124,6 +124,8 @@ pub struct Grant {
     pub prefix: Option<Prefix>,
     /// Whether it may run privileged tasks.
     pub allow_root: bool,
+    /// Whether it may run tasks as root in confined containers.
+    pub allow_container_root: bool,
     /// Whether it may inject and halt faults.
     pub allow_chaos: bool,
     /// The ports that it may publish if it has a prefix.
@@ -145,6 +147,7 @@ impl Grant {
             name: record.name.clone(),
             role,
             allow_root: record.allow_root || (role == TokenRole::Admin && prefix.is_none()),
+            allow_container_root: record.allow_container_root,
             allow_chaos: prefix.is_none() && (record.allow_chaos || role == TokenRole::Admin),
             prefix,
             publish_ports: match record.publish_ports[..] {
@@ -273,6 +276,20 @@ mod tests {
             let may = |user| caller(&record).may_run(&Workload::of_user(user)).is_ok();
             assert_eq!((may("root"), may("www")), (expected, true), "{record:?}");
         }
+    }
+
+    #[test]
+    fn container_root_covers_the_data_of_root_but_not_root_on_the_host() {
+        let plain = record("deployer", Some("/shop"));
+        let refused = format!("{:?}", caller(&plain).may_use_data_of("root"));
+        assert!(refused.contains("--allow-container-root"), "{refused}");
+        let narrow = caller(&ApiTokenRecord {
+            allow_container_root: true,
+            ..plain
+        });
+        assert!(narrow.may_use_data_of("root").is_ok());
+        let refused = format!("{:?}", narrow.may_run(&Workload::of_user("root")));
+        assert!(refused.contains("--allow-root"), "{refused}");
     }
 
     #[test]

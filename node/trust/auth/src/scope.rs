@@ -7,7 +7,7 @@ use std::fmt;
 use crate::authorize::{Caller, Denied};
 use crate::grant::{SecretUse, TokenRole};
 use crate::prefix::Prefix;
-use crate::workload::Workload;
+use crate::workload::{Privilege, Workload};
 
 impl Caller {
     /// The prefix of its token.
@@ -94,21 +94,47 @@ impl Caller {
         self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
     }
 
+    /// Checks that it may read or change a volume that tasks of this user have written. Root in a confined container
+    /// could mount the volume, so that grant is enough.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_use_data_of(&self, user: &str) -> Result<(), Denied> {
+        let narrow = |(Privilege::Host(what) | Privilege::ContainerRoot(what))| {
+            Privilege::ContainerRoot(what)
+        };
+        self.may_have(Workload::of_user(user).privilege().map(narrow))
+    }
+
+    fn may_have(&self, privilege: Option<Privilege>) -> Result<(), Denied> {
+        let Some(grant) = self.grant.as_ref().filter(|it| !it.allow_root) else {
+            return Ok(());
+        };
+        let (what, option) = match privilege {
+            Some(Privilege::Host(what)) => (what, "--allow-root"),
+            Some(Privilege::ContainerRoot(what)) if !grant.allow_container_root => {
+                (what, "--allow-container-root")
+            }
+            Some(Privilege::ContainerRoot(_)) | None => return Ok(()),
+        };
+        Err(Denied::Token {
+            error: format!(
+                "token '{}' may not run or manage a task with {what}",
+                grant.name
+            ),
+            hint: format!("this needs an admin token, or one that was created with {option}"),
+        })
+    }
+
     /// Checks that it may start, change, stop or enter a task with these privileges, named volumes, networks and secrets.
     ///
     /// # Errors
     /// [`Denied`].
     pub fn may_run(&self, workload: &Workload<'_>) -> Result<(), Denied> {
-        let Some(grant) = self.grant.as_ref().filter(|_| self.is_confined()) else {
+        if !self.is_confined() {
             return Ok(());
-        };
-        if let Some(privilege) = workload.privilege().filter(|_| !grant.allow_root) {
-            let name = &grant.name;
-            return Err(Denied::Token {
-                error: format!("token '{name}' may not run or manage a task with {privilege}"),
-                hint: "this needs an admin token, or one that was created with --allow-root".into(),
-            });
         }
+        self.may_have(workload.privilege())?;
         for mount in shoal_api::named::mounts(workload.demands) {
             let action = format_args!("use the volume {}", mount.name);
             self.check_prefix(action, |prefix| prefix.covers(&mount.name))?;

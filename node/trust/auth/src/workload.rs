@@ -2,6 +2,7 @@
 
 use shoal_api::container::Settings;
 use shoal_api::isolation::{Mount, SystemCalls};
+use shoal_api::linux::Ipc;
 use shoal_api::secret::Secret;
 use shoal_api::service::TaskTemplate;
 use shoal_api::task::{Demand, Uri};
@@ -9,6 +10,7 @@ use shoal_api::{Image, ServiceSpec, TaskSpec};
 
 /// Groups with a lower id belong to the system, and some of them, such as `disk` and `docker`, equal root.
 const FIRST_USER_GROUP: u32 = 1000;
+const HOST_IPC: &str = "the agent's IPC namespace";
 
 /// The parts of a task definition that decide its privileges.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,6 +25,17 @@ pub struct Workload<'a> {
     pub secrets: &'a [Secret],
     /// Everything else.
     pub demands: &'a [Demand],
+    /// The service whose networks and other containers it shares.
+    pub service: Option<&'a ServiceSpec>,
+}
+
+/// A request that needs more than the role `deployer`, with its description.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Privilege {
+    /// Root in a confined container that has nothing of the host.
+    ContainerRoot(String),
+    /// It equals root on the agent, or reaches the agent's files.
+    Host(String),
 }
 
 impl<'a> Workload<'a> {
@@ -50,6 +63,7 @@ impl<'a> Workload<'a> {
             image: task.image.as_ref(),
             secrets: &[],
             demands,
+            service: None,
         }
     }
 
@@ -57,16 +71,65 @@ impl<'a> Workload<'a> {
     pub fn of_service(spec: &'a ServiceSpec) -> impl Iterator<Item = Workload<'a>> {
         let containers = spec.containers().iter();
         let containers = containers.map(|one| Workload::of_template(&one.task, &one.demands));
-        containers.chain([Workload::of_template(&spec.task, &spec.demands)])
+        let whole = Workload::of_template(&spec.task, &spec.demands);
+        let service = Some(spec);
+        containers
+            .chain([whole])
+            .map(move |it| Workload { service, ..it })
     }
 
-    /// Describes its first request that equals root or reaches the agent's files.
-    pub fn privilege(&self) -> Option<String> {
-        of_user(self.user)
-            .or_else(|| of_uris(self.uris))
+    /// Its widest request that needs a grant.
+    pub fn privilege(&self) -> Option<Privilege> {
+        let settings = Settings::among(self.demands);
+        let of_host = of_uris(self.uris)
             .or_else(|| of_image(self.image?))
             .or_else(|| self.demands.iter().find_map(of_demand))
-            .or_else(|| of_settings(&Settings::among(self.demands)))
+            .or_else(|| of_settings(&settings));
+        if let Some(what) = of_host {
+            return Some(Privilege::Host(what));
+        }
+        let has_host_ipc = Ipc::among(self.demands) == Some(Ipc::Host);
+        if settings.non_root && has_host_ipc {
+            // The image chooses the groups with which it would write to the host's `/dev/shm`.
+            return Some(Privilege::Host(HOST_IPC.to_owned()));
+        }
+        let mut groups = settings.groups.iter().filter(|_| !settings.non_root);
+        // The image can resolve a name to any id.
+        let group = groups.find(|it| !it.parse().is_ok_and(|id: u32| id >= FIRST_USER_GROUP));
+        let user = of_user(self.user).or_else(|| Some(format!("the system group '{}'", group?)))?;
+        let has_image =
+            self.image.is_some() || self.demands.iter().any(|it| matches!(it, Demand::Image(_)));
+        Some(match self.exposure(&settings) {
+            _ if !has_image => Privilege::Host(user),
+            Some(more) => Privilege::Host(format!("{user} and {more}")),
+            None => Privilege::ContainerRoot(user),
+        })
+    }
+
+    /// What would let root in its container reach the host.
+    fn exposure(&self, settings: &Settings<'_>) -> Option<&'static str> {
+        let is_network = |it: &Demand| {
+            *it == Demand::NoNetwork || matches!(it, Demand::Networks(all) if !all.is_empty())
+        };
+        let has_network = self.demands.iter().any(is_network)
+            || self.service.is_some_and(|it| !it.networks.is_empty());
+        let mut pod = self.service.iter().flat_map(|it| it.containers());
+        let has_profile = self
+            .demands
+            .iter()
+            .any(|it| matches!(it, Demand::SeccompProfile(_)));
+        [
+            (!settings.confined, "an image without `image.confined`"),
+            (!has_network, "the agent's network"),
+            (Ipc::among(self.demands) == Some(Ipc::Host), HOST_IPC),
+            (has_profile, "a seccomp profile"),
+            (
+                pod.any(|it| !Settings::among(&it.demands).confined),
+                "an unconfined container in its pod",
+            ),
+        ]
+        .into_iter()
+        .find_map(|(applies, what)| applies.then_some(what))
     }
 
     /// The names of its secrets: variables, files and registry credentials.
@@ -141,10 +204,10 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         non_root: _,
         no_new_privileges: _,
         init: _,
-        groups,
+        groups: _,
         pids_limit: _,
         host_pid,
-        pod_pid: _,
+        pod_pid,
         name_servers: _,
         dns_search: _,
         dns_options: _,
@@ -157,11 +220,8 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         .or_else(|| sysctl.map(|it| format!("the sysctl {}", it.name)))
         .or_else(|| devices.first().map(|it| format!("the device {}", it.host)))
         .or_else(|| host_pid.then(|| "the agent's PID namespace".to_owned()))
-        .or_else(|| {
-            groups
-                .iter()
-                .find_map(|it| of_user(&format!("nobody:{it}")))
-        })
+        // The other container may be privileged.
+        .or_else(|| pod_pid.then(|| "the PID namespace of another container".to_owned()))
         .or_else(|| raises_priority.then(|| "the ulimit nice or rtprio".to_owned()))
 }
 
@@ -281,6 +341,58 @@ mod tests {
         };
         let demands = [Demand::Limits(vec![limit]), Demand::Container(Vec::new())];
         assert!(is_privileged(&demands) && !is_privileged(&demands[..1]));
+    }
+
+    #[test]
+    fn root_needs_the_narrow_grant_only_in_a_container_that_has_nothing_of_the_host() {
+        let set = |it| Demand::Container(vec![it]);
+        let base = [
+            Demand::Image(Image::named("a")),
+            set(Setting::Confined),
+            Demand::NoNetwork,
+        ];
+        let of = |user, demands: &[Demand]| {
+            Workload {
+                demands,
+                ..Workload::of_user(user)
+            }
+            .privilege()
+        };
+        let with = |user, more: &[Demand]| of(user, &[&base[..], more].concat());
+        assert!(matches!(
+            of("root", &base),
+            Some(Privilege::ContainerRoot(_))
+        ));
+        for missing in 0..base.len() {
+            let mut rest = base.to_vec();
+            rest.remove(missing);
+            assert!(
+                matches!(of("root", &rest), Some(Privilege::Host(_))),
+                "{rest:?}"
+            );
+        }
+        let (drop, add) = (CapabilitySet(0), CapabilitySet(1));
+        for more in [
+            set(Setting::HostPid),
+            set(Setting::PodPid),
+            set(Setting::Capabilities(CapabilityChange { drop, add })),
+            Demand::Ipc(Ipc::Host),
+            Demand::SystemCalls(SystemCalls::All),
+            Demand::SeccompProfile("a.json".into()),
+        ] {
+            let more = [more];
+            assert!(
+                matches!(with("root", &more), Some(Privilege::Host(_))),
+                "{more:?}"
+            );
+        }
+        let group = || set(Setting::Group("disk".into()));
+        assert!(matches!(
+            with("1000", &[group()]),
+            Some(Privilege::ContainerRoot(_))
+        ));
+        assert_eq!(with("", &[group(), set(Setting::NonRoot)]), None);
+        assert!(with("", &[Demand::Ipc(Ipc::Host), set(Setting::NonRoot)]).is_some());
     }
 
     #[test]

@@ -56,6 +56,9 @@ pub struct Authority {
     /// Whether nodes still accept plain connections and callers without a token, during a migration.
     #[prost(bool, tag = "3")]
     pub permissive: bool,
+    /// Whether agents confine every container that they start.
+    #[prost(bool, tag = "40")]
+    pub confine_images: bool,
 }
 
 impl Record for Authority {

@@ -123,6 +123,9 @@ pub struct ApiTokenRecord {
     /// Whether a token that is not an admin's may inject faults.
     #[prost(bool, tag = "11")]
     pub allow_chaos: bool,
+    /// Whether it may run tasks as root in confined containers.
+    #[prost(bool, tag = "40")]
+    pub allow_container_root: bool,
 }
 
 impl Record for ApiTokenRecord {

@@ -6,7 +6,7 @@ use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 use super::Operation;
 use crate::ingress::{Ingress, IngressChange, IngressRenewal};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
-use crate::lifecycle::{ClusterStatus, Enforce, NodeEntry, NodeList};
+use crate::lifecycle::{ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList};
 use crate::teams::{Team, TeamChange, TeamList};
 use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenExtension, TokenInfo, TokenList};
 
@@ -95,6 +95,12 @@ fn certificates() -> Vec<Operation> {
         Operation::post("cluster/rotate-ca", "Replace the CA").returns::<ClusterStatus>(),
         Operation::post("cluster/rotate-gossip-key", "Replace the gossip key")
             .returns::<ClusterStatus>(),
+        Operation::post(
+            "cluster/confine-images",
+            "Set whether all containers are confined",
+        )
+        .takes::<ConfineImages>()
+        .returns::<ClusterStatus>(),
         Operation::post("cluster/enforce", "End the migration to TLS")
             .takes::<Enforce>()
             .returns::<ClusterStatus>(),

@@ -277,6 +277,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "cluster/rotate-ca"          ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::RotateCa;
         POST "cluster/rotate-gossip-key"  ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::RotateGossipKey;
         POST "cluster/enforce"            ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::Enforce;
+        POST "cluster/confine-images"     ADMIN admin("security") Method Writes Node All "cluster" => ClusterRoute::ConfineImages;
     }
     |it| security(SecurityRoute::JoinTokens(it)) => {
         GET  "cluster/join-tokens"                ADMIN admin("security") Method Writes Node All "cluster" => JoinTokenRoute::List;

@@ -49,6 +49,8 @@ pub enum ClusterRoute {
     RotateGossipKey,
     /// Ends a migration to TLS.
     Enforce,
+    /// Sets whether all containers are confined.
+    ConfineImages,
 }
 
 /// The routes below `cluster/join-tokens`.

@@ -8,7 +8,6 @@ use shoal_agent::AgentView;
 use shoal_api::task::Assignment;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_auth::authorize::{Action, List, Object, user_of};
-use shoal_auth::workload::Workload;
 use shoal_builtin::services::INDEX_VARIABLE;
 use shoal_client::copy::{CopyError, Snapshot};
 use shoal_client::resolve::Kind;
@@ -249,7 +248,7 @@ impl Control {
             ));
         }
         for user in &stored.owner.users {
-            allowed(self.caller.may_run(&Workload::of_user(user)))?;
+            allowed(self.caller.may_use_data_of(user))?;
             allowed(self.api.policy.authorize(
                 &self.caller,
                 Action::Ruled(List::AccessSandboxes),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use serde::Deserialize;
+use shoal_api::container::Setting;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::keyring::Slot;
 use shoal_gossip_shell::tags;
@@ -11,7 +12,7 @@ use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::Reply;
 use shoal_ledger::records::Records;
-use shoal_master::{Request, View};
+use shoal_master::{Refused, Request, View};
 use shoal_master_shell::records::AppliedRecords;
 use shoal_pki::limits::CA_LIFETIME;
 use shoal_pki::records::NodeRecord;
@@ -22,9 +23,11 @@ use shoal_security::limits::EVICTION_WAIT;
 use shoal_security::rotation;
 use shoal_security::trust::keyring;
 use shoal_serve_core::route::security::ClusterRoute;
-use shoal_v1::lifecycle::{CaStatus, ClusterStatus, Enforce, NodeEntry, NodeList, NodeTrust};
+use shoal_v1::lifecycle::{
+    CaStatus, ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList, NodeTrust,
+};
 
-use super::{Call, Outcome, pki_problem, problem};
+use super::{Call, Outcome, pki_problem, problem, refusal};
 use crate::v1::listing;
 
 /// The body of a request without parameters.
@@ -56,6 +59,7 @@ impl Call<'_> {
             }
             ClusterRoute::RotateGossipKey => self.rotate_gossip_key(key).await?,
             ClusterRoute::Enforce => self.enforce(key).await?,
+            ClusterRoute::ConfineImages => self.confine_images().await?,
         }
         self.cluster_status(&self.stale().await?, key)
     }
@@ -73,6 +77,27 @@ impl Call<'_> {
                 return Err(problem(StatusCode::CONFLICT, error, ENFORCE_FIRST));
             }
             rotation::rotate_gossip_key(records, transaction, key);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Refuses a request until the format level has confined containers.
+    pub(super) async fn require_confinement(&self) -> Result<(), Box<Reply>> {
+        let level = Setting::Confined.required_level();
+        match self.view().await?.state.level() < level {
+            true => Err(Box::new(refusal(&Refused::NeedsLevel(level)))),
+            false => Ok(()),
+        }
+    }
+
+    async fn confine_images(&self) -> Result<(), Box<Reply>> {
+        let ConfineImages { enabled } = self.json()?;
+        self.require_confinement().await?;
+        self.update_records(|records, transaction| {
+            let mut authority = Authority::of(records).map_err(pki_problem)?;
+            authority.confine_images = enabled;
+            transaction.put(Authority::NAME, &authority);
             Ok(())
         })
         .await
@@ -175,6 +200,7 @@ fn status(view: &View, members: &[Member], key: &ClusterKey) -> Result<ClusterSt
     Ok(ClusterStatus {
         domain: authority.domain.clone(),
         enforced: !authority.permissive,
+        confine_images: authority.confine_images,
         ca: ca_status(current),
         retiring_cas: retiring.map(ca_status).collect(),
         gossip_key: match keyring::of(&bundle).0.first() {

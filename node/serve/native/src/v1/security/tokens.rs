@@ -40,6 +40,9 @@ impl Call<'_> {
                 let token = Token::generate();
                 let record = record(self.json()?, &token, now);
                 let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+                if record.allow_container_root {
+                    self.require_confinement().await?;
+                }
                 let add =
                     |records: &_, transaction: &mut _| add(records, transaction, &record, now);
                 self.update_records(add).await?;
@@ -94,7 +97,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
     }
     let role = TokenRole::named(&request.role);
     let role = role.ok_or("a token's role is admin, deployer, viewer or metrics")?;
-    if request.allow_root && role < TokenRole::Deployer {
+    if (request.allow_root || request.allow_container_root) && role < TokenRole::Deployer {
         return Err(format!(
             "the role {} runs no tasks, so it cannot be allowed root",
             role.as_str()
@@ -122,6 +125,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
         created: now,
         expires: expiry(lifetime, now)?,
         allow_root: request.allow_root,
+        allow_container_root: request.allow_container_root,
         allow_chaos: request.allow_chaos,
         publish_ports,
     })
@@ -276,6 +280,8 @@ fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
         role: record.role.clone(),
         prefix: record.prefix.clone(),
         allow_root: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_root),
+        allow_container_root: Grant::of(record, (0, 0))
+            .is_some_and(|it| it.allow_root || it.allow_container_root),
         allow_chaos: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_chaos),
         created: record.created,
         expires: record.expires,

@@ -15,7 +15,6 @@ use http_body_util::BodyExt as _;
 use serde::Serialize;
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::{List, Object};
-use shoal_auth::workload::Workload;
 use shoal_client::trash::{Entry, Listing, Preview, Restored, Target};
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
@@ -111,7 +110,7 @@ impl Call<'_> {
     fn may_remove(&self, entry: &Entry) -> Result<(), Box<Reply>> {
         let mut users = entry.users.iter();
         users.try_for_each(|user| {
-            allowed(self.caller.may_run(&Workload::of_user(user)))?;
+            allowed(self.caller.may_use_data_of(user))?;
             self.may(List::RunTasks, Object::Named(user))
         })?;
         let (policy, lists) = (&self.api.policy, authorization::VOLUME_LISTS);

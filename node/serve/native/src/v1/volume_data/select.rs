@@ -2,7 +2,6 @@
 
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::{List, Object, Sight};
-use shoal_auth::workload::Workload;
 use shoal_builtin::services::ServiceRow;
 use shoal_builtin::services::transfers::Subject;
 use shoal_http::reply::Reply;
@@ -185,7 +184,7 @@ impl Call<'_> {
     pub(super) fn may_change_data(&self, name: &str, users: &[String]) -> Result<(), Box<Reply>> {
         allowed(self.caller.may_change(name))?;
         users.iter().try_for_each(|user| {
-            allowed(self.caller.may_run(&Workload::of_user(user)))?;
+            allowed(self.caller.may_use_data_of(user))?;
             self.may(List::RunTasks, Object::Named(user))
         })
     }
