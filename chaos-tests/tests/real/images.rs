@@ -147,6 +147,21 @@ fn a_loaded_image_reaches_every_agent_and_a_reloaded_tag_is_an_update() {
     cluster.end();
 }
 
+/// Checks the first process of a service, and a command that enters it.
+fn is_confined(cluster: &Cluster, service: &str) {
+    for process in ["1", "self"] {
+        let line = format!("while read line; do echo $line; done < /proc/{process}/status");
+        let status = cluster.run(&["exec", service, "--", "/bin/sh", "-c", &line]);
+        for expected in [
+            "CapEff: 00000000a80425fb",
+            "CapBnd: 00000000a80425fb",
+            "Seccomp: 2",
+        ] {
+            assert!(status.contains(expected), "{status}");
+        }
+    }
+}
+
 /// Each run of `seed` appends to a file that exists in `./data` before the first apply.
 const COMPOSE: &str = r#"
 name: shop
@@ -193,6 +208,7 @@ fn a_compose_project_brings_its_data_and_runs_a_one_shot_service_once() {
         ])
     };
     assert_eq!([apply(), apply()], ["local,seeded"; 2]);
+    is_confined(&cluster, "shop/web");
     cluster.run(&["stop", "--wait", "shop"]);
     assert_eq!(apply(), "local,seeded,seeded");
     cluster.end();

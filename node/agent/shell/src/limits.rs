@@ -223,5 +223,9 @@ pub const REDACTED_LINE_BYTES: usize = 4;
 
 /// The device nodes of one container. A task that requests more fails. Ours.
 pub const TASK_DEVICES: usize = 4096;
+/// How long a sidecar with `pid = "pod"` waits for its main container, which may pull an image. Then it fails.
+pub const POD_PID_WAIT: Duration = Duration::from_secs(600);
+/// How often it looks for that container.
+pub const POD_PID_POLL: Duration = Duration::from_millis(100);
 /// Volumes that an agent remembers after they went to its trash. More: it forgets the oldest.
 pub const VOLUME_TOMBSTONES: usize = 10_000;

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -172,6 +172,8 @@ impl Trash {
         builder.recursive(true).mode(0o755);
         let parent = volume.parent().unwrap_or(volume);
         builder.create(parent)?;
+        // The data may hold setuid programs. The start of a task opens the way again if its user needs that.
+        fs::set_permissions(parent, fs::Permissions::from_mode(0o700))?;
         shoal_disk::sync_path(parent)?;
         // A rename replaces an empty directory, and no other.
         rename(data, volume)?;

@@ -19,6 +19,11 @@ pub fn path() -> PathBuf {
     protect(&HELD, Path::new(OWN))
 }
 
+/// Whether [`path`] leads through a read-only mount.
+pub fn is_protected() -> bool {
+    path() != Path::new(OWN)
+}
+
 /// During a [trial](crate::trial), the same for the previous binary. Processes that outlive the node must run that one.
 pub fn previous() -> Option<PathBuf> {
     static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();

@@ -65,6 +65,12 @@ pub struct Entry {
     /// Where is written what became of it, too, for an agent that comes later.
     #[serde(default)]
     pub leaves: Option<PathBuf>,
+    /// Whether the task is a confined container.
+    #[serde(default)]
+    pub is_confined: bool,
+    /// Whether an OOM kill in the task takes only one process.
+    #[serde(default)]
+    pub survives_oom_kill: bool,
 }
 
 impl Entry {
@@ -79,7 +85,10 @@ impl Entry {
             .groups
             .iter()
             .all(|one| cgroups::is_in(CGROUP_PARENT, one));
-        (is_ours && self.is_auxiliary()).then(|| OomShield::raise(&self.groups))?
+        let mut shield =
+            (is_ours && self.is_auxiliary()).then(|| OomShield::raise(&self.groups))??;
+        shield.restores_group_kill = !self.survives_oom_kill;
+        Some(shield)
     }
 }
 
@@ -399,13 +408,13 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     for limit in &entry.limits {
         set_limit(limit).map_err(failed("cannot set a resource limit of the task"))?;
     }
-    let Entry {
-        identity,
-        no_new_privileges,
-        seclusion,
-        ..
-    } = entry;
-    shoal_keeper::give_up(identity.as_ref(), *no_new_privileges, seclusion, users)?;
+    if entry.is_confined {
+        shoal_keeper::reopen_null().map_err(failed("cannot open the container's /dev/null"))?;
+    }
+    let seclusion = &entry.seclusion;
+    let no_new_privileges =
+        entry.no_new_privileges || (!entry.is_confined && !seclusion.filter.is_empty());
+    shoal_keeper::give_up(entry.identity.as_ref(), no_new_privileges, seclusion, users)?;
     // After a change of the user, which takes this back. Whoever supervises it may be killed.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(failed("cannot set the parent-death signal"))

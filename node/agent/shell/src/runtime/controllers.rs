@@ -138,6 +138,15 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
     Ok((top.join(CGROUP_PARENT), true))
 }
 
+/// The parent of the cgroups that limit devices. Under cgroups v2 that needs no controller.
+pub(super) fn device_parent(mounted: &[Hierarchy]) -> Result<PathBuf, String> {
+    parent("devices", mounted).map(|(it, _)| it).or_else(|why| {
+        let mount = mounted.iter().find(|it| it.unified).ok_or(why)?;
+        let top = Scope::own().map_or_else(|| mount.place.clone(), Scope::cgroup);
+        Ok(top.join(CGROUP_PARENT))
+    })
+}
+
 /// What the groups of a task of a node are called.
 pub(super) fn group_name(node: NodeId, launch: LaunchIndex) -> String {
     format!("{node}.{}", launch.0)

@@ -12,7 +12,7 @@ use super::file_access::FileAccess;
 use super::prepare::Surroundings;
 use super::private::View;
 use super::sandbox::Sandboxes;
-use super::{command, docker, image, sandboxing};
+use super::{command, confine, docker, image, sandboxing};
 use crate::exec::enter::Entry;
 
 /// How to enter a task with this first process.
@@ -33,11 +33,7 @@ pub fn entry(
     }
     let folder = sandbox.display().to_string();
     let mut environment = command::environment(task, &folder, &around.http);
-    let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
-    if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
-        environment.retain(|(name, _)| name != "TERM");
-        environment.push(("TERM".to_owned(), kind.clone()));
-    }
+    set_terminal(&mut environment, &wanted);
     let hold = Hold::of(Some(pid));
     let view = View {
         data: &sandboxes.root,
@@ -59,6 +55,7 @@ pub fn entry(
         .isolation
         .seclusion(&task.spec, &view, mounts, &means)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let is_confined = confine::was_confined(task, sandbox);
     let mut entry = Entry {
         command: wanted.command,
         environment,
@@ -68,15 +65,40 @@ pub fn entry(
         identity,
         no_new_privileges: hold.no_new_privileges,
         limits: around.isolation.process_limits(&task.spec)?,
-        seclusion: sandboxing::as_held(seclusion, &status),
+        seclusion: if is_confined {
+            seclusion
+        } else {
+            sandboxing::as_held(seclusion, &status)
+        },
+        is_confined,
+        survives_oom_kill: task.spec.settings().docker_rules,
         has_terminal: wanted.terminal.is_some(),
         is_announced: false,
         ends_with: None,
         leaves: None,
     };
-    image::visit(&mut entry, task, around, &means, own)?;
+    let root = image::visit(&mut entry, task, around, &means, own)?;
     (around.isolation).grant(&task.spec, entry.identity.as_ref(), &mut entry.seclusion)?;
+    if let Some(root) = root.as_ref().filter(|_| is_confined) {
+        let means = &means;
+        confine::Container {
+            around,
+            task,
+            means,
+            root,
+        }
+        .restrict(&mut entry.seclusion)?;
+    }
     Ok(entry)
+}
+
+/// Sets `TERM` to the kind of the caller's terminal.
+pub(super) fn set_terminal(environment: &mut Vec<(String, String)>, wanted: &Wanted) {
+    let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
+    if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
+        environment.retain(|(name, _)| name != "TERM");
+        environment.push(("TERM".to_owned(), kind.clone()));
+    }
 }
 
 /// Whether a task has namespaces of its own, so that a command has to go there.

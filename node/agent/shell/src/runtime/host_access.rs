@@ -19,7 +19,7 @@ pub(super) fn matches(pattern: &str, text: &str) -> bool {
         .map_or(pattern == text, |prefix| text.starts_with(prefix))
 }
 
-fn docker_default() -> u64 {
+pub(super) fn docker_default() -> u64 {
     let sets = shoal_images::DEFAULT_CAPABILITIES
         .into_iter()
         .filter_map(CapabilitySet::named);
@@ -56,6 +56,11 @@ impl Isolation {
             return Err(
                 "the ulimits nice and rtprio need `allow_privileged` on the agent".to_owned(),
             );
+        }
+        let is_isolated = means.has(Isolator::Namespaces) || means.users().is_some();
+        if settings.host_pid && (is_isolated || !self.host_access.privileged) {
+            let why = "`pid = \"host\"` needs an agent with `allow_privileged`, and without `namespaces` in its `isolation`";
+            return Err(why.to_owned());
         }
         let (allowed, key) = match self.grants.bounding {
             Some(set) => (set.0, "bounding_capabilities"),

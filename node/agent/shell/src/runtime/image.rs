@@ -163,7 +163,7 @@ fn check_options(
     }
     if image.daemon.is_privileged {
         around.isolation.check_privileged(means)?;
-        if around.isolation.run_as.identity(task)?.is_some() {
+        if around.isolation.run_as.identity(task)?.is_some() && !task.spec.settings().non_root {
             return Err(
                 "a privileged container must run as root; set `user = \"root\"`".to_owned(),
             );
@@ -184,24 +184,39 @@ pub fn identity(
     around: &Surroundings,
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
-    let run_as = &around.isolation.run_as;
+    super::confine::complete_user(choose_user(own, task, around, root)?, task, around, root)
+}
+
+fn choose_user(
+    own: Option<Identity>,
+    task: &Assignment,
+    around: &Surroundings,
+    root: Option<&shoal_images::Root>,
+) -> Result<Option<Identity>, String> {
+    let (run_as, settings) = (&around.isolation.run_as, task.spec.settings());
+    // The agent's `default_user` does not hide that the image wants root.
+    let own = own.filter(|_| !settings.non_root);
     if let Some(name) = run_as.image_user(task) {
         return image_user::find(name, around, root).map(Some);
     }
-    if let Some((name, root)) = task
-        .spec
-        .settings()
-        .image_user
-        .filter(|it| !it.is_empty())
-        .zip(root)
-    {
-        return Ok(Some(image_user::ids(around.images.user(root, name)?)));
+    match (settings.image_user.filter(|it| !it.is_empty()), root) {
+        (Some(name), Some(root)) => {
+            return Ok(Some(image_user::ids(around.images.user(root, name)?)));
+        }
+        (Some(name), None) if settings.non_root => {
+            return Ok(shoal_agent::image::find_user(name, "", "")
+                .ok()
+                .map(image_user::ids));
+        }
+        _ => {}
     }
     let is_default = own.is_some() && run_as.default_for(task).is_some();
     let may_choose = is_default || (own.is_none() && run_as.own_user(task).is_none());
     let owner = match (root, docker::of(around, task), task.spec.image()) {
         (Some(root), ..) if may_choose => around.images.owner(root)?,
-        (None, Some(daemon), Some(image)) if is_default => docker::numeric_user(daemon, image)?,
+        (None, Some(daemon), Some(image)) if is_default || settings.non_root => {
+            docker::numeric_user(daemon, image)?
+        }
         _ => None,
     };
     let owner = owner.filter(|owner| !is_default || owner.uid != 0);
@@ -315,7 +330,7 @@ fn working_directory(path: &str) -> Option<Part> {
     })
 }
 
-/// The same for a command that enters a task which runs.
+/// The same for a command that enters a task which runs. Returns the root of its image, if it has one.
 ///
 /// # Errors
 /// For people: the files of its image are gone.
@@ -325,9 +340,9 @@ pub fn visit(
     around: &Surroundings,
     means: &Means,
     own: Option<Identity>,
-) -> Result<(), String> {
+) -> Result<Option<shoal_images::Root>, String> {
     if task.spec.image().is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let root = around.images.root(task.container());
     let root = root.ok_or("the files of the task's image are missing")?;
@@ -337,7 +352,7 @@ pub fn visit(
     entry.folder = folder(&task.spec, &root);
     entry.identity = means.owner(user)?;
     entry.seclusion.writes = None;
-    Ok(())
+    Ok(Some(root))
 }
 
 /// The task's `stop_signal` or else the image's `STOPSIGNAL`, unless that is TERM.

@@ -40,6 +40,9 @@ pub(super) fn advise(
     let Some(default) = task.spec.image().and(user).and(run_as.default_for(task)) else {
         return;
     };
+    if task.spec.settings().non_root {
+        return;
+    }
     let is_replaced = match root {
         Some(root) => around
             .images

@@ -22,9 +22,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use super::confine::Container;
 use super::docker::{self, Docker};
 use super::file_access::FileAccess;
-use super::file_capabilities;
 use super::gpus::Gpus;
 use super::ipc::IpcSpaces;
 use super::isolation::Isolation;
@@ -118,6 +118,8 @@ pub struct Surroundings {
     pub(super) output_observer: Option<Arc<dyn super::OutputObserver>>,
     /// The cluster's secrets, if the agent uses TLS.
     pub(super) secrets: Option<Arc<TaskSecrets>>,
+    /// The node's identity, whose trust store has the cluster's security settings.
+    pub(super) identity: Option<shoal_peer::Identity>,
     pub(super) launch_secrets: Arc<super::launch_secrets::LaunchSecrets>,
 }
 
@@ -149,6 +151,7 @@ impl Surroundings {
             output_observer: config.output_observer.clone(),
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
+            identity: Some(config.identity.clone()),
             launch_secrets: Arc::default(),
         })
     }
@@ -656,13 +659,13 @@ impl Workshop {
         if let Some(root) = root {
             let all = (&mut spec, &mut confinement, &mut seclusion);
             image::enter(self, spawn, root, view, all)?;
-            let task = file_capabilities::Task {
-                in_image: around.images.file_capabilities(root),
-                is_root: (spec.identity.as_ref())
-                    .is_none_or(|user| user.uid == seclusion.users.unwrap_or(0)),
-                has_own_user: isolation.run_as.identity(assignment)?.is_some(),
+            let container = Container {
+                around,
+                task: assignment,
+                means,
+                root,
             };
-            task.confine(means, &mut confinement, &mut seclusion);
+            container.protect(view.sandbox, &spec, &mut confinement, &mut seclusion)?;
         }
         init::wrap_process(&assignment.spec, &mut spec);
         for (name, value) in secrets {
@@ -673,11 +676,13 @@ impl Workshop {
             let environment = &mut spec.environment;
             (around.tokens).give(&spawn.task, spawn.container, environment);
         }
-        let runtime = Runtime {
+        let mut runtime = Runtime {
             output: output(assignment, &mut spec),
             stop_signal: image::stop_signal(&task, root),
             ipc,
         };
+        let all = (&mut spec, &mut confinement, &mut seclusion, &mut runtime);
+        super::processes::configure(around, assignment, all, cancel)?;
         Ok(oldest_request(key, spec, confinement, seclusion, runtime))
     }
 }
@@ -758,6 +763,7 @@ mod tests {
             output_observer: None,
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
+            identity: None,
             launch_secrets: Arc::default(),
             isolation,
         };

@@ -64,6 +64,9 @@ impl Sandboxes {
         user: Option<&Identity>,
         sandbox: &Path,
     ) -> Result<(), Error> {
+        if spawn.assignment.spec.settings().confined {
+            return self.enclose(spawn, user, sandbox);
+        }
         if user.is_some() {
             access::warn_if_unreachable(&self.root);
         }
@@ -100,8 +103,24 @@ impl Sandboxes {
                 (Used::PodSandbox, Some(user)) => admit(&path, user.uid, Grant::Search)?,
                 (Used::Sandbox | Used::OwnVolume | Used::SharedVolume | Used::PodSandbox, _) => {}
             }
-            if needs_way && (is_open || !closes_parent) {
-                self.open_way(&path).map_err(at(&path))?;
+            // A volume that was moved or restored arrives with a closed parent.
+            if (needs_way || !is_sandbox) && (is_open || !closes_parent) {
+                self.open_way(&path, user).map_err(at(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the directories of a confined container to all users of the host, whatever `sandbox_access` says. It can
+    /// leave setuid programs in them and change their modes, but cannot reach their parents.
+    fn enclose(&self, spawn: &Spawn, user: Option<&Identity>, sandbox: &Path) -> Result<(), Error> {
+        for (path, used) in self.used_by(spawn, sandbox) {
+            close_parent(&path).map_err(at(&path))?;
+            match (used, user.filter(|it| it.uid != 0)) {
+                (Used::Sandbox, _) => set_mode(&path, 0o755).map_err(at(&path))?,
+                (Used::OwnVolume, Some(user)) => hand_over(&path, user).map_err(at(&path))?,
+                (Used::SharedVolume, Some(user)) => admit(&path, user.uid, Grant::Write)?,
+                (Used::OwnVolume | Used::SharedVolume | Used::PodSandbox, _) => {}
             }
         }
         Ok(())
@@ -152,10 +171,13 @@ impl Sandboxes {
     }
 
     /// Makes the directories above `path` searchable. If its parent was closed, the entries there are closed first.
-    fn open_way(&self, path: &Path) -> io::Result<()> {
+    fn open_way(&self, path: &Path, user: Option<&Identity>) -> io::Result<()> {
         let parent = path.parent().unwrap_or(path);
         let before = mode(parent)?;
         if before & 0o001 == 0 {
+            if let Some(user) = user {
+                super::set_id::clear(parent, user)?;
+            }
             if self.access == SandboxAccess::Owner {
                 for entry in fs::read_dir(parent)? {
                     let entry = entry?;

@@ -19,7 +19,7 @@ const BUILT_IN: [&str; 4] = [
 ];
 
 /// Reads the host's files for a user that only an image has, because the image chooses that user's ids freely.
-const NOBODY: &str = "65534:65534";
+pub(super) const NOBODY: &str = "65534:65534";
 
 /// What an agent does with the user of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]

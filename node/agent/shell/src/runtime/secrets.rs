@@ -158,6 +158,9 @@ impl Surroundings {
     ) -> Result<Vec<Vec<u8>>, String> {
         let run_as = &self.isolation.run_as;
         let reader = match secrets.first().and_then(|_| run_as.image_user(task)) {
+            _ if super::confine::has_untrusted_ids(task) => {
+                Some(super::user::find(super::run_as::NOBODY).map_err(|error| error.to_string())?)
+            }
             Some(_) => run_as.identity(task)?,
             None => None,
         };

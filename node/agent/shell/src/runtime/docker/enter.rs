@@ -29,11 +29,7 @@ pub fn entry(
     let folder = fs::read_link(process.join("cwd")).ok();
     let folder = folder.map(|folder| folder.display().to_string());
     let mut environment = variables(pid);
-    let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
-    if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
-        environment.retain(|(name, _)| name != "TERM");
-        environment.push(("TERM".to_owned(), kind.clone()));
-    }
+    crate::runtime::entry::set_terminal(&mut environment, &wanted);
     let run_as = &around.isolation.run_as;
     let identity = match run_as.identity(task)? {
         None if run_as.own_user(task).is_none() => who(&status),
@@ -52,6 +48,8 @@ pub fn entry(
         limits: around.isolation.process_limits(&task.spec)?,
         seclusion: sandboxing::as_held(Seclusion::default(), &status),
         has_terminal: wanted.terminal.is_some(),
+        is_confined: false,
+        survives_oom_kill: true,
         is_announced: false,
         ends_with: None,
         leaves: None,

@@ -113,7 +113,7 @@ pub fn request(
 ) -> Result<Request, String> {
     let (assignment, around) = (&spawn.assignment, &workshop.around);
     let (spec, image) = (&assignment.spec, image_of(&assignment.spec));
-    if identity.is_some() && image.daemon != DaemonOptions::default() {
+    if identity.is_some() && !spec.settings().non_root && image.daemon != DaemonOptions::default() {
         return Err(
             "privileged containers and Docker parameters are allowed only for tasks that run as root"
                 .to_owned(),
@@ -184,10 +184,14 @@ fn hold(
     let isolation = &around.isolation;
     let (resources, has_quota) = (granted(spawn), means.has(Isolator::Quota));
     options.resources(resources, spawn.limits, has_quota);
+    let mut pids = spec.settings().pids_limit;
     for isolator in isolation.isolators() {
         if let Isolator::Pids(most) = isolator {
-            options.add("pids-limit", most);
+            pids = Some(pids.unwrap_or(*most).min(*most));
         }
+    }
+    if let Some(most) = pids {
+        options.add("pids-limit", most);
     }
     if let Some(pins) = &isolation.pins {
         let group = pins.group(around.node, spawn.task.launch, resources, spawn.limits);

@@ -147,7 +147,7 @@ impl Options {
             self.add("user", name);
         }
         // An image has programs of root, which its makers chose and not this machine.
-        if identity.is_some() || keeps_rights {
+        if identity.is_some() || keeps_rights || spec.settings().no_new_privileges {
             self.add("security-opt", "no-new-privileges");
         }
         if let Some(set) = capabilities {
@@ -170,6 +170,15 @@ impl Options {
         }
         for (name, address) in settings.extra_hosts {
             self.add("add-host", format!("{name}:{address}"));
+        }
+        for name in settings.groups {
+            self.add("group-add", name);
+        }
+        if settings.init {
+            self.add("init", true);
+        }
+        if settings.host_pid {
+            self.add("pid", "host");
         }
         if settings.read_only {
             self.add("read-only", true);
