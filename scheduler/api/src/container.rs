@@ -90,6 +90,8 @@ pub enum Setting {
     PostStart(Command),
     /// The variant of the image, as `OS/ARCHITECTURE[/VARIANT]`.
     Platform(Arc<str>),
+    /// Some of its named volumes must not be shared with a second instance.
+    AnonymousVolumes,
 }
 
 impl Setting {
@@ -108,6 +110,7 @@ impl Setting {
             | Setting::ImageEnvironment
             | Setting::ImageUser(_) => FormatLevel(3),
             Setting::DockerRules
+            | Setting::AnonymousVolumes
             | Setting::Confined
             | Setting::NonRoot
             | Setting::NoNewPrivileges
@@ -237,6 +240,8 @@ pub struct Settings<'a> {
     pub image_user: Option<&'a str>,
     /// See [`Setting::DockerRules`].
     pub docker_rules: bool,
+    /// See [`Setting::AnonymousVolumes`].
+    pub anonymous_volumes: bool,
     /// See [`Setting::Confined`].
     pub confined: bool,
     /// See [`Setting::NonRoot`].
@@ -298,6 +303,7 @@ impl<'a> Settings<'a> {
             Setting::ImageEnvironment => self.image_environment = true,
             Setting::ImageUser(name) => self.image_user = Some(name),
             Setting::DockerRules => self.docker_rules = true,
+            Setting::AnonymousVolumes => self.anonymous_volumes = true,
             Setting::Confined => self.confined = true,
             Setting::NonRoot => self.non_root = true,
             Setting::NoNewPrivileges => self.no_new_privileges = true,

@@ -16,6 +16,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("image.confined", 4),
     ("image.docker_rules", 4),
     ("image.inspected", 4),
+    ("image.keep_volumes", 4),
     ("image.non_root", 4),
     ("image.platform", 4),
     ("init_process", 4),
@@ -24,6 +25,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("pids_limit", 4),
     ("post_start", 4),
     ("project", 4),
+    ("volumes.anonymous", 4),
 ];
 
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.

@@ -191,6 +191,7 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         capabilities,
         devices,
         raises_priority,
+        anonymous_volumes: _,
         working_dir: _,
         extra_hosts: _,
         read_only: _,

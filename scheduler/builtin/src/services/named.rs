@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use shoal_api::container::Settings;
 use shoal_api::named::{self, Binding};
+use shoal_api::service::ServiceKind;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_api::{AgentId, ServiceRefusal, ServiceSpec};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
@@ -154,6 +156,21 @@ fn has_same_agents(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     old.task.constraints == new.task.constraints && old.named_volumes().eq(new.named_volumes())
 }
 
+/// Refuses a definition whose instances would share an anonymous volume.
+fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
+    let mut all = spec
+        .containers()
+        .iter()
+        .map(|it| &it.demands)
+        .chain([&spec.demands]);
+    let is_replicated = spec.instances > 1 || matches!(spec.kind, ServiceKind::Scaled(_));
+    if is_replicated && all.any(|it| Settings::among(it).anonymous_volumes) {
+        let why = "several instances cannot share an anonymous volume; set `deploy.replicas` in the Compose file and apply it, which gives each instance a temporary directory";
+        return Err(why.to_owned());
+    }
+    Ok(())
+}
+
 impl Services {
     /// Moves a volume to its agent's trash. The caller has checked that no service, job or task uses it.
     pub(super) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
@@ -182,6 +199,7 @@ impl Services {
         new: &ServiceSpec,
         fleet: &dyn Fleet,
     ) -> Result<(), String> {
+        check_anonymous(new)?;
         if new.named_volumes().next().is_none()
             || row.is_some_and(|row| has_same_agents(&row.spec, new))
         {

@@ -61,6 +61,12 @@ pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
             .ok_or("unknown signal; use a name such as \"SIGQUIT\", or a number from 1 to 64");
         all.extend(key.accept("stop_signal", number).map(Setting::StopSignal));
     }
+    all.extend(
+        own.volumes
+            .iter()
+            .any(|it| it.anonymous)
+            .then_some(Setting::AnonymousVolumes),
+    );
     all.extend(super::runtime::settings(key, own));
     let before = demands.len();
     if let Some(name) = &own.hostname {

@@ -120,6 +120,11 @@ fn check(key: &Key, volume: &Volume) {
         "no_copy",
         "needs `source`",
     );
+    key.refuse_if(
+        volume.anonymous && volume.source.is_none(),
+        "anonymous",
+        "needs `source`",
+    );
     for (name, is_set) in [
         ("disk_type", volume.disk_type.is_some()),
         ("disk_profile", volume.disk_profile.is_some()),

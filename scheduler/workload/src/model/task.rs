@@ -112,7 +112,10 @@ table! {
         pub non_root: bool,
         /// The variant of the image, such as `"linux/arm64"`. Default: that of the agent.
         pub platform: Option<String>,
-        /// What an agent found in the image when a Compose file was applied. It does not affect the tasks.
+        /// With `docker_rules`, whether `shoal apply` gives a single instance an anonymous volume for each `VOLUME` of
+        /// the image. Such a volume pins the service to its agent. Default: true.
+        pub keep_volumes: Option<bool>,
+        /// What an agent found in the image when it was applied with `docker_rules`. It does not affect the tasks.
         pub inspected: Option<Inspected>,
         /// Whether the container has all capabilities and devices. It must run as root, on an agent with
         /// `allow_privileged` or a Docker daemon. Default: false.
@@ -125,7 +128,7 @@ table! {
 table! {
     /// The properties of an image that decide how a Compose service is deployed.
     pub struct Inspected {
-        /// The digest of the image.
+        /// The digest of the image's configuration, which Docker calls its id.
         pub digest: String,
         /// Its `USER`. Empty for root.
         pub user: String,
@@ -209,6 +212,8 @@ table! {
         pub source: Option<String>,
         /// Whether an empty named volume stays empty, instead of getting the image's files at `path`. Default: false.
         pub no_copy: bool,
+        /// Whether the named volume belongs to one container. The service then cannot have several instances. Default: false.
+        pub anonymous: bool,
         /// Makes a persistent volume of this size, which pins the instance to its agent. Not for jobs.
         pub size: Option<Size>,
         /// Mounts this path of the agent. A relative path is in the sandbox.
