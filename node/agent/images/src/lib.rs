@@ -25,6 +25,7 @@ pub mod downloads;
 pub mod fetch;
 mod gate;
 mod health;
+mod inspect;
 mod layers;
 mod layout;
 pub mod limits;
@@ -93,6 +94,8 @@ struct Record {
     /// The ids under which its layers are stored, the lowest first.
     layers: Vec<Digest>,
     process: Process,
+    /// The digest of its configuration. Releases before 0.4 did not store it.
+    digest: Option<Digest>,
 }
 
 /// Where they are in an agent's folder.

@@ -29,11 +29,22 @@ struct Source<'a> {
     place: &'a str,
 }
 
+/// An image in one of the agent's sources.
+pub(super) enum Found<'a> {
+    /// In a directory, or among the loaded images.
+    Local(&'a Layout, &'a Draft<Part>),
+    /// In the registry with this host name. Without a connection, only the site can supply the layers.
+    Remote(&'a str, Resolved, Option<&'a Registry<'a>>),
+}
+
+/// Uses an image. After an error, the search continues with the next source.
+type Consumer<'a, T> = &'a dyn Fn(Found<'_>) -> Result<T, String>;
+
 impl Images {
-    /// Looks for an image in all places that may have it, and has its layers unpacked.
+    /// Finds an image, and unpacks its layers.
     ///
     /// # Errors
-    /// For people: why none of them has it.
+    /// The error of each source.
     pub(super) fn pull<'a>(
         &'a self,
         wanted: &Image,
@@ -42,12 +53,28 @@ impl Images {
         allowance: &Allowance,
     ) -> Result<Pulled<'a>, String> {
         tracing::info!(image = %name, "pulling an image");
+        self.search(wanted, name, allowance, &|found| match found {
+            Found::Local(layout, draft) => self.build_from(layout, draft, name, first, allowance),
+            Found::Remote(place, resolved, registry) => {
+                self.build_resolved(Source { name, place }, resolved, registry, first, allowance)
+            }
+        })
+    }
+
+    /// Tries the sources in order, until `consume` succeeds with one.
+    pub(super) fn search<T>(
+        &self,
+        wanted: &Image,
+        name: &ImageName,
+        allowance: &Allowance,
+        consume: Consumer<'_, T>,
+    ) -> Result<T, String> {
         if let Some(id) = name.loaded_id() {
             let (layout, draft) = self.await_loaded(name, id, allowance)?;
-            return self.build_from(&layout, &draft, name, first, allowance);
+            return consume(Found::Local(&layout, &draft));
         }
         let (mut why, mut unreachable) = (Vec::new(), Vec::new());
-        let mut note = |place: String, found: Result<Option<Pulled<'a>>, String>| {
+        let mut note = |place: String, found: Result<Option<T>, String>| {
             match found {
                 Ok(Some(pulled)) => return Some(pulled),
                 Ok(None) => why.push(format!("{place} does not have it")),
@@ -58,12 +85,17 @@ impl Images {
         let own = Endpoint::of_name(name);
         for place in &self.sources.places {
             let found = match place {
-                Place::Folder(folder) => self.find_in_folder(folder, name, first, allowance),
+                Place::Folder(folder) => Images::find_in_folder(folder, name, consume),
                 Place::Registry(uri) => match Endpoint::of_mirror(uri, name) {
                     // The registry in the name comes last.
-                    Some(mirror) if own.as_ref() != Some(&mirror) => {
-                        self.ask_registry(&mirror, wanted, name, first, allowance, &mut unreachable)
-                    }
+                    Some(mirror) if own.as_ref() != Some(&mirror) => self.ask_registry(
+                        &mirror,
+                        wanted,
+                        name,
+                        consume,
+                        allowance,
+                        &mut unreachable,
+                    ),
                     Some(_) | None => continue,
                 },
             };
@@ -72,15 +104,14 @@ impl Images {
             }
         }
         if let Some(own) = own {
-            let found = self.ask_registry(&own, wanted, name, first, allowance, &mut unreachable);
+            let found = self.ask_registry(&own, wanted, name, consume, allowance, &mut unreachable);
             if let Some(pulled) = note(own.host, found) {
                 return Ok(pulled);
             }
         }
         for (place, key) in unreachable.iter().filter(|_| !wanted.fresh) {
             if let Some(resolved) = allowance.block_on(Resolved::find(&self.downloads, key))? {
-                let built =
-                    self.build_resolved(Source { name, place }, resolved, None, first, allowance);
+                let built = consume(Found::Remote(place, resolved, None));
                 if let Some(pulled) = note("the site".to_owned(), built.map(Some)) {
                     return Ok(pulled);
                 }
@@ -92,13 +123,11 @@ impl Images {
         }
     }
 
-    fn find_in_folder(
-        &self,
+    fn find_in_folder<T>(
         folder: &Path,
         name: &ImageName,
-        first: Option<u32>,
-        allowance: &Allowance,
-    ) -> Result<Option<Pulled<'_>>, String> {
+        consume: Consumer<'_, T>,
+    ) -> Result<Option<T>, String> {
         for (path, naming) in places(folder, name) {
             let failed = |why: String| format!("{}: {why}", path.display());
             let layout = Layout::open(&path).map_err(|error| failed(error.to_string()))?;
@@ -108,9 +137,7 @@ impl Images {
             let Some(draft) = layout.draft(name, naming).map_err(failed)? else {
                 continue;
             };
-            return self
-                .build_from(&layout, &draft, name, first, allowance)
-                .map(Some);
+            return consume(Found::Local(&layout, &draft)).map(Some);
         }
         Ok(None)
     }
@@ -136,15 +163,15 @@ impl Images {
     }
 
     /// A registry that does not answer is added to `unreachable`, with the key of its earlier answers.
-    fn ask_registry(
+    fn ask_registry<T>(
         &self,
         endpoint: &Endpoint,
         wanted: &Image,
         name: &ImageName,
-        first: Option<u32>,
+        consume: Consumer<'_, T>,
         allowance: &Allowance,
         unreachable: &mut Vec<(String, Blob)>,
-    ) -> Result<Option<Pulled<'_>>, String> {
+    ) -> Result<Option<T>, String> {
         let place = &endpoint.host;
         let login = match (&wanted.login, &self.sources.logins) {
             (Some(config), _) => Login::find(config, place)?,
@@ -155,14 +182,7 @@ impl Images {
         match allowance.block_on(Registry::find(endpoint, name, login, &self.sources))? {
             Ok(Some((registry, draft))) => {
                 let resolved = Resolved::share(&self.downloads, &key, place, name, draft);
-                self.build_resolved(
-                    Source { name, place },
-                    resolved,
-                    Some(&registry),
-                    first,
-                    allowance,
-                )
-                .map(Some)
+                consume(Found::Remote(place, resolved, Some(&registry))).map(Some)
             }
             Ok(None) => Ok(None),
             Err(Failure::Refused(why)) => Err(why),
@@ -234,6 +254,7 @@ impl Images {
         let record = Record {
             name: name.to_string(),
             layers,
+            digest: Some(crate::digest_of(&draft.config)),
             process: config.config.unwrap_or_default(),
         };
         let health = crate::health::of_config(&draft.config);
