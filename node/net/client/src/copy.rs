@@ -129,6 +129,19 @@ pub enum Order {
     GetBlob(String, std::ops::Range<u64>),
     /// The body is a JSON list of the ids of the loaded images to keep. The result is the number of blobs left.
     RetainImages,
+    /// The body is an [`Inspection`]. The result is the image's digest, its user and its volumes.
+    InspectImage,
+}
+
+/// The image whose configuration an agent reads.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Inspection {
+    /// The image, with the credentials for its registry.
+    pub image: shoal_api::Image,
+    /// Its variant. The default is that of the agent.
+    pub platform: Option<String>,
+    /// Whether the agent must not contact any source.
+    pub cached_only: bool,
 }
 
 /// One line of a response. An empty line is a heartbeat.

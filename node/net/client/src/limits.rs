@@ -58,3 +58,5 @@ pub const SNAPSHOT_FREEZE: Duration = Duration::from_secs(10);
 pub const COPY_HEARTBEAT: Duration = Duration::from_secs(2);
 /// How long the stream of a volume copy may be silent. Longer: the pass fails, and the next one resumes.
 pub const COPY_STALL: Duration = Duration::from_secs(30);
+/// How long an agent searches its sources for the configuration of an image.
+pub const IMAGE_INSPECTION: Duration = Duration::from_secs(10);

@@ -1,9 +1,12 @@
-//! Pulls an image before any task needs it, for a rollout.
+//! Pulls or inspects an image before any task needs it.
 
+use shoal_agent::image::{Digest, Process};
 use shoal_api::Image;
 use shoal_api::image::Rules;
 use shoal_api::secret::Secret;
 use shoal_api::task::Assignment;
+use shoal_client::copy::Inspection;
+use shoal_client::limits::IMAGE_INSPECTION;
 use shoal_host::cancel::Cancel;
 
 use super::isolators::Means;
@@ -48,5 +51,36 @@ pub(super) fn pull(
         // An agent that cannot run images has no instance that the update would stop.
         None if isolation.images.is_none() => Ok(()),
         None => around.images.fetch(&image, means.users(), cancel),
+    }
+}
+
+/// The digest and the configuration of the image that a task would get on this agent. It blocks.
+pub(super) fn inspect(
+    around: &Surroundings,
+    wanted: &Inspection,
+) -> Result<(Option<Digest>, Process), String> {
+    let image = &wanted.image;
+    let daemon = (around.docker.as_ref()).filter(|_| image.rules == Rules::Docker);
+    let cached = match daemon {
+        Some(daemon) => daemon.inspect_image(image),
+        None if around.isolation.images.is_none() => {
+            return Err("images are disabled on this agent (image_providers)".to_owned());
+        }
+        None => around.images.inspect_cached(image),
+    };
+    if wanted.cached_only || cached.is_some() && !image.fresh {
+        return cached.ok_or_else(|| "the agent does not have the image".to_owned());
+    }
+    let cancel = Cancel::default();
+    let expiry = cancel.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(IMAGE_INSPECTION).await;
+        expiry.cancel();
+    });
+    match around.images.inspect(image, &cancel) {
+        Err(_) if cancel.is_cancelled() => {
+            Err(format!("no source answered within {IMAGE_INSPECTION:?}"))
+        }
+        found => found.map(|(digest, process)| (Some(digest), process)),
     }
 }

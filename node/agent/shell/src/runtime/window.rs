@@ -181,6 +181,23 @@ impl Window {
         key.task.is_executor() && tokens.know(&key.framework, &executor, container, Some(token))
     }
 
+    /// The digest, the user and the volumes of an image. It blocks.
+    ///
+    /// # Errors
+    /// Why the image was not found.
+    pub fn inspect_image(
+        &self,
+        wanted: &shoal_client::copy::Inspection,
+    ) -> Result<(String, String, Vec<String>), String> {
+        let (digest, process) = super::pull::inspect(&self.around, wanted)?;
+        let volumes = process.volume_paths().map(|it| format!("/{it}")).collect();
+        Ok((
+            digest.map(|it| it.to_string()).unwrap_or_default(),
+            process.user.unwrap_or_default(),
+            volumes,
+        ))
+    }
+
     /// Pulls an image that no task needs yet. `secret` names the credentials for its registry.
     ///
     /// # Errors

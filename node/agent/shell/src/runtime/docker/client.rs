@@ -12,6 +12,7 @@ use std::{fs, io};
 use serde::Deserialize;
 use shoal_agent::Signal;
 use shoal_agent::image::ImageName;
+use shoal_agent::image::{Digest, Process};
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{Image, Timestamp};
 use shoal_host::cancel::Cancel;
@@ -159,6 +160,17 @@ impl Client {
         // Newer daemons omit the field when it is empty.
         let config: serde_json::Value = serde_json::from_str(&config).unwrap_or_default();
         Ok(config["User"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// The id and the configuration of an image, if the daemon has it.
+    pub fn inspect_image(&self, image: &Image) -> Option<(Option<Digest>, Process)> {
+        let format = "--format=[{{json .Id}},{{json .Config}}]";
+        serde_json::from_str(
+            &self
+                .ask(&["image", "inspect", format, "--", &image.name])
+                .ok()?,
+        )
+        .ok()
     }
 
     /// The health check that a container has from its image.

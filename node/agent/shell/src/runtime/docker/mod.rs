@@ -151,6 +151,14 @@ impl Surroundings {
 }
 
 impl Docker {
+    /// The id and the configuration of an image, if the daemon has it.
+    pub(super) fn inspect_image(
+        &self,
+        image: &shoal_api::Image,
+    ) -> Option<(Option<shoal_images::Digest>, shoal_agent::image::Process)> {
+        self.client.inspect_image(image)
+    }
+
     /// Of an agent with this folder, with the containers of its earlier lives; nothing if it is told of no daemon.
     ///
     /// # Errors

@@ -64,6 +64,7 @@ pub(super) async fn answer(
         | Order::LoadImages
         | Order::MissingBlobs(_)
         | Order::RetainImages
+        | Order::InspectImage
         | Order::Import(_) => Format::Reports,
     };
     let (window, freezer) = (window.clone(), Arc::clone(freezer));
@@ -128,6 +129,14 @@ fn execute(
             out,
             images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,
         ),
+        Order::InspectImage => {
+            let found = window.inspect_image(&serde_json::from_reader(body)?);
+            // A missing image is an answer, and no fault of this agent.
+            report(
+                out,
+                &Report::Ended(found.map_err(|why| io::Error::other(why).into())),
+            )
+        }
         Order::Describe(target) => copies.describe(&trash.target(target)?, out),
         Order::Send {
             source,
