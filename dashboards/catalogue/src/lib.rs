@@ -166,6 +166,8 @@ catalogue! {
         "Open client connections to this node's ingress.";
     IMAGE_DELIVERIES = Kind::Counter, "shoal_image_deliveries_total", ["result"],
         "Deliveries of loaded images to agents that this master directed, by result (ok or failed).";
+    IMAGE_INSPECTIONS = Kind::Counter, "shoal_image_inspections_total", ["result"],
+        "Images whose user and volumes this master asked agents for, by result (ok or failed).";
     UPGRADE_TURNS = Kind::Counter, "shoal_upgrade_turns_total", [],
         "Restarts of nodes with a new binary that this master ordered.";
     INGRESS_CERTIFICATES = Kind::Gauge, "shoal_ingress_certificates", ["state"],

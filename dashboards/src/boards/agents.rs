@@ -353,6 +353,15 @@ fn volume_copies() -> Row {
                 ),
             ),
             lines(
+                "Image inspections",
+                Unit::PerSecond,
+                "{{result}}",
+                format!(
+                    "sum by (result) ({})",
+                    rate(&catalogue::IMAGE_INSPECTIONS, &[])
+                ),
+            ),
+            lines(
                 "Restarts with a new binary",
                 Unit::PerSecond,
                 "ordered",

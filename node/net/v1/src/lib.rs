@@ -28,6 +28,7 @@ pub mod networks;
 pub mod openapi;
 pub mod overview;
 pub mod placement;
+pub mod projects;
 pub mod published;
 pub mod quorum;
 pub mod responses;

@@ -95,6 +95,7 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
   const settled = (reply) => cluster.until(`deployments/${reply.deployment}`, ({ state }) => state !== "running");
   const apply = (name, spec) => cluster.post("apply", { service: { [name]: spec } });
   const spec = { ...SLEEPER, instances: 2, update: { canaries: [1], watch: "0s" } };
+  await cluster.post("plan-project", { project: "api", services: { "/api/web": { command: "true" } } });
   await cluster.post("plan", { services: [{ id: "/api", instances: 1, definition: { cmd: "true", cpus: 100 } }], removed: [], jobs: [] });
   for (const toml of ['[service.api]\ncommand = "true"', "[service.api]\ncomand = 1"]) await cluster.post("plan-toml", { toml });
   await settled(await apply("api", spec));

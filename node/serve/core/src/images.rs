@@ -1,8 +1,11 @@
-//! The prefetches of images that are in progress. The leader delivers the loaded ones among them.
+//! What this master has asked agents about images: the prefetches in progress, and the results of inspections.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Instant;
 
 use shoal_api::AgentId;
+use shoal_workload::model::Inspected;
 
 /// An agent and an image name.
 type Need = (AgentId, String);
@@ -29,4 +32,13 @@ impl Requests {
             .map(Arc::unwrap_or_clone)
             .collect()
     }
+}
+
+/// What agents have found in images.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// The volumes of the images that running services use, for `shoal status`.
+    pub running: BTreeMap<Need, Vec<String>>,
+    /// Recent answers for the editor, which plans repeatedly, by the digest of their question.
+    pub recent: BTreeMap<Vec<u8>, (Instant, Result<Inspected, String>)>,
 }

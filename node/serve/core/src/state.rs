@@ -79,6 +79,7 @@ pub struct Api {
     pub tunnels: Tunnels,
     /// The images that agents wait for before they have a task.
     pub image_requests: crate::images::Requests,
+    pub(crate) findings: std::sync::Mutex<crate::images::Findings>,
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
     /// The placers of the lane tasks that were submitted to this node.
@@ -139,6 +140,7 @@ impl Api {
             cluster: OnceLock::new(),
             tunnels,
             image_requests: crate::images::Requests::default(),
+            findings: std::sync::Mutex::default(),
             routes: Arc::default(),
             placers: Placers::default(),
             chaos: OnceLock::new(),

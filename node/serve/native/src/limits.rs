@@ -194,6 +194,18 @@ pub const LOADED_IMAGES: usize = 1_000;
 pub const IMAGE_VERSIONS: usize = 5;
 /// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
 pub const IMAGE_COPIES: usize = 2;
+/// The images that one request has agents inspect at a time. Others wait.
+pub const INSPECTIONS: usize = 16;
+/// The agents that are asked in turn for one image.
+pub const INSPECTION_AGENTS: usize = 2;
+/// How long one request waits for all its inspections. The remaining images count as not inspected.
+pub const INSPECTIONS_WAIT: Duration = Duration::from_secs(25);
+/// How long the editor reuses the result of an inspection. Registries limit the rate of requests.
+pub const INSPECTION_REUSE: Duration = Duration::from_secs(300);
+/// The results that are kept for the editor. Further ones are not kept.
+pub const INSPECTIONS_KEPT: usize = 256;
+/// The longest name of an anonymous volume within its group. A longer one is cut.
+pub const ANONYMOUS_NAME_BYTES: usize = 120;
 /// Deliveries of loaded images at once. More: they wait.
 pub const IMAGE_DELIVERIES: usize = 32;
 /// How often the leader looks for agents that need a loaded image.

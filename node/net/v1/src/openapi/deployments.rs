@@ -30,6 +30,12 @@ fn definitions() -> Vec<Operation> {
         Operation::post("apply", "Create or update services, jobs and lanes")
             .takes::<Apply>()
             .returns::<Applied>(),
+        Operation::post(
+            "plan-project",
+            "Compare a Compose project with the cluster, and inspect its images",
+        )
+        .takes::<crate::projects::ProjectRequest>()
+        .returns::<crate::projects::ProjectPlan>(),
         Operation::post("plan", "Check whether definitions would fit")
             .takes::<PlanRequest>()
             .returns::<Plan>(),

@@ -194,6 +194,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "status/{name}"      VIEW READ Method Writes  Node All "status" id => StatusRoute::One(id);
         GET  "overview"           VIEW READ Method Writes  Node All "status" => StatusRoute::Summary;
         POST "plan"               VIEW READ Method Handler Node All "status" => StatusRoute::Plan;
+        POST "plan-project"       VIEW READ Method Handler Node All "status" => StatusRoute::Project;
     }
     Endpoint::Editor => {
         GET  "specs/{name}/toml" VIEW   READ           Method Writes  Node Cors "specs" id => EditorRoute::Export(id);

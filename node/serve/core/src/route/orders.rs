@@ -87,6 +87,8 @@ pub enum StatusRoute {
     Services,
     /// The row of the service with this name.
     Service(String),
+    /// What a Compose project needs before it is applied.
+    Project,
     /// Try the placement of the definitions in the body.
     Plan,
 }

@@ -18,6 +18,7 @@ mod maintenance;
 mod names;
 mod networks;
 pub mod paging;
+pub mod projects;
 mod published;
 mod quorum;
 mod rebalance;

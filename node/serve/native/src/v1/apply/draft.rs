@@ -200,7 +200,8 @@ impl Planner {
     }
 }
 
-pub(super) fn may_deploy(api: &Api, caller: &Caller) -> Result<(), Denied> {
+/// Checks that the caller may run any task at all.
+pub fn may_deploy(api: &Api, caller: &Caller) -> Result<(), Denied> {
     (api.policy).authorize(caller, Action::Ruled(List::RunTasks), Object::Something)
 }
 

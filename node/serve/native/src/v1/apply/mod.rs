@@ -28,6 +28,7 @@ use shoal_serve_core::{audit, listing, page};
 use shoal_spec::apply::{Applied, Apply};
 
 pub use draft::Planner;
+pub(super) use draft::may_deploy;
 pub use plan::{Foreign, aside, describe};
 pub use refusal::Refusal;
 

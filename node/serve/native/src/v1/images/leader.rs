@@ -65,6 +65,7 @@ pub(super) fn candidates(state: &State) -> Vec<AgentId> {
 pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
     for result in ["ok", "failed"] {
         counter(&catalogue::IMAGE_DELIVERIES, &[result]).increment(0);
+        counter(&catalogue::IMAGE_INSPECTIONS, &[result]).increment(0);
     }
     let copier = Copier {
         tunnels: api.tunnels.clone(),

@@ -50,6 +50,7 @@ impl Call<'_> {
             StatusRoute::Services => self.list_services().await,
             StatusRoute::Service(name) => self.show_service(&name).await,
             StatusRoute::Plan => self.plan().await,
+            StatusRoute::Project => self.plan_project().await,
         }
     }
 

@@ -1,0 +1,175 @@
+//! The documents of `/shoal/v1/plan-project`, which completes the services of a Compose project before they are applied.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use shoal_spec::read::MultiSite;
+use shoal_workload::Workload;
+use shoal_workload::model::{Inspected, Volume};
+
+/// `POST` of a [`ProjectRequest`] returns a [`ProjectPlan`]. A master before release 0.4 answers 404.
+pub const PATH: &str = "/shoal/v1/plan-project";
+
+/// The native keys of a service, with or without `sites`.
+pub type Keys = Map<String, Value>;
+
+/// The services of a Compose project, and native services with `image.docker_rules`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ProjectRequest {
+    /// The project's name. Without it, there are no orphans.
+    pub project: Option<String>,
+    /// The definitions under Docker's rules, by absolute id. The contents of mounted files can be empty.
+    pub services: BTreeMap<String, Keys>,
+    /// The same services under the earlier rules. A service without an entry always gets Docker's rules.
+    pub earlier: BTreeMap<String, Keys>,
+    /// Whether unchanged services get Docker's rules too.
+    pub docker_rules: bool,
+    /// The ids of the project's other services, which are no orphans: those of disabled profiles, for example.
+    pub disabled: Vec<String>,
+    /// For each id, the services whose volumes it mounts, and whether it does so read-only.
+    pub volumes_from: BTreeMap<String, BTreeMap<String, bool>>,
+}
+
+/// What a client must do before it applies the services.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectPlan {
+    /// The ids of the services that keep the earlier rules.
+    pub earlier: Vec<String>,
+    /// The keys to add to the other services, by id.
+    pub additions: BTreeMap<String, Vec<ContainerAddition>>,
+    /// The deployed services in the project's group that the request omits.
+    pub orphans: Vec<Orphan>,
+    /// Why the services must not be applied.
+    pub refusals: Vec<String>,
+    /// What could not be checked.
+    pub warnings: Vec<String>,
+    /// The effects that the definitions do not show.
+    pub notes: Vec<String>,
+}
+
+/// The keys that one container gets from its image.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ContainerAddition {
+    /// The name of the sidecar. Absent for the main container.
+    pub sidecar: Option<String>,
+    /// The value of `image.inspected`.
+    pub inspected: Option<Inspected>,
+    /// Whether to set `image.non_root`.
+    pub non_root: bool,
+    /// More volumes. Each replaces the volume with the same path.
+    pub volumes: Vec<Volume>,
+}
+
+/// A deployed service that is not in the project's file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Orphan {
+    /// Its id.
+    pub service: String,
+    /// Whether its definition names this project. Only then does `--remove-orphans` remove it.
+    pub recorded: bool,
+    /// Why it must stop before the project is applied, if a successor would write to its volume.
+    pub conflict: Option<String>,
+}
+
+/// The keys of a definition, if it is a service.
+pub fn keys(workload: &Workload, sites: Option<&MultiSite>) -> Option<Keys> {
+    let Workload::Service(service) = workload else {
+        return None;
+    };
+    sites
+        .map(|it| it.definition.clone())
+        .or_else(|| json!(service).as_object().cloned())
+}
+
+/// Whether the main container or a sidecar has `image.docker_rules`.
+pub fn has_docker_rules(keys: &Keys) -> bool {
+    let sidecars = keys
+        .get("sidecars")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
+    let mut images = sidecars
+        .map(|(_, it)| &it["image"])
+        .chain(keys.get("image"));
+    images.any(|it| it["docker_rules"] == true)
+}
+
+impl ProjectRequest {
+    /// Adds a service without the contents of its mounted files, which would double the size of the request.
+    pub fn add(&mut self, id: String, mut keys: Keys) {
+        fn clear(value: &mut Value) {
+            for (key, inner) in value.as_object_mut().into_iter().flatten() {
+                match (key.as_str(), inner) {
+                    ("content" | "base64", Value::String(text)) => text.clear(),
+                    ("templates", _) => {}
+                    (_, inner) => clear(inner),
+                }
+            }
+            value.as_array_mut().into_iter().flatten().for_each(clear);
+        }
+        for key in ["volumes", "sidecars"] {
+            keys.get_mut(key).into_iter().for_each(clear);
+        }
+        self.services.insert(id, keys);
+    }
+}
+
+impl ProjectPlan {
+    /// Adds the keys for the service `id` to its definition.
+    ///
+    /// # Errors
+    /// The result is no service.
+    pub fn complete(
+        &self,
+        id: &str,
+        workload: &mut Workload,
+        sites: Option<&mut MultiSite>,
+    ) -> serde_json::Result<()> {
+        let (Some(all), Workload::Service(service)) = (self.additions.get(id), workload) else {
+            return Ok(());
+        };
+        *service = completed(service, all)?;
+        if let Some(sites) = sites {
+            sites.definition = completed(&sites.definition, all)?;
+        }
+        Ok(())
+    }
+}
+
+/// A service, or its keys, with these additions.
+///
+/// # Errors
+/// The result does not have that type.
+pub fn completed<T: Serialize + serde::de::DeserializeOwned>(
+    service: &T,
+    additions: &[ContainerAddition],
+) -> serde_json::Result<T> {
+    let mut keys = json!(service);
+    for one in additions {
+        let container = match &one.sidecar {
+            Some(name) => &mut keys["sidecars"][name],
+            None => &mut keys,
+        };
+        if let Some(image) = container["image"].as_object_mut() {
+            image.remove("inspected");
+            image.extend(
+                one.inspected
+                    .iter()
+                    .map(|it| ("inspected".to_owned(), json!(it))),
+            );
+            image.extend(one.non_root.then(|| ("non_root".to_owned(), json!(true))));
+        }
+        for volume in &one.volumes {
+            let mut all = container["volumes"].as_array().cloned().unwrap_or_default();
+            match all.iter_mut().find(|it| it["path"] == volume.path) {
+                Some(own) => *own = json!(volume),
+                None => all.push(json!(volume)),
+            }
+            container["volumes"] = all.into();
+        }
+    }
+    serde_json::from_value(keys)
+}

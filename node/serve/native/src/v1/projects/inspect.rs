@@ -1,0 +1,260 @@
+//! Asks agents for the configuration of images. A caller that may not deploy causes no request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use ring::digest::{SHA256, digest};
+use shoal_api::image::Rules;
+use shoal_api::{AgentId, FormatLevel};
+use shoal_auth::authorize::Caller;
+use shoal_auth::grant::SecretUse;
+use shoal_client::copy::{Inspection, Order};
+use shoal_client::secrets::SecretName;
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_master::State;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::state::Api;
+use shoal_workload::model::{Image, Inspected, Pull, Runtime, Service};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use super::super::apply::may_deploy;
+use super::super::copy::Copier;
+use super::super::images::records::{ImageRecord, id_in};
+use super::rules::LEVEL;
+use super::subject::{Subject, containers};
+use crate::limits::{
+    INSPECTION_AGENTS, INSPECTION_REUSE, INSPECTIONS, INSPECTIONS_KEPT, INSPECTIONS_WAIT,
+};
+
+/// What an agent found, or why none could answer.
+pub(super) type Answer = Result<Inspected, String>;
+
+/// An image, and the agents to ask in turn.
+pub(super) type Question = (Inspection, Vec<AgentId>);
+
+/// Whether a plan may use the results of earlier inspections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// Agents inspect every image.
+    Current,
+    /// Results of the last few minutes count.
+    Recent,
+}
+
+/// The version of a service that an image belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Version {
+    Wanted,
+    Running,
+}
+
+/// The answers for one service, by version and sidecar.
+pub(super) type Answers = BTreeMap<(Version, Option<String>), Answer>;
+
+/// The inspections of one request. Services that share an image and their agents share a question.
+pub(super) struct Inspections<'a> {
+    api: &'a Api,
+    caller: &'a Caller,
+    state: &'a State,
+    questions: Vec<Question>,
+    answers: Vec<Answer>,
+    /// The service, its version, the sidecar, and the position of the question.
+    uses: Vec<(&'a str, Version, Option<String>, usize)>,
+}
+
+impl<'a> Inspections<'a> {
+    pub fn new(api: &'a Api, caller: &'a Caller, state: &'a State) -> Inspections<'a> {
+        Inspections {
+            api,
+            caller,
+            state,
+            questions: Vec::new(),
+            answers: Vec::new(),
+            uses: Vec::new(),
+        }
+    }
+
+    /// Adds the images of a service, and those of its running instance that were never inspected.
+    pub fn add(&mut self, subject: &Subject<'a>) {
+        if may_deploy(self.api, self.caller)
+            .and_then(|()| self.caller.may_change(subject.id))
+            .is_err()
+        {
+            return;
+        }
+        let running = subject.running().map(|it| (Version::Running, it));
+        for (version, service) in running
+            .into_iter()
+            .chain([(Version::Wanted, &subject.wanted.service)])
+        {
+            for (sidecar, container) in containers(service) {
+                let Some(image) = container
+                    .image
+                    .filter(|it| version == Version::Wanted || it.0.inspected.is_none())
+                else {
+                    continue;
+                };
+                let mut inspection = inspection(service, &image.0);
+                inspection.image.fresh &= version == Version::Wanted;
+                inspection.image.login =
+                    image.0.auth_secret.as_ref().and_then(|it| self.secret(it));
+                let question = (inspection, self.agents(subject, &image.0));
+                let known = self.questions.iter().position(|it| *it == question);
+                self.uses.push((
+                    subject.id,
+                    version,
+                    sidecar,
+                    known.unwrap_or(self.questions.len()),
+                ));
+                self.questions.extend(known.is_none().then_some(question));
+            }
+        }
+    }
+
+    /// Only the holders of a loaded image have it before its first task.
+    fn agents(&self, subject: &Subject<'_>, image: &Image) -> Vec<AgentId> {
+        let mut all = Vec::from_iter(subject.agents.iter().map(|it| it.id));
+        if let Some(id) = id_in(&image.name) {
+            let records = ImageRecord::all(&self.state.records);
+            all = records
+                .iter()
+                .filter(|it| it.1.id == id)
+                .flat_map(|it| it.1.agents())
+                .collect();
+        }
+        all.into_iter()
+            .filter(|it| can_inspect(self.state, *it))
+            .take(INSPECTION_AGENTS)
+            .collect()
+    }
+
+    /// The value of a secret that the caller may give to a task.
+    fn secret(&self, name: &str) -> Option<Bytes> {
+        let name: SecretName = name.parse().ok()?;
+        self.caller
+            .may_use_secret(SecretUse::Mount, name.as_str())
+            .ok()?;
+        let key = self
+            .api
+            .dev_secrets_key
+            .get()
+            .or_else(|| self.api.trust.get()?.cluster_key())?;
+        let secret = shoal_secrets::store::get(&self.state.records, key, &name, None).ok()?;
+        Some(Bytes::copy_from_slice(secret.value.expose()))
+    }
+
+    pub async fn run(&mut self, master: &Mailbox, freshness: Freshness) {
+        let copier = Copier {
+            tunnels: self.api.tunnels.clone(),
+            master: master.clone(),
+        };
+        let key = |it: &Question| {
+            digest(&SHA256, &serde_json::to_vec(it).expect("it is plain data"))
+                .as_ref()
+                .to_vec()
+        };
+        let mut known = BTreeMap::new();
+        (self.api.image_findings().recent).retain(|_, it| it.0.elapsed() < INSPECTION_REUSE);
+        if freshness == Freshness::Recent {
+            known = self.api.image_findings().recent.clone();
+        }
+        let open = Vec::from_iter(
+            self.questions
+                .iter()
+                .filter(|it| !known.contains_key(&key(it)))
+                .cloned(),
+        );
+        for (question, answer) in open.iter().zip(ask_all(&copier, open.clone()).await) {
+            let (recent, entry) = (
+                &mut self.api.image_findings().recent,
+                (Instant::now().into_std(), answer),
+            );
+            if recent.len() < INSPECTIONS_KEPT && entry.1.is_ok() {
+                recent.insert(key(question), entry.clone());
+            }
+            known.insert(key(question), entry);
+        }
+        self.answers = self
+            .questions
+            .iter()
+            .map(|it| known[&key(it)].1.clone())
+            .collect();
+    }
+
+    pub fn results(&self, id: &str) -> Answers {
+        let own = self.uses.iter().filter(|it| it.0 == id);
+        own.map(|(_, version, sidecar, at)| {
+            ((*version, sidecar.clone()), self.answers[*at].clone())
+        })
+        .collect()
+    }
+}
+
+/// Whether an agent is connected, and knows the order.
+pub(super) fn can_inspect(state: &State, agent: AgentId) -> bool {
+    state
+        .offers
+        .agent(agent)
+        .is_some_and(|it| it.is_connected() && FormatLevel::of_agent(&it.info.version) >= LEVEL)
+}
+
+fn inspection(service: &Service, own: &Image) -> Inspection {
+    let mut image = shoal_api::Image::named(&own.name);
+    image.fresh = own.pull == Some(Pull::Always);
+    // An agent runs a confined container itself, even if it has a Docker daemon.
+    let is_confined = own.docker_rules && !own.privileged && own.docker_options.is_empty();
+    if is_confined || service.is_pod() || own.runtime == Some(Runtime::Mesos) {
+        image.rules = Rules::Mesos;
+    }
+    Inspection {
+        image: image.for_platform(own.platform.as_deref()),
+        cached_only: false,
+    }
+}
+
+/// The answers, in the order of the questions.
+pub(super) async fn ask_all(copier: &Copier, questions: Vec<Question>) -> Vec<Answer> {
+    let mut answers = vec![Err("no agent answered in time".to_owned()); questions.len()];
+    let (slots, mut running) = (Arc::new(Semaphore::new(INSPECTIONS)), JoinSet::new());
+    for (at, question) in questions.into_iter().enumerate() {
+        let (slots, copier) = (Arc::clone(&slots), copier.clone());
+        running.spawn(async move {
+            let _slot = slots.acquire().await;
+            (at, ask(&copier, question).await)
+        });
+    }
+    let deadline = Instant::now() + INSPECTIONS_WAIT;
+    while let Ok(Some(Ok((at, answer)))) = timeout_at(deadline, running.join_next()).await {
+        answers[at] = answer;
+    }
+    for answer in &answers {
+        let result = if answer.is_ok() { "ok" } else { "failed" };
+        counter(&catalogue::IMAGE_INSPECTIONS, &[result]).increment(1);
+    }
+    answers
+}
+
+async fn ask(copier: &Copier, (inspection, agents): Question) -> Answer {
+    let body = Bytes::from(serde_json::to_vec(&inspection).expect("it is plain data"));
+    let mut why = "no agent that can inspect it is connected".to_owned();
+    for agent in agents {
+        match copier
+            .send(agent, Order::InspectImage, Full::new(body.clone()))
+            .await
+        {
+            Ok((digest, user, volumes)) => {
+                return Ok(Inspected {
+                    digest,
+                    user,
+                    volumes,
+                });
+            }
+            Err(error) => why = error.message,
+        }
+    }
+    Err(why)
+}

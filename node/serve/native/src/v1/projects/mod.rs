@@ -1,0 +1,108 @@
+//! `POST /shoal/v1/plan-project`: compares a Compose project with the cluster before it is applied. It changes nothing.
+//!
+//! It chooses the rules of each service, has agents inspect the images, derives the anonymous volumes, and finds the
+//! orphans. The client then applies ordinary definitions, so no permission depends on this answer.
+
+mod additions;
+mod inspect;
+mod orphans;
+mod rules;
+mod subject;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use shoal_auth::authorize::Caller;
+use shoal_http::reply;
+use shoal_master::State;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::state::Api;
+use shoal_v1::projects::{ProjectPlan, ProjectRequest};
+
+pub use self::inspect::Freshness;
+use self::inspect::Inspections;
+use self::rules::Rules;
+use self::subject::Subject;
+use super::apply::aside;
+use super::{Call, Outcome, allowed};
+
+impl Call<'_> {
+    pub(super) async fn plan_project(&self) -> Outcome {
+        let request: ProjectRequest = self.json()?;
+        let mut ids = request.services.keys();
+        allowed(ids.try_for_each(|id| {
+            self.caller
+                .check_prefix("plan these definitions", |it| it.covers(id))
+        }))?;
+        let state = self.view().await?.state;
+        let (api, caller, master) = (
+            Arc::clone(self.api),
+            self.caller.clone(),
+            self.master.clone(),
+        );
+        let invalid = |why| {
+            Box::new(reply::problem(
+                StatusCode::BAD_REQUEST,
+                "invalid service",
+                reply::excerpt(&why),
+                "",
+            ))
+        };
+        aside(self.api, move || {
+            plan(&api, &caller, &master, &state, &request, Freshness::Current).map_err(invalid)
+        })
+        .await
+    }
+}
+
+/// Plans a project. It blocks while agents inspect the images.
+///
+/// # Errors
+/// A definition is invalid.
+pub fn plan(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    state: &State,
+    request: &ProjectRequest,
+    freshness: Freshness,
+) -> Result<ProjectPlan, String> {
+    let deployed = subject::deployed(state, &api.policy.sight(caller), request);
+    let subjects = request.services.keys().map(|id| {
+        Subject::read(state, id, request, &deployed).map_err(|why| format!("{id}: {why}"))
+    });
+    let subjects = subjects.collect::<Result<Vec<_>, _>>()?;
+    let (mut plan, mut inspections) =
+        (ProjectPlan::default(), Inspections::new(api, caller, state));
+    let rules = Vec::from_iter(
+        subjects
+            .iter()
+            .map(|it| Rules::of(it, state.level(), request)),
+    );
+    for (subject, _) in subjects
+        .iter()
+        .zip(&rules)
+        .filter(|(_, it)| it.needs_images())
+    {
+        inspections.add(subject);
+    }
+    tokio::runtime::Handle::current().block_on(inspections.run(master, freshness));
+    for (subject, rules) in subjects.iter().zip(&rules) {
+        let found = inspections.results(subject.id);
+        match rules {
+            Rules::Docker => additions::plan(subject, &found, &mut plan),
+            Rules::OldAgent => {
+                plan.earlier.push(subject.id.to_owned());
+                plan.refusals
+                    .extend(additions::loss_on_old_agent(subject, &found));
+            }
+            Rules::Unchanged | Rules::NotFinalized => plan.earlier.push(subject.id.to_owned()),
+        }
+    }
+    rules::explain(&subjects, &rules, request, &mut plan);
+    additions::inherit(&subjects, request, &mut plan);
+    orphans::plan(state, request, (&subjects, &deployed), &mut plan);
+    Ok(plan)
+}

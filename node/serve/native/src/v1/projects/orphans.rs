@@ -1,0 +1,135 @@
+//! Finds the services that have left a project, and the volumes that a request leaves unused.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_api::InstanceId;
+use shoal_master::State;
+use shoal_v1::projects::{Orphan, ProjectPlan, ProjectRequest};
+use shoal_workload::model::Service;
+
+use super::additions;
+use super::subject::{Definition, Subject, containers, split};
+
+/// Storage that several services can mount.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Storage {
+    /// The full name of a volume, without a site.
+    Named(String),
+    /// A path of the agent.
+    Host(String),
+}
+
+/// The storage of a service, and whether the service can write to it.
+fn storage(id: &str, service: &Service) -> BTreeMap<Storage, bool> {
+    let mut all = BTreeMap::new();
+    for volume in containers(service).into_values().flat_map(|it| it.volumes) {
+        let own = match (volume.source, volume.host) {
+            (Some(name), _) if name.contains('/') => {
+                Storage::Named(format!("/{}", name.trim_start_matches('/')))
+            }
+            (Some(name), _) => Storage::Named(format!("{}/{name}", split(id).0)),
+            (None, Some(path)) if path.starts_with('/') => Storage::Host(path),
+            (None, _) => continue,
+        };
+        *all.entry(own).or_default() |= !volume.read_only;
+    }
+    all
+}
+
+/// For each storage that gains a writer, that writer.
+pub(super) fn new_writers<'a>(
+    subjects: &[Subject<'a>],
+    plan: &ProjectPlan,
+) -> BTreeMap<Storage, &'a str> {
+    let mut all = BTreeMap::new();
+    for one in subjects {
+        let before = one
+            .deployed
+            .map(|it| storage(one.id, &it.service))
+            .unwrap_or_default();
+        let after = storage(one.id, &additions::result(one, plan)).into_iter();
+        let new = after.filter(|(it, writes)| *writes && before.get(it) != Some(&true));
+        all.extend(new.map(|(it, _)| (it, one.id)));
+    }
+    all
+}
+
+/// The deployed services that came from a Compose file, and that the request omits.
+pub(super) fn find(
+    request: &ProjectRequest,
+    deployed: &BTreeMap<String, Definition>,
+    writers: &BTreeMap<Storage, &str>,
+) -> Vec<Orphan> {
+    let omitted = deployed
+        .iter()
+        .filter(|(id, _)| !request.services.contains_key(*id) && !request.disabled.contains(id));
+    let all = omitted.filter_map(|(id, Definition { service, .. })| {
+        let recorded = service.project.is_some() && service.project == request.project;
+        // Release 0.3.0 recorded no project. A native service, such as a backup, shares a volume on purpose.
+        let is_compose = recorded || service.image.as_ref().is_some_and(|it| it.0.docker_defaults);
+        let conflict = storage(id, service).into_iter().filter(|it| it.1).find_map(|(own, _)| {
+            let (successor, Storage::Named(name) | Storage::Host(name)) = (writers.get(&own)?, &own);
+            Some(format!("{id} is not in the Compose file, and would write to the volume {name} together with {successor}"))
+        });
+        is_compose.then(|| Orphan { service: id.clone(), recorded, conflict })
+    });
+    all.collect()
+}
+
+/// Adds the orphans, and the notes about unused volumes.
+pub(super) fn plan(
+    state: &State,
+    request: &ProjectRequest,
+    (subjects, deployed): (&[Subject<'_>], &BTreeMap<String, Definition>),
+    plan: &mut ProjectPlan,
+) {
+    let writers = new_writers(subjects, plan);
+    plan.orphans = find(request, deployed, &writers);
+    plan.refusals.extend(stopping(state, &writers));
+    let used = BTreeSet::from_iter(
+        subjects
+            .iter()
+            .flat_map(|it| storage(it.id, &additions::result(it, plan)).into_keys()),
+    );
+    for (id, old) in deployed {
+        let fate = match plan.orphans.iter().any(|it| it.service == *id) {
+            true => "once it is removed",
+            false if request.services.contains_key(id) => "after this update",
+            false => continue,
+        };
+        for own in storage(id, &old.service)
+            .into_keys()
+            .filter(|it| !used.contains(it))
+        {
+            if let Storage::Named(name) = own
+                && (old.sites.is_some() || state.services.named.get(&name).is_some())
+            {
+                plan.notes.push(format!(
+                    "the volume {name} of {id} is unused by the project {fate}, and keeps its data; to use the data, mount the volume `{}`", split(&name).1
+                ));
+            }
+        }
+    }
+}
+
+/// Refuses a new writer while a task of another, removed service may still write to its volume.
+fn stopping(state: &State, writers: &BTreeMap<Storage, &str>) -> Option<String> {
+    let mut live = state
+        .offers
+        .tasks()
+        .take_while(|_| !writers.is_empty())
+        .filter(|it| it.row.holds());
+    live.find_map(|task| {
+        let spec = &task.row.assignment.spec;
+        spec.named_volumes().iter().filter(|it| !it.read_only).find_map(|mount| {
+            let names = [&*mount.name, split(&mount.name).0];
+            let writer = names.iter().find_map(|it| writers.get(&Storage::Named((*it).to_owned())))?;
+            let is_removed = state.services.service_of(InstanceId::parse(spec.id.as_str())?).is_none();
+            // After a restore, a service takes its own tasks back.
+            let own = spec.id.as_str().strip_prefix(&writer.trim_start_matches('/').replace('/', "_"));
+            (is_removed && !own.is_some_and(|it| it.starts_with(['.', '_']))).then(|| {
+                format!("{writer}: a task of a removed service still uses the volume {}; retry when it has stopped", mount.name)
+            })
+        })
+    })
+}

@@ -1,0 +1,208 @@
+//! One service of a request, with its deployed version and the agents that can run it.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use shoal_api::{AgentId, FormatLevel, ServiceId, ServiceSpec};
+use shoal_auth::authorize::Sight;
+use shoal_builtin::agent_filter;
+use shoal_controllers::rollouts::record::Rollout;
+use shoal_master::State;
+use shoal_spec::read::{Kind, MultiSite};
+use shoal_v1::projects::{Keys, ProjectRequest};
+use shoal_workload::model::{Container, Instances, Service};
+use shoal_workload::{KeyError, Workload, compile};
+
+/// A service, or a definition with `sites`.
+pub(super) struct Definition {
+    /// With `sites`, the service of one site.
+    pub service: Service,
+    pub sites: Option<MultiSite>,
+}
+
+impl Definition {
+    fn read(state: &State, id: &str, keys: &Keys) -> Result<Definition, String> {
+        if !keys.contains_key("sites") {
+            let service = Service::deserialize(keys).map_err(|it| it.to_string())?;
+            return Ok(Definition {
+                service,
+                sites: None,
+            });
+        }
+        let all = MultiSite {
+            kind: Kind::Service,
+            name: id.to_owned(),
+            definition: keys.clone(),
+        };
+        let sites = all.sites();
+        // An image's name can have a site variable, so a real site is a better sample.
+        let mut known = state.offers.agents().filter_map(|(_, it)| it.info.site());
+        let real = known
+            .find(|it| sites.matches(it))
+            .and_then(|it| all.render(&sites, &it).ok());
+        let Some(Workload::Service(service)) = real.or(all.samples()?.pop()).map(|it| it.spec)
+        else {
+            return Err("it is no service".to_owned());
+        };
+        Ok(Definition {
+            service: *service,
+            sites: Some(all),
+        })
+    }
+}
+
+/// The visible native services that the request names or that are in its project's group, by id.
+pub(super) fn deployed(
+    state: &State,
+    sight: &Sight,
+    request: &ProjectRequest,
+) -> BTreeMap<String, Definition> {
+    let own = request.project.as_ref().map(|it| format!("/{it}"));
+    let is_wanted =
+        |id: &str| request.services.contains_key(id) || own.as_deref() == Some(split(id).0);
+    let mut all = BTreeMap::new();
+    for (id, row) in state.services.services() {
+        if is_wanted(id.as_str())
+            && sight.service(id, &row.spec)
+            && let Some(mut service) = Service::stored(&row.spec.definition)
+        {
+            service
+                .instances
+                .get_or_insert(Instances::Count(row.spec.instances));
+            all.insert(
+                id.to_string(),
+                Definition {
+                    service,
+                    sites: None,
+                },
+            );
+        }
+    }
+    for (id, rollout) in state.records.list::<Rollout>().filter(|it| is_wanted(it.0)) {
+        let read = rollout
+            .target
+            .read()
+            .and_then(|it| Definition::read(state, id, &it.definition).ok());
+        let is_visible = |it: &Definition| {
+            compile::service(id, &it.service).is_ok_and(|(id, spec)| sight.service(&id, &spec))
+        };
+        all.extend(read.filter(is_visible).map(|it| (id.to_owned(), it)));
+    }
+    all
+}
+
+/// The group of a service, and its name there.
+pub(super) fn split(id: &str) -> (&str, &str) {
+    id.rsplit_once('/').unwrap_or(("", id))
+}
+
+/// The containers of a service, by the name of the sidecar.
+pub(super) fn containers(service: &Service) -> BTreeMap<Option<String>, Container> {
+    let sidecars = service
+        .sidecars
+        .iter()
+        .map(|(name, it)| (Some(name.clone()), it.clone()));
+    sidecars.chain([(None, service.container())]).collect()
+}
+
+/// An agent that satisfies the constraints of a service, or that the service already uses.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate {
+    pub id: AgentId,
+    pub level: FormatLevel,
+    /// Whether an instance has started there.
+    pub has_instance: bool,
+    /// Whether a named volume of the service is there.
+    pub has_volume: bool,
+}
+
+/// One service of a request.
+pub(super) struct Subject<'a> {
+    pub id: &'a str,
+    pub wanted: Definition,
+    /// The same under the earlier rules.
+    pub earlier: Option<Definition>,
+    pub deployed: Option<&'a Definition>,
+    /// Those that the service already uses come first.
+    pub agents: Vec<Candidate>,
+}
+
+impl<'a> Subject<'a> {
+    pub fn read(
+        state: &State,
+        id: &'a str,
+        request: &ProjectRequest,
+        deployed: &'a BTreeMap<String, Definition>,
+    ) -> Result<Subject<'a>, String> {
+        let wanted = Definition::read(state, id, &request.services[id])?;
+        let (_, mut spec) =
+            compile::service(id, &wanted.service).map_err(|it| KeyError::join(&it))?;
+        if wanted.sites.is_some() {
+            // The last constraint selects the sample's site.
+            spec.task
+                .constraints
+                .truncate(wanted.service.constraints.len());
+        }
+        Ok(Subject {
+            id,
+            agents: candidates(state, id, &spec, wanted.sites.as_ref()),
+            wanted,
+            earlier: (request.earlier.get(id))
+                .map(|it| Definition::read(state, id, it))
+                .transpose()?,
+            deployed: deployed.get(id),
+        })
+    }
+
+    /// The deployed service, if it has a single instance that has started.
+    pub fn running(&self) -> Option<&Service> {
+        let has_started = self.agents.iter().any(|it| it.has_instance);
+        self.deployed
+            .map(|it| &it.service)
+            .filter(|it| has_started && is_single(it))
+    }
+}
+
+/// Whether a service has at most one instance, and no standby.
+pub(super) fn is_single(service: &Service) -> bool {
+    matches!(service.instances, None | Some(Instances::Count(0 | 1)))
+        && service.autoscale.is_none()
+        && service.standby.unwrap_or(0) == 0
+}
+
+fn candidates(
+    state: &State,
+    id: &str,
+    spec: &ServiceSpec,
+    many: Option<&MultiSite>,
+) -> Vec<Candidate> {
+    let (allows, services) = (agent_filter(&spec.task.constraints), &state.services);
+    let many = many.map(|it| (it, it.sites()));
+    let all = state.offers.agents().filter_map(|(agent, row)| {
+        let member = match &many {
+            Some((all, sites)) => all.member(&row.info.site().filter(|it| sites.matches(it))?),
+            None => id.to_owned(),
+        };
+        let service = services.service(&ServiceId::new(&member).ok()?);
+        let mut placed = service
+            .iter()
+            .flat_map(|it| services.instances_of(it.number))
+            .filter_map(|(_, it)| it.placed());
+        let has_instance = placed.any(|it| it.agent == agent && it.started.is_some());
+        let has_volume = spec.named_volumes().any(|it| {
+            services
+                .named
+                .get(&it.name)
+                .is_some_and(|it| it.agent == agent)
+        });
+        (has_instance || has_volume || allows(&row.info)).then(|| Candidate {
+            id: agent,
+            level: FormatLevel::of_agent(&row.info.version),
+            has_instance,
+            has_volume,
+        })
+    });
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|it| (!it.has_instance, !it.has_volume));
+    all
+}
