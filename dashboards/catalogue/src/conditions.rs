@@ -87,6 +87,8 @@ conditions! {
         "After a restore, tasks of a service run that no service manages.";
     IMAGE_UNAVAILABLE = "image_unavailable", "image", Some(PROBLEM_ALERT),
         "No connected agent stores a loaded image.";
+    DATA_AT_RISK = "data_at_risk", "service", Some(PROBLEM_ALERT),
+        "A Compose service has no volume for a VOLUME of its image.";
     UPGRADE_HALTED = "upgrade_halted", "upgrade", Some(PROBLEM_ALERT),
         "A new binary failed on a node, which runs its previous one.";
     UPGRADE_STALLED = "upgrade_stalled", "upgrade", Some(PROBLEM_ALERT),

@@ -61,7 +61,7 @@ pub(super) fn candidates(state: &State) -> Vec<AgentId> {
     all.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Runs on every master until it stops, and acts while that master leads.
+/// Runs on every master until it stops, and delivers images while that master leads.
 pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
     for result in ["ok", "failed"] {
         counter(&catalogue::IMAGE_DELIVERIES, &[result]).increment(0);
@@ -74,6 +74,7 @@ pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
     tokio::select! {
         () = deliver(&api, &copier) => {}
         () = sweep(&api, &copier) => {}
+        () = crate::v1::projects::at_risk::watch(&api, &copier) => {}
         () = stop.wanted() => {}
     }
 }

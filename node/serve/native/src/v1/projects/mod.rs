@@ -4,6 +4,7 @@
 //! orphans. The client then applies ordinary definitions, so no permission depends on this answer.
 
 mod additions;
+pub(super) mod at_risk;
 mod inspect;
 mod orphans;
 mod rules;

@@ -1,14 +1,34 @@
-//! The loaded images that no agent can supply.
+//! The loaded images that no agent can supply, and the volumes of images that nothing keeps.
 
 use std::collections::BTreeMap;
 
 use shoal_host::telemetry::metrics::catalogue::conditions;
+use shoal_serve_core::state::Api;
 use shoal_v1::status::{Problem, Severity};
 
 use super::super::images::records::{ImageRecord, id_in};
+use super::super::projects::at_risk;
 use super::{Inspector, problem};
 
 impl Inspector<'_> {
+    /// The services that would lose the contents of a `VOLUME`.
+    pub(super) fn data_at_risk(&self, api: &Api) -> impl Iterator<Item = Problem> {
+        let state = &self.view.state;
+        state.services.services().filter_map(move |(id, row)| {
+            let (why, next) =
+                at_risk::describe(api, state, id, row).filter(|_| self.seen.service(id))?;
+            Some(
+                problem(
+                    Severity::Warning,
+                    conditions::DATA_AT_RISK,
+                    why,
+                    next.to_owned(),
+                )
+                .about(id.as_str()),
+            )
+        })
+    }
+
     /// The images whose holders are all disconnected, and those that a task uses although they are not loaded.
     pub(super) fn image_problems(&self) -> Vec<Problem> {
         let (state, records) = (&self.view.state, ImageRecord::all(&self.view.state.records));

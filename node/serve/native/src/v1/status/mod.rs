@@ -93,6 +93,7 @@ impl Call<'_> {
         if let Some(service) = &service {
             let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
             problems.extend(inspector.taken_ports(self.api).filter(is_own));
+            problems.extend(inspector.data_at_risk(self.api).filter(is_own));
             problems.extend(
                 inspector
                     .ingress_problems(self.api)
@@ -166,6 +167,7 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(self.ingress_problems(api));
         overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.image_problems());
+        overview.problems.extend(self.data_at_risk(api));
         overview.problems.extend(self.dark_sites());
         overview.problems.extend(self.site_faults(&api.routes));
         overview.services = self.services(&mut overview.problems);
