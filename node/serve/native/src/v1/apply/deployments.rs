@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use http::StatusCode;
-use shoal_api::FormatLevel;
+use shoal_api::container::Settings;
 use shoal_api::service::DeploymentId;
+use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted, job_named};
@@ -21,7 +22,12 @@ use super::draft::{Deployment, Draft, Planner, invalid};
 use super::refusal::{Refusal, about};
 
 impl Planner {
-    pub(super) fn add_services(&self, request: &Apply, draft: &mut Draft) -> Result<(), Refusal> {
+    pub(super) fn add_services(
+        &self,
+        request: &Apply,
+        removed: &[ServiceId],
+        draft: &mut Draft,
+    ) -> Result<(), Refusal> {
         let (state, indexes) = (&self.view.state, indexes(request)?);
         for (name, service) in &request.service {
             let app = store::service(name, service, state.level());
@@ -43,7 +49,13 @@ impl Planner {
             }
             draft.services.push(change);
         }
-        publishing::check(&self.api, &self.caller, state, &draft.services)
+        let removals = removed.iter().map(|id| ServiceChange {
+            service: id.clone(),
+            known: None,
+            wanted: Wanted::Nothing,
+        });
+        let all = Vec::from_iter(removals.chain(draft.services.iter().cloned()));
+        publishing::check(&self.api, &self.caller, state, &all)
             .map_err(|it| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, &it.error, it.hint))?;
         for mut changes in self.deployments(request, draft)? {
             // A deployment that begins after the view gives its services new versions, so the ledger never cancels it.
@@ -88,6 +100,17 @@ impl Planner {
         }
         let is_pod = spec.is_pod();
         let change = self.authorized(App { id, spec })?;
+        if old
+            .zip(change.wanted.spec())
+            .is_some_and(|(old, new)| drops_anonymous(&old.spec, new))
+        {
+            let error = format!(
+                "this definition of {} lacks `image.docker_rules`, and would drop its anonymous volumes",
+                change.service
+            );
+            let hint = "apply the Compose file with the current release of `shoal`";
+            return Err(Refusal::new(StatusCode::CONFLICT, &error, hint));
+        }
         if let Some(old) = old.filter(|_| self.view.state.level() < FormatLevel(3)) {
             check_sidecars(change.service.as_str(), old.spec.is_pod(), is_pod)
                 .map_err(|(error, hint)| Refusal::new(StatusCode::CONFLICT, &error, &hint))?;
@@ -210,6 +233,23 @@ impl Draft {
     fn is_changed(&self, change: &ServiceChange) -> bool {
         self.outcomes.services[change.service.as_str()] != Outcome::Unchanged
     }
+}
+
+/// Whether `new` is a Compose service from the command line of release 0.3.0, which would start without the data of `old`.
+fn drops_anonymous(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let any = |spec: &ServiceSpec, holds: fn(Settings<'_>) -> bool| {
+        let mut all = spec
+            .containers()
+            .iter()
+            .map(|it| &it.demands)
+            .chain([&spec.demands]);
+        all.any(|it| holds(Settings::among(it)))
+    };
+    any(old, |it| it.anonymous_volumes)
+        && any(new, |it| it.image_environment && !it.docker_rules)
+        && old
+            .named_volumes()
+            .any(|old| new.named_volumes().all(|it| it.name != old.name))
 }
 
 fn indexes(request: &Apply) -> Result<Option<Vec<(u32, u32)>>, Refusal> {

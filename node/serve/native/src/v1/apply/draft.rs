@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
+use shoal_api::ServiceId;
 use shoal_api::job::Trigger;
 use shoal_api::service::Deployed;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object};
@@ -93,13 +94,19 @@ impl Planner {
         }
     }
 
-    /// `jobs` are those of Chronos files, which can be parents or children of the native ones.
-    pub(super) fn draft(&self, request: &Apply, mut jobs: Vec<Job>) -> Result<Draft, Refusal> {
+    /// `jobs` are those of Chronos files, which can be parents or children of the native ones. The ports and host
+    /// names of the `removed` services count as free.
+    pub(super) fn draft(
+        &self,
+        request: &Apply,
+        mut jobs: Vec<Job>,
+        removed: &[ServiceId],
+    ) -> Result<Draft, Refusal> {
         may_deploy(&self.api, &self.caller)?;
         let mut draft = Draft::default();
         // Below level 3 the steps are committed one by one, and the transaction of lanes is the likeliest to be retried.
         self.add_lanes(request, &mut draft)?;
-        self.add_services(request, &mut draft)?;
+        self.add_services(request, removed, &mut draft)?;
         for (name, job) in &request.job {
             let job = store::job(name, job, self.now.level, self.now.wall);
             jobs.push(job.map_err(invalid("job", name))?);

@@ -67,7 +67,8 @@ async fn apply(
         let view = view.map_err(|why| reply::unchanged(why, ""))?;
         let (level, wanted) = (view.state.level(), Arc::clone(&wanted));
         let planner = Planner::new(api, caller, view);
-        let draft = tokio::task::spawn_blocking(move || planner.draft(&wanted, Vec::new())).await;
+        let draft =
+            tokio::task::spawn_blocking(move || planner.draft(&wanted, Vec::new(), &[])).await;
         let mut draft = draft.map_err(|error| reply::unchanged(error.to_string(), ""))??;
         let steps = draft.steps.drain(..).map(|(_, step)| step).collect();
         match commit(master, level, steps).await {

@@ -47,7 +47,7 @@ impl Planner {
     pub fn plan(&self, request: &Apply, mut all: Foreign) -> Result<Plan, Refusal> {
         let jobs = std::mem::take(&mut all.jobs);
         let draft = if may_deploy(&self.api, &self.caller).is_ok() {
-            let draft = self.draft(request, jobs)?;
+            let draft = self.draft(request, jobs, &all.removed)?;
             self.check_marathon(request, &all)?;
             draft
         } else {
