@@ -1,6 +1,6 @@
 //! What a translation needs to know about the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How a service is translated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,14 +16,44 @@ pub enum Rules {
 pub struct Context {
     /// The Compose names of the services that keep [`Rules::Level3`].
     pub level3: BTreeSet<String>,
+    /// Whether all services keep them.
+    pub is_all_level3: bool,
 }
 
 impl Context {
+    /// Every service keeps [`Rules::Level3`].
+    pub fn earlier() -> Context {
+        Context {
+            is_all_level3: true,
+            ..Context::default()
+        }
+    }
+
     /// The rules of the service with this Compose name.
     pub fn rules(&self, name: &str) -> Rules {
-        match self.level3.contains(name) {
+        match self.is_all_level3 || self.level3.contains(name) {
             true => Rules::Level3,
             false => Rules::Docker,
+        }
+    }
+}
+
+/// How the services of a project relate to native ones.
+#[derive(Clone, Debug, Default)]
+pub struct Outline {
+    /// The absolute id for each Compose name. A sidecar has the id of its pod.
+    pub ids: BTreeMap<String, String>,
+    /// For each id, the services whose volumes it mounts, and whether it does so read-only.
+    pub volumes_from: BTreeMap<String, BTreeMap<String, bool>>,
+}
+
+impl Outline {
+    /// The context in which the services with these ids keep [`Rules::Level3`].
+    pub fn keeping(&self, ids: &[String]) -> Context {
+        let kept = self.ids.iter().filter(|(_, id)| ids.contains(id));
+        Context {
+            level3: kept.map(|(name, _)| name.clone()).collect(),
+            ..Context::default()
         }
     }
 }

@@ -7,6 +7,7 @@ mod container;
 mod deploy;
 mod differences;
 mod extension;
+mod level3;
 mod local;
 mod mounts;
 mod names;
@@ -18,7 +19,7 @@ use std::path::PathBuf;
 
 use shoal_document::{Content, Node, Position};
 
-use crate::context::{Context, Rules};
+use crate::context::{Context, Outline, Rules};
 use crate::files::Files;
 use crate::load::Project;
 use crate::report::Report;
@@ -37,6 +38,8 @@ pub struct Translation {
     pub data: Vec<LocalData>,
     /// The native names of the services that no enabled profile selects.
     pub disabled: Vec<String>,
+    /// The ids of its services.
+    pub outline: Outline,
 }
 
 /// A local directory that has contents, and the named volume that takes its place.
@@ -65,6 +68,7 @@ pub fn translate(
             .map(|it| names::service(project, it))
             .collect(),
         name,
+        outline: names::outline(project),
         document: table(project.root.position),
         secrets: BTreeMap::new(),
         data: Vec::new(),

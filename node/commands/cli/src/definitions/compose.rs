@@ -8,7 +8,7 @@ use std::{env, fs, io};
 
 use clap::Args;
 use shoal_client::secrets::SecretValue;
-use shoal_compose::{Entry, FILE_NAMES, Files, Request};
+use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request};
 use shoal_document::{Diagnostic, Position};
 use shoal_spec::read::{self, Variables};
 
@@ -36,6 +36,7 @@ pub(crate) struct Project {
     pub name: String,
     /// The services that no active profile selects, without the first slash.
     pub disabled: Vec<String>,
+    pub outline: Outline,
     /// The values of its secrets, by name.
     pub secrets: BTreeMap<String, SecretValue>,
     /// The local directories with content that became named volumes, by the volume's full name.
@@ -88,7 +89,12 @@ impl Input {
     }
 
     /// Merges and translates the files.
-    pub fn read(&self, flags: &ComposeFlags, report: &mut Report) -> Vec<Definition> {
+    pub fn read(
+        &self,
+        flags: &ComposeFlags,
+        context: &Context,
+        report: &mut Report,
+    ) -> Vec<Definition> {
         if self.0.is_empty() {
             let is_idle = *flags != ComposeFlags::default() && report.errors.is_empty();
             let why = "--project-name, --profile and --env-file need a Compose file";
@@ -96,7 +102,7 @@ impl Input {
             return Vec::new();
         }
         let mut found = shoal_compose::Report::default();
-        let definitions = self.translate(flags, &mut found);
+        let definitions = self.translate(flags, context, &mut found);
         describe(&found, report);
         definitions.unwrap_or_default()
     }
@@ -133,10 +139,10 @@ impl Input {
     fn translate(
         &self,
         flags: &ComposeFlags,
+        context: &Context,
         found: &mut shoal_compose::Report,
     ) -> Option<Vec<Definition>> {
-        let own =
-            shoal_compose::translate(&self.load(flags, found)?, self, &Default::default(), found)?;
+        let own = shoal_compose::translate(&self.load(flags, found)?, self, context, found)?;
         let source = |source: &str| native::source(&self.0[0].0, source);
         let objects = read::read(
             vec![own.document],
@@ -145,6 +151,7 @@ impl Input {
             &mut found.errors,
         );
         let project = Arc::new(Project {
+            outline: own.outline,
             secrets: own
                 .secrets
                 .into_iter()

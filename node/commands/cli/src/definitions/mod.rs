@@ -20,6 +20,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 use shoal_api::{FormatLevel, ServiceId, Timestamp};
+use shoal_compose::Context;
 use shoal_document::{Diagnostic, Format, Node};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, Problem};
@@ -157,6 +158,19 @@ pub fn load(
     flags: &VariableFlags,
     warnings: Warnings,
 ) -> Result<Vec<Definition>, Failure> {
+    load_with(paths, flags, warnings, |_, _| Ok(Context::default()))
+}
+
+/// Translates the Compose project without reporting anything. The result is empty if there is none, or after an error.
+pub(crate) type Trial<'a> = &'a dyn Fn(&Context) -> Vec<Definition>;
+
+/// As [`load`]. `choose` receives the definitions of the other files, and returns the rules for the Compose project.
+pub(crate) fn load_with(
+    paths: &[PathBuf],
+    flags: &VariableFlags,
+    warnings: Warnings,
+    choose: impl FnOnce(&[Definition], Trial<'_>) -> Result<Context, Failure>,
+) -> Result<Vec<Definition>, Failure> {
     let (mut report, mut definitions) = (Report::default(), Vec::new());
     let mut variables = flags.read(&mut report);
     if !report.errors.is_empty() {
@@ -171,7 +185,20 @@ pub fn load(
             definitions.extend(read(&name, &text, format, &mut variables, &mut report));
         }
     }
-    definitions.extend(project.read(&flags.compose, &mut report));
+    let trial = |context: &Context| {
+        let mut report = Report::default();
+        let all = project.read(&flags.compose, context, &mut report);
+        if report.errors.is_empty() {
+            all
+        } else {
+            Vec::new()
+        }
+    };
+    let context = match report.errors.is_empty() {
+        true => choose(&definitions, &trial)?,
+        false => Context::default(),
+    };
+    definitions.extend(project.read(&flags.compose, &context, &mut report));
     if report.errors.is_empty() {
         flags.check_used(&variables, &mut report);
     }

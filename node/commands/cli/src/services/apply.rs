@@ -21,10 +21,12 @@ use crate::output::{OutputForm, say, text_at};
 use crate::site_rollouts;
 
 pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
-    let mut definitions = crate::images::pin(client, flags.input.load()?)?;
+    let (mut definitions, planned) =
+        super::project_plan::load(client, &flags.input, flags.project)?;
+    planned.check(client)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
-    let preparation = Preparation::review(client, project.as_deref(), &definitions)?;
+    let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;
@@ -41,7 +43,8 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     {
         site_rollouts::plan(client, one, flags.change.force)?;
     }
-    preparation.run(client, &definitions, flags.change)?;
+    preparation.run(client, &definitions, &planned, flags.change)?;
+    planned.remove_orphans(client, form, flags.change)?;
     let mut run = Run {
         client,
         flags,

@@ -23,7 +23,7 @@ use super::project::Preparation;
 use super::stored::found;
 use super::{older, pods};
 use crate::definitions::compose::Project;
-use crate::definitions::{Definition, Kind, VariableFlags, Warnings, load};
+use crate::definitions::{Definition, Kind, VariableFlags};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 use crate::response::{parse, to_json};
 
@@ -77,9 +77,18 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             let why = "a file can only be compared with the current version";
             return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
         }
-        let definitions = load(&paths, &flags.variables, Warnings::Print)?;
-        Preparation::review(client, Project::of(&definitions).as_deref(), &definitions)?;
-        let definitions = crate::images::pin(client, definitions)?;
+        let input = super::FileFlags {
+            strict: false,
+            variables: flags.variables.clone(),
+            files: paths,
+        };
+        let (definitions, planned) = super::project_plan::load(client, &input, Default::default())?;
+        Preparation::review(
+            client,
+            Project::of(&definitions).as_deref(),
+            &definitions,
+            &planned,
+        )?;
         let (native, foreign): (Vec<_>, Vec<_>) =
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {

@@ -16,6 +16,7 @@ mod native;
 mod plan;
 pub mod pods;
 mod project;
+mod project_plan;
 mod removal;
 pub mod scaling;
 mod stored;
@@ -39,6 +40,7 @@ use crate::output::{Column, OutputForm, print_json, print_list, say, text_at};
 use deployments::{DeploymentsFlags, SteerFlags};
 use diff::DiffFlags;
 use pods::or_pod;
+use project_plan::ProjectUpdateFlags;
 
 /// The commands for services.
 #[derive(Clone, Debug, Subcommand)]
@@ -134,6 +136,9 @@ pub struct ApplyFlags {
     /// Update only the instances with these indexes, such as 0-2,5; the others keep the previous definition.
     #[arg(long, value_name = "RANGES", value_parser = indexes)]
     pub indexes: Option<String>,
+    /// The options for a Compose project.
+    #[command(flatten)]
+    pub project: ProjectUpdateFlags,
     /// What to apply.
     #[command(flatten)]
     pub input: FileFlags,
@@ -145,6 +150,9 @@ pub struct PlanFlags {
     /// Plan `shoal apply --force`, which cancels the deployments in progress for the same services.
     #[arg(long)]
     pub force: bool,
+    /// The options for a Compose project.
+    #[command(flatten)]
+    pub project: ProjectUpdateFlags,
     /// What to plan.
     #[command(flatten)]
     pub input: FileFlags,
@@ -166,11 +174,14 @@ pub struct FileFlags {
 
 impl FileFlags {
     pub(crate) fn load(&self) -> Result<Vec<Definition>, Failure> {
-        let warnings = match self.strict {
+        definitions::load(&self.files, &self.variables, self.warnings())
+    }
+
+    fn warnings(&self) -> Warnings {
+        match self.strict {
             true => Warnings::Refuse,
             false => Warnings::Print,
-        };
-        definitions::load(&self.files, &self.variables, warnings)
+        }
     }
 }
 

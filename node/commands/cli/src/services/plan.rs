@@ -47,9 +47,16 @@ impl Rows {
     fn of(
         client: &Client,
         all: &[Definition],
+        orphans: &[String],
         flags: &PlanFlags,
     ) -> Result<(Rows, Option<Forecast>), Failure> {
         let (mut rows, mut request) = (Rows::default(), PlanRequest::default());
+        request.removed = orphans.to_vec();
+        rows.services.extend(
+            orphans
+                .iter()
+                .map(|id| json!({ "service": id, "changes": "removed", "instances": "" })),
+        );
         let (own, foreign): (Vec<_>, Vec<_>) = all.iter().partition(|one| one.native.is_some());
         (foreign.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
         request.apply.insert(native::request(all.iter())).force = flags.force;
@@ -155,12 +162,19 @@ fn effect(replaced: u64, (had, count): (u64, u64)) -> String {
 }
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
-    let mut definitions = crate::images::pin(client, flags.input.load()?)?;
+    let (mut definitions, planned) =
+        super::project_plan::load(client, &flags.input, flags.project)?;
+    planned.check(client)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
-    Preparation::review(client, Project::of(&definitions).as_deref(), &definitions)?;
+    Preparation::review(
+        client,
+        Project::of(&definitions).as_deref(),
+        &definitions,
+        &planned,
+    )?;
     let (many, lines) = super::many_sites::plan(client, &mut definitions, flags.force)?;
     check_together(client, &definitions)?;
-    let (all, forecast) = Rows::of(client, &definitions, flags)?;
+    let (all, forecast) = Rows::of(client, &definitions, &planned.removed, flags)?;
     let (rows, jobs, lanes) = (all.services, all.jobs, all.lanes);
     let columns = [
         Column {

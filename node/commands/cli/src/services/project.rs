@@ -6,12 +6,11 @@ use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::deployments::{self, DeploymentList};
-use shoal_v1::placement::PlanRequest;
 
 use super::local_data::{self, Upload};
+use super::project_plan::Planned;
 use super::{
-    AlterFlags, ChangeFlags, Lines, await_deployment, change, fit, many_sites, native, removal,
-    report,
+    AlterFlags, ChangeFlags, Lines, await_deployment, change, many_sites, removal, report,
 };
 use crate::definitions::Definition;
 use crate::definitions::compose::Project;
@@ -34,6 +33,7 @@ impl<'a> Preparation<'a> {
         client: &Client,
         project: Option<&'a Project>,
         definitions: &[Definition],
+        planned: &Planned,
     ) -> Result<Self, Failure> {
         let Some(project) = project else {
             return Ok(Preparation::default());
@@ -49,9 +49,7 @@ impl<'a> Preparation<'a> {
                     || uploads.iter().any(|it| it.placeholder() == id)
             };
             for id in deployed.filter(|it| it.starts_with('/') && !is_known(it)) {
-                say(format!(
-                    "warning: {id} is not in the Compose file, and stays deployed; `shoal stop {id}` removes it"
-                ));
+                say(planned.describe_omitted(id));
             }
         }
         let mut secrets = Vec::new();
@@ -81,17 +79,13 @@ impl<'a> Preparation<'a> {
         self,
         client: &Client,
         definitions: &[Definition],
+        planned: &Planned,
         flags: ChangeFlags,
     ) -> Result<(), Failure> {
-        if self.secrets.is_empty() && self.uploads.is_empty() {
+        if planned.removed.is_empty() && self.secrets.is_empty() && self.uploads.is_empty() {
             return Ok(());
         }
-        let mut request = PlanRequest::default();
-        request
-            .apply
-            .insert(native::request(definitions.iter()))
-            .force = flags.force;
-        fit::ask(client, &request)?;
+        planned.try_out(client, definitions, flags)?;
         for (name, value) in self.secrets {
             let value = SecretValue::new(value.expose().to_vec());
             let stored = client.post(

@@ -8,22 +8,13 @@ use shoal_document::Node;
 
 use super::local::{self, Local};
 use super::{Service, names, size};
+use crate::context::Rules;
 use crate::files::{self, Entry, Files};
 use crate::limits::COPY_BYTES;
 use crate::load::short;
 use crate::tree::{Tree, placed};
 
 const SOCKET: &str = "tasks do not run under Docker, so they get no Docker socket; remove this, and use `shoal ingress` for routing, or Shoal's API for logs, metrics and updates";
-
-/// Where database images declare a `VOLUME`, which Compose keeps across updates.
-const IMAGE_VOLUMES: [(&str, &str); 3] = [
-    (
-        "postgres postgis pgvector timescaledb",
-        "/var/lib/postgresql",
-    ),
-    ("mysql mariadb percona", "/var/lib/mysql"),
-    ("mongo", "/data/db"),
-];
 
 pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> {
     if let Some(key) = service.rest.take("use_api_socket").filter(|it| it.is("")) {
@@ -106,7 +97,7 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
             }
         }
     }
-    if let Some(path) = image_volume(service) {
+    if let Some(path) = super::level3::image_volume(service) {
         let others = service
             .native
             .list("tmpfs")
@@ -130,24 +121,6 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
     Some(all)
 }
 
-/// The data directory of a well-known database server. With another command, its image is usually a client.
-fn image_volume(service: &Service<'_>) -> Option<&'static str> {
-    let written = service.written;
-    let image = written
-        .str("image")
-        .rsplit('/')
-        .next()?
-        .split([':', '@'])
-        .next()?;
-    let (_, path) = IMAGE_VOLUMES
-        .iter()
-        .find(|it| it.0.split(' ').any(|it| it == image))?;
-    let program = written.list("command").first().map_or("-", |it| it.str(""));
-    let is_server =
-        program.starts_with('-') || ["postgres", "mysqld", "mariadbd", "mongod"].contains(&program);
-    (is_server && !written.has("entrypoint")).then_some(path)
-}
-
 /// The source of a native volume, if the mount needs one.
 fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -> Option<Node> {
     let (project, target) = (service.project, mount.str("target"));
@@ -168,7 +141,7 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
             return None;
         }
         ("volume", Some(declared)) => names::resource(project, declared),
-        ("volume", None) if service.is_replicated() && owner == service.name => {
+        ("volume", None) if has_replicas(service) && owner == service.name => {
             service.warn(mount, "volumes", &format!("with several instances, {target} lasts only as long as its task; for a lasting volume, set `size` in `x-shoal.volumes`"));
             return Some(placed(json!({}), mount.position));
         }
@@ -194,10 +167,24 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
             &format!("the subpath becomes the separate volume `{name}`"),
         );
     }
+    let is_anonymous =
+        service.rules == Rules::Docker && !mount.has("source") && owner == service.name;
     Some(placed(
-        json!({ "source": name, "no_copy": mount.is("volume.nocopy").then_some(true) }),
+        json!({ "source": name, "anonymous": is_anonymous.then_some(true), "no_copy": mount.is("volume.nocopy").then_some(true) }),
         mount.position,
     ))
+}
+
+/// Under Docker's rules, a sidecar has the replicas of its pod.
+fn has_replicas(service: &Service<'_>) -> bool {
+    let main = service
+        .project
+        .find("services", names::main(service.project, service.name));
+    let counts = ["deploy.replicas", "scale", "x-shoal.instances"];
+    let is_many = |it: &Node| {
+        it.has("x-shoal.autoscale") || counts.iter().any(|key| it.value(key).as_i64() > Some(1))
+    };
+    service.is_replicated() || service.rules == Rules::Docker && main.is_some_and(is_many)
 }
 
 fn host(service: &mut Service<'_>, mount: &Node, path: &str) -> Option<Node> {

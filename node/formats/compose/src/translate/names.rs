@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use shoal_document::Node;
 
+use crate::context::Outline;
 use crate::limits::NESTING;
 use crate::load::Project;
 use crate::report::Report;
@@ -39,6 +40,24 @@ pub(super) fn main<'a>(project: &'a Project, name: &'a str) -> &'a str {
         .take(NESTING)
         .last()
         .unwrap_or(name)
+}
+
+pub(super) fn outline(project: &Project) -> Outline {
+    let (mut outline, id) = (Outline::default(), |name| {
+        format!("/{}", service(project, name))
+    });
+    for (name, node) in project.root.entries("services") {
+        outline.ids.insert(name.clone(), id(main(project, name)));
+        for item in node.list("volumes_from") {
+            let (other, mode) = item.str("").split_once(':').unwrap_or((item.str(""), ""));
+            outline
+                .volumes_from
+                .entry(id(name))
+                .or_default()
+                .insert(id(other), mode == "ro");
+        }
+    }
+    outline
 }
 
 /// A path or a name as one segment of a volume's name.

@@ -20,6 +20,11 @@ pub(super) fn translate(service: &mut Service<'_>) {
     }
     service.native.take("image.docker_defaults");
     service.native.put("image.docker_rules", true);
+    if !service.is_sidecar {
+        service
+            .native
+            .put("project", super::names::label(&service.project.name));
+    }
     for (from, to) in RENAMED {
         service.rename(from, to);
     }
