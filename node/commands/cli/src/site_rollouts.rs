@@ -59,16 +59,18 @@ fn path(kind: Kind, name: &str, verb: &str) -> String {
     format!("{PATH}/{}{verb}?kind={}", encode(name), kind.table())
 }
 
+/// `dry_run` lists the services that count as removed.
 fn submit(
     client: &Client,
     wanted: &MultiSite,
     force: bool,
-    dry_run: bool,
+    dry_run: Option<&[String]>,
 ) -> Result<AppliedSites, Failure> {
     let request = ApplySites {
         wanted: wanted.clone(),
         force,
-        dry_run,
+        dry_run: dry_run.is_some(),
+        removed: dry_run.unwrap_or_default().to_vec(),
     };
     let response = client.post(APPLY_PATH, &to_json(&request));
     parse(response.map_err(|failure| match failure.exit {
@@ -110,7 +112,7 @@ pub(crate) fn start(
     wanted: &MultiSite,
     force: bool,
 ) -> Result<AppliedSites, Failure> {
-    submit(client, wanted, force, false)
+    submit(client, wanted, force, None)
 }
 
 /// Reports a rollout that [`start`] began, after waiting for it if asked to.
@@ -147,8 +149,9 @@ pub(crate) fn plan(
     client: &Client,
     wanted: &MultiSite,
     force: bool,
+    removed: &[String],
 ) -> Result<(Value, String), Failure> {
-    let applied = submit(client, wanted, force, true)?;
+    let applied = submit(client, wanted, force, Some(removed))?;
     let changes = match find_exact(client, wanted.kind, &wanted.name)? {
         None => "new".to_owned(),
         Some(_) if applied.unchanged => "none".to_owned(),

@@ -25,6 +25,9 @@ pub struct ApplySites {
     /// Whether only to check it, and to report what it would change.
     #[serde(default)]
     pub dry_run: bool,
+    /// For a dry run, the services that are removed first. Their ports and host names count as free.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<String>,
 }
 
 /// What a new version of a definition changes. The lists have the names of sites.

@@ -41,7 +41,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         .iter()
         .filter(|_| project.is_some() || definitions.len() + many.len() > 1)
     {
-        site_rollouts::plan(client, one, flags.change.force)?;
+        site_rollouts::plan(client, one, flags.change.force, &planned.removed)?;
     }
     preparation.run(client, &definitions, &planned, flags.change)?;
     planned.remove_orphans(client, form, flags.change)?;

@@ -26,11 +26,12 @@ pub(super) fn plan(
     client: &Client,
     definitions: &mut Vec<Definition>,
     force: bool,
+    removed: &[String],
 ) -> Result<(Vec<Value>, String), Failure> {
     let many = split(definitions);
     check(client, definitions)?;
     many.iter()
-        .map(|one| site_rollouts::plan(client, one, force))
+        .map(|one| site_rollouts::plan(client, one, force, removed))
         .collect()
 }
 

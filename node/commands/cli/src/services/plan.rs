@@ -172,7 +172,8 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Resu
         &definitions,
         &planned,
     )?;
-    let (many, lines) = super::many_sites::plan(client, &mut definitions, flags.force)?;
+    let (many, lines) =
+        super::many_sites::plan(client, &mut definitions, flags.force, &planned.removed)?;
     check_together(client, &definitions)?;
     let (all, forecast) = Rows::of(client, &definitions, &planned.removed, flags)?;
     let (rows, jobs, lanes) = (all.services, all.jobs, all.lanes);

@@ -1,13 +1,13 @@
 //! Checks a new version of a definition against the cluster, and works out what it changes.
 
 use http::StatusCode;
+use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::rollouts::{Member, Object, change_to, object, select};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
-use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
 
 use super::permit::{Permit, samples};
@@ -50,7 +50,7 @@ pub(super) fn plan(
         };
         return Ok((applied, None));
     }
-    let mut applied = compare(permit, view, &rollout, wanted)?;
+    let mut applied = compare(permit, view, &rollout, request)?;
     check_selection(request, &applied)?;
     rollout.define(serde_json::to_string(wanted).expect("a definition is JSON"));
     applied.version = rollout.target.number;
@@ -103,11 +103,12 @@ fn compare(
     permit: Permit<'_>,
     view: &View,
     rollout: &Rollout,
-    wanted: &MultiSite,
+    request: &ApplySites,
 ) -> Result<AppliedSites, Box<Reply>> {
+    let wanted = &request.wanted;
     let (state, sites) = (&*view.state, wanted.sites());
     let selected = select(state, &sites, rollout);
-    let (mut applied, mut changes) = (AppliedSites::default(), Vec::new());
+    let (mut applied, mut changes) = (AppliedSites::default(), removals(view, request));
     for site in selected.keys() {
         let rendered = wanted.render(&sites, site);
         let member = rendered.and_then(|it| Member::read(&it, state.level(), clock::calendar()));
@@ -153,6 +154,23 @@ fn compare(
         .filter(|name| !selected.contains_key(*name));
     applied.remove = dropped.cloned().collect();
     Ok(applied)
+}
+
+/// The services that a dry run treats as removed, including those of each site.
+fn removals(view: &View, request: &ApplySites) -> Vec<ServiceChange> {
+    let removed = |id: &str| request.removed.iter().any(|it| it == id);
+    let all = view.state.services.services().map(|(id, _)| id);
+    all.filter(|id| {
+        request.dry_run
+            && (removed(id.as_str())
+                || id.as_str().rsplit_once('/').is_some_and(|it| removed(it.0)))
+    })
+    .map(|id| ServiceChange {
+        service: id.clone(),
+        known: None,
+        wanted: Wanted::Nothing,
+    })
+    .collect()
 }
 
 pub(super) fn conflict(error: String, hint: &str) -> Box<Reply> {

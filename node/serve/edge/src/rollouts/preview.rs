@@ -32,6 +32,7 @@ pub(crate) fn dry_run(
         wanted: wanted.clone(),
         force: false,
         dry_run: true,
+        removed: Vec::new(),
     };
     let planned = apply::plan(Permit { api, caller }, view, &request);
     planned.map(|(applied, _)| applied).map_err(|refusal| {
