@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use shoal_compose::{Entry, Files, Report, Request};
-use shoal_document::{Diagnostic, Node, Position};
+use shoal_compose::{Context, Entry, Files, Report, Request, Translation};
+use shoal_document::{Diagnostic, Position};
 
 /// Its directory names a project that has no `name`.
 const PATH: &str = "/compose/<editor>";
@@ -27,19 +27,19 @@ impl Files for Text<'_> {
     }
 }
 
-/// The native document.
+/// The project in the native format.
 pub(super) fn translate(
     text: &str,
+    context: &Context,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<Node, Vec<Diagnostic>> {
+) -> Result<Translation, Vec<Diagnostic>> {
     let request = Request {
         files: vec![PATH.into()],
         ..Request::default()
     };
     let (files, mut report) = (Text(text), Report::default());
     let project = shoal_compose::load(&request, &files, &mut report);
-    let own = project
-        .and_then(|it| shoal_compose::translate(&it, &files, &Default::default(), &mut report));
+    let own = project.and_then(|it| shoal_compose::translate(&it, &files, context, &mut report));
     let own = own
         .filter(|_| report.errors.is_empty())
         .ok_or(report.errors)?;
@@ -60,5 +60,5 @@ pub(super) fn translate(
         "the project is named `compose`; add `name: NAME` to keep it apart from other projects";
     warnings.extend((own.name == "compose").then(|| Diagnostic::new(start, why)));
     warnings.extend(report.warnings);
-    Ok(own.document)
+    Ok(own)
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use shoal_compose::{Context, Outline};
 use shoal_document::{Diagnostic, Format, Position};
 use shoal_marathon::absolute;
 use shoal_spec::read::{self, Object, Variables};
@@ -11,13 +12,30 @@ use shoal_workload::Workload;
 
 use crate::limits::EDITOR_DEFINITIONS;
 
+/// What a Compose file has besides its definitions.
+pub(super) struct Project {
+    pub name: String,
+    pub disabled: Vec<String>,
+    pub outline: Outline,
+}
+
 /// The definitions of a file, each service under its absolute id.
 pub(super) fn read(
     text: &str,
+    context: &Context,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<Vec<Object>, Vec<Diagnostic>> {
+) -> Result<(Vec<Object>, Option<Project>), Vec<Diagnostic>> {
+    let mut project = None;
     let documents = match shoal_compose::is_compose(text) {
-        true => vec![super::compose::translate(text, warnings)?],
+        true => {
+            let own = super::compose::translate(text, context, warnings)?;
+            project = Some(Project {
+                name: own.name,
+                disabled: own.disabled,
+                outline: own.outline,
+            });
+            vec![own.document]
+        }
         false => Format::Toml.parse(text).map_err(|error| vec![error])?,
     };
     let source = |_: &str| Err("only `shoal apply` can read a file; use `content`".to_owned());
@@ -49,7 +67,10 @@ pub(super) fn read(
             "the file defines nothing; add `[service.NAME]`, `[job.NAME]` or `[lane.NAME]`";
         errors.push(Diagnostic::new(Position { line: 1, column: 1 }, message));
     }
-    errors.is_empty().then_some(objects).ok_or(errors)
+    errors
+        .is_empty()
+        .then_some((objects, project))
+        .ok_or(errors)
 }
 
 /// The table that a definition is in.
@@ -94,7 +115,10 @@ mod tests {
                 "service /a is already defined on line 1",
             ),
         ] {
-            let error = read(text, &mut Vec::new()).unwrap_err().remove(0);
+            let error = read(text, &Context::default(), &mut Vec::new())
+                .err()
+                .unwrap()
+                .remove(0);
             assert_eq!(error.position.line, line, "{text}: {error}");
             assert!(error.message.contains(expected), "{text}: {error}");
         }

@@ -6,6 +6,7 @@ mod compose;
 mod export;
 mod file;
 mod plan;
+mod project;
 
 use std::sync::Arc;
 
@@ -70,7 +71,8 @@ async fn plan(
         reply::problem(StatusCode::BAD_REQUEST, error, detail, "")
     })?;
     let (view, own, caller) = (view(master, false).await?, Arc::clone(api), caller.clone());
-    let work = move || Ok(plan::plan(&own, &caller, &view, &request.toml));
+    let master = master.clone();
+    let work = move || Ok(plan::plan(&own, &caller, &master, &view, &request.toml));
     aside(api, work).await
 }
 

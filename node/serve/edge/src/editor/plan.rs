@@ -5,6 +5,7 @@ use std::sync::Arc;
 use shoal_auth::authorize::Caller;
 use shoal_document::Diagnostic;
 use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1::apply::{Foreign, Planner, Refusal, describe};
 use shoal_spec::apply::{Apply, Outcome};
@@ -17,9 +18,15 @@ use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
 
 /// The errors of a file, or else what applying it would do.
-pub(super) fn plan(api: &Arc<Api>, caller: &Caller, view: &View, text: &str) -> FilePlan {
+pub(super) fn plan(
+    api: &Arc<Api>,
+    caller: &Caller,
+    master: &Mailbox,
+    view: &View,
+    text: &str,
+) -> FilePlan {
     let mut warnings = Vec::new();
-    let planned = file::read(text, &mut warnings)
+    let planned = super::project::read(api, caller, master, view, text, &mut warnings)
         .and_then(|objects| plan_objects(api, caller, view, &objects).map_err(|it| vec![it]));
     FilePlan {
         plan: planned.unwrap_or_else(|errors| TomlPlan {
@@ -50,7 +57,7 @@ fn plan_objects(
     let (sight, mut request) = (api.policy.sight(caller), Apply::default());
     let deployed = Vec::from_iter(rollouts::visible(&view.state, &sight).map(|it| it.wanted));
     let (mut changes, mut multi_site) = (Vec::new(), Vec::new());
-    for object in &pinned(caller, view, objects) {
+    for object in objects {
         let (kind, name) = (file::kind(object), &object.name);
         let old = (deployed.iter()).find(|it| it.kind.table() == kind && it.name == *name);
         let refused = |why: String| Diagnostic::new(object.position, why);
@@ -102,24 +109,6 @@ fn plan_objects(
         requests: Vec::from_iter(has_request.then_some(request)),
         multi_site,
     })
-}
-
-/// The definitions with the references of loaded images, as `shoal apply` sends them.
-fn pinned(caller: &Caller, view: &View, objects: &[Object]) -> Vec<Object> {
-    let (images, mut objects) = (
-        shoal_serve_native::v1::loaded_images(&view.state, caller.prefix()),
-        objects.to_vec(),
-    );
-    for Object {
-        name, spec, sites, ..
-    } in &mut objects
-    {
-        images.pin(name, spec);
-        sites
-            .iter_mut()
-            .for_each(|it| images.pin_keys(name, &mut it.definition));
-    }
-    objects
 }
 
 fn index_of(objects: &[Object], (kind, name): (&str, &str)) -> Option<usize> {

@@ -1,0 +1,110 @@
+//! Completes the definitions of a file for this cluster, as `shoal apply` does before it sends them.
+
+use shoal_auth::authorize::Caller;
+use shoal_compose::Context;
+use shoal_document::{Diagnostic, Position};
+use shoal_master::View;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::state::Api;
+use shoal_serve_native::v1::projects::{Freshness, plan};
+use shoal_spec::read::Object;
+use shoal_v1::projects::{Keys, ProjectRequest, has_docker_rules, keys};
+
+use super::file;
+
+/// The definitions of a file. It blocks while agents inspect the images.
+pub(super) fn read(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    view: &View,
+    text: &str,
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Vec<Object>, Vec<Diagnostic>> {
+    let read = |context: &Context, warnings: &mut Vec<Diagnostic>| {
+        file::read(text, context, warnings)
+            .map(|(all, project)| (pinned(caller, view, all), project))
+    };
+    let ((mut objects, project), mut request) = (
+        read(&Context::default(), warnings)?,
+        ProjectRequest::default(),
+    );
+    for (id, keys) in services(&objects).filter(|it| has_docker_rules(&it.1)) {
+        request.add(id, keys);
+    }
+    if let Some(project) = &project {
+        let earlier = read(&Context::earlier(), &mut Vec::new()).unwrap_or_default();
+        request.earlier = services(&earlier.0).collect();
+        request.project = Some(project.name.clone());
+        request.volumes_from = project.outline.volumes_from.clone();
+        let others = services(&objects).map(|it| it.0);
+        request.disabled = project
+            .disabled
+            .iter()
+            .map(|it| format!("/{it}"))
+            .chain(others)
+            .collect();
+    }
+    let positions = Vec::from_iter(objects.iter().map(|it| (it.name.clone(), it.position)));
+    let locate = |message: &String| {
+        let own = positions
+            .iter()
+            .find(|it| message.split([' ', ':', ',', ';']).any(|word| word == it.0));
+        Diagnostic::new(
+            own.map_or(Position { line: 1, column: 1 }, |it| it.1),
+            message.clone(),
+        )
+    };
+    let mut plan = plan(
+        api,
+        caller,
+        master,
+        &view.state,
+        &request,
+        Freshness::Recent,
+    )
+    .map_err(|why| vec![locate(&why)])?;
+    for orphan in &plan.orphans {
+        match &orphan.conflict {
+            Some(why) => plan.refusals.push(format!("{why}; stop it first")),
+            None => plan.warnings.push(format!(
+                "{} is not in the Compose file, and stays deployed",
+                orphan.service
+            )),
+        }
+    }
+    if !plan.refusals.is_empty() {
+        return Err(plan.refusals.iter().map(locate).collect());
+    }
+    if let Some(project) = project.filter(|_| !plan.earlier.is_empty()) {
+        warnings.clear();
+        objects = read(&project.outline.keeping(&plan.earlier), warnings)?.0;
+    }
+    warnings.extend(plan.warnings.iter().chain(&plan.notes).map(locate));
+    for one in &mut objects {
+        let completed = plan.complete(&one.name, &mut one.spec, one.sites.as_mut());
+        completed.map_err(|error| vec![Diagnostic::new(one.position, error.to_string())])?;
+    }
+    Ok(objects)
+}
+
+fn services(objects: &[Object]) -> impl Iterator<Item = (String, Keys)> {
+    objects
+        .iter()
+        .filter_map(|it| Some((it.name.clone(), keys(&it.spec, it.sites.as_ref())?)))
+}
+
+/// The definitions with the references of loaded images.
+fn pinned(caller: &Caller, view: &View, mut objects: Vec<Object>) -> Vec<Object> {
+    let images = shoal_serve_native::v1::loaded_images(&view.state, caller.prefix());
+    for Object {
+        name, spec, sites, ..
+    } in &mut objects
+    {
+        images.pin(name, spec);
+        sites
+            .iter_mut()
+            .for_each(|it| images.pin_keys(name, &mut it.definition));
+    }
+    objects
+}
