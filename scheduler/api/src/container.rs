@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::FormatLevel;
 use crate::isolation::CapabilitySet;
+use crate::layer::KeptLayer;
 use crate::task::{Command, Demand, Limited, ProcessLimit, TaskSpec};
 
 /// In `extra_hosts`, the address of the agent. Source: Docker.
@@ -92,6 +93,8 @@ pub enum Setting {
     Platform(Arc<str>),
     /// Some of its named volumes must not be shared with a second instance.
     AnonymousVolumes,
+    /// The agent keeps the writable layer after the task has ended.
+    KeptLayer(Box<KeptLayer>),
 }
 
 impl Setting {
@@ -123,6 +126,7 @@ impl Setting {
             | Setting::DnsSearch(_)
             | Setting::DnsOption(_)
             | Setting::PostStart(_)
+            | Setting::KeptLayer(_)
             | Setting::Platform(_) => FormatLevel(4),
         }
     }
@@ -266,6 +270,8 @@ pub struct Settings<'a> {
     pub dns_options: Vec<&'a str>,
     /// See [`Setting::PostStart`].
     pub post_start: Vec<&'a Command>,
+    /// See [`Setting::KeptLayer`].
+    pub kept_layer: Option<&'a KeptLayer>,
     /// See [`Setting::Platform`].
     pub platform: Option<&'a str>,
     /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.
@@ -316,6 +322,7 @@ impl<'a> Settings<'a> {
             Setting::DnsSearch(it) => self.dns_search.push(it),
             Setting::DnsOption(it) => self.dns_options.push(it),
             Setting::PostStart(it) => self.post_start.push(it),
+            Setting::KeptLayer(it) => self.kept_layer = Some(it),
             Setting::Platform(it) => self.platform = Some(it),
         }
     }

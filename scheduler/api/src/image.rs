@@ -42,6 +42,21 @@ pub enum Rules {
 }
 
 impl Image {
+    /// The request to pull one platform of it. The type is frozen, so the platform travels as Docker's option of that name.
+    #[must_use]
+    pub fn for_platform(&self, platform: Option<&str>) -> Image {
+        let mut image = self.clone();
+        let option = platform.map(|it| ("platform".into(), it.into()));
+        image.daemon.parameters.extend(option);
+        image
+    }
+
+    /// The platform to pull, unless it is the agent's.
+    pub fn platform(&self) -> Option<&str> {
+        let mut options = self.daemon.parameters.iter();
+        options.rfind(|it| &*it.0 == "platform").map(|it| &*it.1)
+    }
+
     /// One of this name, with Docker's rules and what the agent knows.
     pub fn named(name: &str) -> Image {
         Image {

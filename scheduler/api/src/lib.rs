@@ -54,6 +54,7 @@ pub mod image;
 pub mod isolation;
 pub mod job;
 pub mod lane;
+pub mod layer;
 pub mod level;
 pub mod lifecycle;
 pub mod limits;

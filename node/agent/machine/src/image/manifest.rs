@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::name::{Digest, ImageName, Version};
+use super::platform::Platform;
 use super::process::Process;
 use crate::limits;
 
@@ -36,15 +37,6 @@ pub struct Descriptor {
     /// What else is said of it.
     #[serde(default)]
     pub annotations: Option<BTreeMap<String, String>>,
-}
-
-/// What machines a manifest is for, in the words of Go.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Platform {
-    architecture: String,
-    os: String,
-    variant: Option<String>,
 }
 
 /// What a document is.
@@ -83,19 +75,12 @@ impl Document {
     }
 }
 
-/// Of a list the manifest for this machine, whose architecture is told as Rust calls it.
+/// The manifest of a list that best matches a [`Platform`].
 ///
 /// # Errors
 /// For people: there is none.
-pub fn of_platform(list: Vec<Descriptor>, architecture: &str) -> Result<Descriptor, String> {
-    let (wanted, variant) = match architecture {
-        "x86_64" => ("amd64", None),
-        "aarch64" => ("arm64", Some("v8")),
-        "arm" => ("arm", Some("v7")),
-        "x86" => ("386", None),
-        "powerpc64" => ("ppc64le", None),
-        other => (other, None),
-    };
+pub fn of_platform(list: Vec<Descriptor>, platform: &str) -> Result<Descriptor, String> {
+    let wanted = Platform::parse(platform);
     let known: Vec<String> = list
         .iter()
         .filter_map(|one| one.platform.as_ref())
@@ -106,17 +91,15 @@ pub fn of_platform(list: Vec<Descriptor>, architecture: &str) -> Result<Descript
             // A list of one says it nowhere, as a rule.
             return Some(2);
         };
-        let is_right = platform.os == "linux" && platform.architecture == wanted;
-        is_right.then(|| match platform.variant.as_deref() {
-            own if own == variant => 0,
-            _ => 1,
-        })
+        platform
+            .matches(&wanted)
+            .then(|| u8::from(platform.variant != wanted.variant))
     };
     let best = list.into_iter().filter_map(|one| Some((fits(&one)?, one)));
     let best = best.min_by_key(|(rank, _)| *rank);
     best.map(|(_, one)| one).ok_or_else(|| {
         let known = known.join(", ");
-        format!("it does not support this machine's platform, linux/{wanted}; available: {known}")
+        format!("it does not support the platform {wanted}; available: {known}")
     })
 }
 

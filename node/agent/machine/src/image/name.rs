@@ -84,6 +84,8 @@ pub struct ImageName {
     pub repository: String,
     /// Which one of that name.
     pub version: Version,
+    /// The platform that a task requests. It is not part of the written name.
+    pub platform: Option<String>,
 }
 
 /// Which one of several images with one name.
@@ -143,8 +145,34 @@ impl ImageName {
         Ok(ImageName {
             host: host.map(str::to_owned),
             repository: repository.to_owned(),
+            platform: None,
             version: digest.map_or_else(|| Version::Tag(tag.to_owned()), Version::Digest),
         })
+    }
+
+    /// The name and the platform of an image.
+    ///
+    /// # Errors
+    /// As [`ImageName::parse`].
+    pub fn of(image: &shoal_api::Image) -> Result<ImageName, String> {
+        let platform = image
+            .platform()
+            .map(|it| super::Platform::parse(it).to_string());
+        Ok(ImageName {
+            platform,
+            ..ImageName::parse(&image.name)?
+        })
+    }
+
+    /// The requested platform, or else this machine's.
+    pub fn platform(&self) -> &str {
+        self.platform.as_deref().unwrap_or(std::env::consts::ARCH)
+    }
+
+    /// Identifies it in a cache: the name, followed by a space and the platform if one is requested.
+    pub fn cache_key(&self) -> String {
+        let platform = self.platform.as_ref();
+        platform.map_or_else(|| self.to_string(), |it| format!("{self} {it}"))
     }
 
     /// The id of the image, if this is the reference of one that `shoal image load` stored.
@@ -164,6 +192,7 @@ impl ImageName {
     #[must_use]
     pub fn normalized(&self) -> ImageName {
         let mut name = self.clone();
+        name.platform = None;
         if self.is_of_docker_hub() {
             name.host = Some("docker.io".to_owned());
             if !self.repository.contains('/') {

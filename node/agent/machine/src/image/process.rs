@@ -81,6 +81,13 @@ impl Process {
         paths.filter(move |path| !matches!(*path, "" | ".") && is_plain(path))
     }
 
+    /// Whether the image has a `VOLUME` at, above or below a path.
+    pub fn overlaps_volume(&self, path: &str) -> bool {
+        let names = path.trim_matches('/').split('/');
+        self.volume_paths()
+            .any(|it| it.split('/').zip(names.clone()).all(|(a, b)| a == b))
+    }
+
     /// The folder in which it begins, if the image names one.
     pub fn folder(&self) -> Option<&str> {
         let folder = self.working_dir.as_deref();
