@@ -380,6 +380,8 @@ catalogue! {
         "Image pulls that this agent started, from a registry or a local directory.";
     AGENT_IMAGE_PULL_FAILURES = Kind::Counter, "shoal_agent_image_pull_failures_total", [],
         "Image pulls of this agent that failed or were interrupted.";
+    AGENT_WRITABLE_LAYERS = Kind::Counter, "shoal_agent_writable_layer_events_total", ["event"],
+        "Events of the writable layers that this agent keeps: reused, collected, carried (data was copied to a volume) or returned (a rollback copied it back).";
     AGENT_REGISTRY_RETRIES = Kind::Counter, "shoal_agent_registry_retries_total", [],
         "Registry requests that this agent repeated after a transient error or a rate limit.";
     AGENT_DOWNLOAD_BYTES = Kind::Counter, "shoal_agent_download_bytes_total", ["source"],

@@ -150,6 +150,13 @@ fn image_pulls() -> Panel {
         "registry retries on {{instance}}",
         of_agents(&rate(&catalogue::AGENT_REGISTRY_RETRIES, &[])),
     )
+    .with(
+        "writable layers {{event}}",
+        format!(
+            "sum by (event) ({})",
+            rate(&catalogue::AGENT_WRITABLE_LAYERS, &[])
+        ),
+    )
 }
 
 fn downloads() -> Panel {

@@ -28,7 +28,7 @@ pub(crate) fn of_config(config: &[u8]) -> ImageHealth {
 impl Images {
     /// The check of an image. `None` if the image must be pulled to find out.
     pub fn health_of_image(&self, image: &Image) -> Option<ImageHealth> {
-        let text = fs::read(self.record_path(&ImageName::parse(&image.name).ok()?)).ok()?;
+        let text = fs::read(self.record_path(&ImageName::of(image).ok()?)).ok()?;
         Some(
             serde_json::from_slice::<RecordWithHealth>(&text)
                 .ok()?

@@ -12,7 +12,7 @@ use crate::{Images, digest_of, failed};
 impl Images {
     /// The digest and the configuration of a cached image.
     pub fn inspect_cached(&self, wanted: &Image) -> Option<(Option<Digest>, Process)> {
-        let record = self.record(&ImageName::parse(&wanted.name).ok()?)?;
+        let record = self.record(&ImageName::of(wanted).ok()?)?;
         Some((record.digest, record.process))
     }
 
@@ -21,7 +21,7 @@ impl Images {
     /// # Errors
     /// The error of each source.
     pub fn inspect(&self, wanted: &Image, cancel: &Cancel) -> Result<(Digest, Process), String> {
-        let name = ImageName::parse(&wanted.name)?;
+        let name = ImageName::of(wanted)?;
         self.layers.make().map_err(|error| error.to_string())?;
         let allowance = Allowance::new(&self.home, cancel.clone());
         let found = self.search(wanted, &name, &allowance, &|found| {

@@ -224,7 +224,7 @@ impl Layout {
                     if list.is_empty() {
                         return Ok(None);
                     }
-                    let next = of_platform(list, std::env::consts::ARCH)?;
+                    let next = of_platform(list, name.platform())?;
                     document = parse(&self.blob(&next)?)?;
                 }
             }

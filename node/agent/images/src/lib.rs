@@ -6,7 +6,7 @@
 //! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
 //! images/loaded/…     the blobs of the images from `shoal image load`
 //! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
-//! images/roots/…      one folder for each task: its layers, and what it changed
+//! images/roots/…      one folder for each task: its layers, and what it changed; with `kept.json` it outlives the task
 //! images/mounts/…     mount points for the tasks of all images
 //! ```
 //!
@@ -32,6 +32,7 @@ pub mod limits;
 mod loaded;
 mod merged;
 mod pax;
+mod platform;
 mod pull;
 mod registry;
 mod remove;
@@ -71,6 +72,8 @@ pub use self::gate::Gate;
 pub use self::pax::Headers as PaxHeaders;
 pub use self::remove::remove_tree;
 pub use self::root::Root;
+pub use self::root::data::Directory;
+pub use self::root::kept::{KeptRoot, Label, Role};
 pub use self::sources::{Place, Sources};
 pub use attributes::DEFAULT_CAPABILITIES;
 pub use shoal_agent::image::Digest;
@@ -85,6 +88,7 @@ pub struct Images {
     /// Whether the kernel stacks layers on this disk; not known before a task needs it.
     stacks: OnceLock<bool>,
     spare: Spare,
+    kept: root::kept::Kept,
 }
 
 /// What is known of an image.
@@ -119,6 +123,7 @@ impl Images {
             sources,
             stacks: OnceLock::new(),
             spare: Spare::default(),
+            kept: root::kept::Kept::default(),
         }
     }
 
@@ -227,7 +232,8 @@ impl Images {
         first: Option<u32>,
         allowance: &Allowance,
     ) -> Result<(Record, Pinned<'_>), String> {
-        let name = ImageName::parse(&wanted.name)?;
+        let name = ImageName::of(wanted)?;
+        platform::check_host(&name).map_err(|why| failed(wanted, &why))?;
         let known = self.record(&name).filter(|_| !wanted.fresh);
         let known = known.and_then(|record| {
             let names = names_of(&record.layers, first);
@@ -253,7 +259,11 @@ impl Images {
     }
 
     fn record_path(&self, name: &ImageName) -> PathBuf {
-        let digest = digest_of(name.to_string().as_bytes());
+        self.path_of_key(&name.cache_key())
+    }
+
+    fn path_of_key(&self, key: &str) -> PathBuf {
+        let digest = digest_of(key.as_bytes());
         let file = format!("{}.json", digest.hexadecimal());
         self.home.join("known").join(file)
     }
@@ -284,9 +294,17 @@ impl Images {
         let _older = file.and_then(|file| file.set_modified(SystemTime::now()));
     }
 
-    /// Removes the files of a task that is over. If its folder is kept for the next one, says where, and how many
-    /// layers are stacked in it.
+    /// Removes the files of an ended task, unless they have a [`Label`]. If its emptied directory is reused, says where,
+    /// and how many layers are stacked in it.
     pub fn leave(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
+        if let Some(kept) = self.kept(container) {
+            if kept.label.role == Role::Source
+                && let Err(error) = kept.sync()
+            {
+                tracing::warn!(%container, %error, "cannot sync a writable layer; check the disk");
+            }
+            return None;
+        }
         // Out of the way first: it may be started again before all of them are gone.
         let own = self.folder(container);
         let aside = root::set_aside(&own, &self.layers);
@@ -323,26 +341,29 @@ impl Images {
     pub fn prune(&self, age: Duration, kept: &BTreeSet<String>) -> io::Result<()> {
         self.layers.tidy();
         let records = self.home.join("known");
+        let is_kept = |key: &str| kept.contains(key.split(' ').next().unwrap_or(key));
         let gone = self.layers.remove(|all, pinned| {
             let used = &root::used(&self.home) | pinned;
             let known: Vec<Known> = layers::names(&records)
                 .into_iter()
                 .filter_map(|file| known(&records.join(file), &all))
                 .collect();
-            let unneeded = unneeded(&known, all, &used, kept, age);
+            let kept = known
+                .iter()
+                .map(|it| it.name.clone())
+                .filter(|it| is_kept(it))
+                .collect();
+            let unneeded = unneeded(&known, all, &used, &kept, age);
             for name in &unneeded.images {
-                if let Ok(name) = ImageName::parse(name) {
-                    let _gone = fs::remove_file(self.record_path(&name));
-                    tracing::info!(image = %name, "removed an unused image");
-                }
+                let _gone = fs::remove_file(self.path_of_key(name));
+                tracing::info!(image = %name, "removed an unused image");
             }
             unneeded.layers
         })?;
         if gone > 0 {
             tracing::info!(layers = gone, "removed unused image layers");
         }
-        let is_cached =
-            |name: &ImageName| kept.contains(&name.to_string()) || self.record_path(name).exists();
+        let is_cached = |key: &str| is_kept(key) || self.path_of_key(key).exists();
         self.downloads
             .collect(age, &resolved::downloads_of(&self.downloads, is_cached));
         Ok(())

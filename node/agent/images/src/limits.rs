@@ -34,6 +34,16 @@ pub const ROOT_YOUNG: Duration = Duration::from_secs(60);
 pub const SPARE_ROOTS: usize = 16;
 /// How long a root directory is kept for reuse. Ours: a job that runs every minute can reuse its last one.
 pub const SPARE_ROOT_FOR: Duration = Duration::from_secs(90);
+/// Unused writable layers that an agent keeps. More: those of the oldest instances are removed.
+pub const KEPT_ROOTS: usize = 256;
+/// The same for one container of one instance index. A rollback needs the second.
+pub const KEPT_ROOTS_PER_INDEX: usize = 2;
+/// How long an unused writable layer is kept even on a full disk, so that it outlasts a restart's backoff.
+pub const KEPT_ROOT_LEAST: Duration = Duration::from_secs(600);
+/// How long an unused writable layer is kept whose data waits for a carry-over.
+pub const CARRY_SOURCE_KEPT: Duration = Duration::from_secs(30 * 86_400);
+/// How long a launch waits for the task that still uses its layer. Longer: it gets a new one, and a carry-over fails.
+pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(30);
 /// Bytes in an image's user or group file, or in a Docker configuration file. Ours.
 pub const TEXT_BYTES: u64 = 1024 * 1024;
 /// Bytes in the headers of one archive entry: its name and other metadata. Ours: a name has at most 4096 bytes.

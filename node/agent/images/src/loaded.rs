@@ -197,7 +197,7 @@ impl Images {
             platform,
             annotations: None,
         };
-        of_platform(vec![own], std::env::consts::ARCH)?;
+        of_platform(vec![own], name.platform())?;
         Ok((layout, draft))
     }
 

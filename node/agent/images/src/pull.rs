@@ -231,6 +231,7 @@ impl Images {
         bring: impl Fn(&Layer, &Digest, Tree) -> Result<(), String>,
     ) -> Result<Pulled<'_>, String> {
         let config: Config = parse(&draft.config)?;
+        crate::platform::check_image(name, &draft.config)?;
         let digests = config.layers(draft.layers.len())?;
         let mut wanted: Vec<_> = draft.layers.iter().zip(digests).collect();
         // A layer changes nothing on top of itself. Many images repeat the empty layer.
@@ -252,7 +253,7 @@ impl Images {
             lower.push(self.layers.path(&stored));
         }
         let record = Record {
-            name: name.to_string(),
+            name: name.cache_key(),
             layers,
             digest: Some(crate::digest_of(&draft.config)),
             process: config.config.unwrap_or_default(),

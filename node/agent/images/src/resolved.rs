@@ -27,7 +27,7 @@ pub fn key(host: &str, name: &ImageName, login: &Login) -> Blob {
     let credentials = [&login.basic, &login.identity_token, &login.registry_token];
     Blob::new(
         Kind::Manifest,
-        &(host, name.to_string(), credentials),
+        &(host, name.cache_key(), credentials),
         None,
         None,
     )
@@ -48,7 +48,7 @@ impl Resolved {
         draft: Draft<Descriptor>,
     ) -> Resolved {
         let resolved = Resolved {
-            name: name.to_string(),
+            name: name.cache_key(),
             host: host.to_owned(),
             time: shoal_host::clock::calendar().as_nanos(),
             config: String::from_utf8_lossy(&draft.config).into_owned(),
@@ -83,15 +83,12 @@ impl Resolved {
     }
 }
 
-/// The names of the downloads that belong to the images that `is_kept` selects.
-pub fn downloads_of(
-    downloads: &Downloads,
-    is_kept: impl Fn(&ImageName) -> bool,
-) -> BTreeSet<String> {
+/// The names of the downloads that belong to the images that `is_kept` selects by their cache keys.
+pub fn downloads_of(downloads: &Downloads, is_kept: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (name, bytes) in downloads.manifests() {
         if let Ok(resolved) = serde_json::from_slice::<Resolved>(&bytes)
-            && ImageName::parse(&resolved.name).is_ok_and(|it| is_kept(&it))
+            && is_kept(&resolved.name)
         {
             names.insert(name);
             names.extend(

@@ -38,6 +38,8 @@ pub const LEASES: u32 = 10;
 pub const CONFINED_CONTAINERS: u32 = 11;
 /// Where cgroups are mounted, on the host and in a container.
 pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
+/// A root whose directory has this file outlives its process, so it is mounted without `volatile`.
+pub const KEPT_ROOT: &str = "kept.json";
 /// The name of the socket in the keeper's folder.
 pub const SOCKET: &str = "keeper.sock";
 

@@ -7,6 +7,7 @@ use std::ffi::{CStr, CString, NulError};
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::Path;
 
 use rustix::fs::{
     AtFlags, Dev, FileType, Gid, Mode, OFlags, ResolveFlags, StatVfsMountFlags, Uid, major, minor,
@@ -42,6 +43,8 @@ pub(crate) struct Root {
     stack: Option<OwnedFd>,
     /// Whether its files are mounted `nosuid`, which disables file capabilities.
     is_nosuid: bool,
+    /// Whether its changes must survive a power cut.
+    is_kept: bool,
     owner: (Uid, Gid),
     parts: Vec<Ready>,
     /// See [`descriptors::bound`].
@@ -212,7 +215,9 @@ impl Root {
             "lowerdir={},upperdir=changes,workdir=work",
             stack::lower(root.layers)
         );
+        let is_kept = Path::new(&root.folder).join(protocol::KEPT_ROOT).exists();
         Ok(Root {
+            is_kept,
             folder: CString::new(root.folder.as_str())?,
             options: match root.layers {
                 0 => None,
@@ -231,8 +236,8 @@ impl Root {
 
     /// With layers that were put together ahead, if there are such.
     pub fn stacked(self, stack: Option<OwnedFd>) -> Root {
-        // Those are always mounted `nosuid`.
-        let stack = stack.filter(|_| self.is_nosuid);
+        // Those are always mounted `nosuid` and `volatile`.
+        let stack = stack.filter(|_| self.is_nosuid && !self.is_kept);
         Root { stack, ..self }
     }
 
@@ -255,7 +260,7 @@ impl Root {
             let mount = |options: &CStr| {
                 rustix::mount::mount(c"overlay", FILES, c"overlay", flags, options)
             };
-            match mount(volatile) {
+            match mount(if self.is_kept { durable } else { volatile }) {
                 Err(Errno::INVAL) => mount(durable)?,
                 mounted => mounted?,
             }

@@ -77,7 +77,7 @@ impl<'a> Registry<'a> {
                     return Ok(Some(Draft { config, layers }));
                 }
                 Parts::List(list) => {
-                    let next = of_platform(list, std::env::consts::ARCH)?;
+                    let next = of_platform(list, name.platform())?;
                     document = parse(&self.verified("manifests", MANIFESTS, &next).await?)?;
                 }
             }

@@ -1,6 +1,8 @@
 //! The files of one task: the layers of its image, and what it changes of them, in a folder that only the agent's user
 //! can look into. The keeper has them seen as one, in the task's own namespace, so that nothing of it stays mounted.
 
+pub mod data;
+pub mod kept;
 pub mod spare;
 
 use std::collections::BTreeSet;
@@ -133,7 +135,7 @@ fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
 /// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
 /// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
 pub fn renew(own: &Path) -> Option<Root> {
-    let root = about(own).filter(|root| root.stacked > 0)?;
+    let root = about(own).filter(|root| root.stacked > 0 && !kept::is_kept(own))?;
     // The last that was made of it: one that was never whole has none.
     fs::metadata(own.join(WORK)).ok()?;
     let owner = fs::metadata(own.join(FILES)).ok()?.uid();
@@ -201,7 +203,7 @@ pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usiz
     let mut gone = 0;
     for name in crate::layers::names(&roots) {
         let path = roots.join(&name);
-        if known.contains(&name) || is_young(&path) {
+        if known.contains(&name) || is_young(&path) || kept::is_kept(&path) {
             continue;
         }
         match remove_tree(&set_aside(&path, store)) {
@@ -260,6 +262,12 @@ fn can_stack(home: &Path) -> bool {
 }
 
 impl Root {
+    /// Whether its files were unpacked for a container whose root is this user of the host.
+    pub fn is_for(&self, first: Option<u32>) -> bool {
+        let first_of = |name: &str| name.split_once('.')?.1.parse::<u32>().ok();
+        self.layers.iter().all(|it| first_of(it) == first)
+    }
+
     /// Who its process is by the image; nobody in particular if that is root, or is not said.
     ///
     /// # Errors

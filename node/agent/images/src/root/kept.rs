@@ -1,0 +1,280 @@
+//! Root file systems that outlive their tasks. Such a root has a [`Label`], and stays in `roots` until a later task of the
+//! same container takes it over, or until it is collected.
+//!
+//! A root is synced before it gets its label, and the keeper mounts a labelled root so that `fsync` works in it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use shoal_api::ContainerId;
+use shoal_host::cancel::Cancel;
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_keeper::protocol::KEPT_ROOT;
+
+use super::{Root, WORK, about, hand_on, make_folder, set_aside};
+use crate::layers::names;
+use crate::{Images, limits, remove_tree};
+
+/// Identifies the container that a kept root belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Label {
+    /// The service and the container. A root never passes to another owner.
+    pub owner: String,
+    /// The index of the instance.
+    pub index: u32,
+    /// The hash of its definition.
+    pub config: u64,
+    /// The number of the instance that used it last.
+    pub instance: u64,
+    /// Its part in a carry-over.
+    pub role: Role,
+}
+
+/// What a kept root is to a carry-over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// It takes no part.
+    None,
+    /// It has the only copy of the data, so a full disk does not evict it.
+    Source,
+    /// Its data is also in volumes.
+    Copied,
+}
+
+/// A root with a label.
+#[derive(Clone, Debug)]
+pub struct KeptRoot {
+    /// Its label.
+    pub label: Label,
+    /// Its image.
+    pub root: Root,
+    pub(super) directory: PathBuf,
+}
+
+/// What the agent knows about its kept roots besides their labels.
+#[derive(Debug, Default)]
+pub struct Kept {
+    usage: Mutex<Usage>,
+    /// Since when each root is unused, by the monotonic clock. A root is renamed only under this lock.
+    idle: Mutex<BTreeMap<PathBuf, Instant>>,
+}
+
+/// The agent's loop takes this lock, so it is never held during IO.
+#[derive(Debug, Default)]
+struct Usage {
+    live: BTreeSet<PathBuf>,
+    is_awaited: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether a root has a label.
+pub fn is_kept(directory: &Path) -> bool {
+    directory.join(KEPT_ROOT).exists()
+}
+
+fn read(directory: PathBuf) -> Option<KeptRoot> {
+    Some(KeptRoot {
+        label: serde_json::from_slice(&fs::read(directory.join(KEPT_ROOT)).ok()?).ok()?,
+        root: about(&directory)?,
+        directory,
+    })
+}
+
+fn write(directory: &Path, label: &Label) -> io::Result<()> {
+    let new = directory.join(KEPT_ROOT).with_extension("new");
+    fs::write(&new, serde_json::to_vec(label)?)?;
+    File::open(&new)?.sync_all()?;
+    fs::rename(new, directory.join(KEPT_ROOT))?;
+    shoal_disk::sync_path(directory)
+}
+
+impl Label {
+    /// Whether this root is that of the instance in `earlier`, or was passed on from it.
+    pub fn continues(&self, earlier: &Label) -> bool {
+        (&self.owner, self.index, self.config) == (&earlier.owner, earlier.index, earlier.config)
+            && self.instance >= earlier.instance
+    }
+}
+
+impl KeptRoot {
+    /// Changes its role durably.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn set_role(&self, role: Role) -> io::Result<()> {
+        write(
+            &self.directory,
+            &Label {
+                role,
+                ..self.label.clone()
+            },
+        )
+    }
+
+    /// Syncs what a container has written that started without a label.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn sync(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(File::open(&self.directory)?)?)
+    }
+}
+
+impl Images {
+    /// Records the containers whose tasks have not ended. No other task gets their roots.
+    pub fn set_live(&self, containers: impl Iterator<Item = ContainerId>) {
+        let live = containers.map(|it| self.folder(it)).collect();
+        *lock(&self.kept.usage) = Usage {
+            live,
+            is_awaited: false,
+        };
+    }
+
+    /// Whether a launch waits for the next [`Images::set_live`].
+    pub fn awaits_live(&self) -> bool {
+        lock(&self.kept.usage).is_awaited
+    }
+
+    fn is_live(&self, kept: &KeptRoot) -> bool {
+        lock(&self.kept.usage).live.contains(&kept.directory)
+    }
+
+    /// Waits until no task but `own` uses a root. Returns false after a time limit.
+    pub fn await_unused(&self, kept: &KeptRoot, own: ContainerId, cancel: &Cancel) -> bool {
+        let deadline = Instant::now() + limits::PREDECESSOR_WAIT;
+        while kept.directory != self.folder(own) && self.is_live(kept) {
+            if cancel.is_cancelled() || Instant::now() > deadline {
+                return false;
+            }
+            lock(&self.kept.usage).is_awaited = true;
+            std::thread::sleep(limits::LOOK);
+        }
+        true
+    }
+
+    fn all_kept(&self) -> Vec<KeptRoot> {
+        let roots = self.home.join("roots");
+        let mut all = Vec::from_iter(names(&roots).iter().filter_map(|it| read(roots.join(it))));
+        all.sort_by_key(|it| Reverse(it.label.instance));
+        all
+    }
+
+    /// The root of a container, if it is kept.
+    pub fn kept(&self, container: ContainerId) -> Option<KeptRoot> {
+        read(self.folder(container))
+    }
+
+    /// The newest root whose label `is_wanted`. Its idle time starts again.
+    pub fn find_kept(&self, is_wanted: impl Fn(&Label) -> bool) -> Option<KeptRoot> {
+        let mut idle = lock(&self.kept.idle);
+        let found = self
+            .all_kept()
+            .into_iter()
+            .find(|it| is_wanted(&it.label))?;
+        idle.remove(&found.directory);
+        Some(found)
+    }
+
+    /// Keeps a root that no process has used yet.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
+        shoal_disk::sync_tree(&self.folder(container))?;
+        write(&self.folder(container), label)
+    }
+
+    /// Keeps the root of a running container.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn keep_running(&self, container: ContainerId, label: &Label) -> io::Result<()> {
+        // The container can change its files, so the agent does not walk them.
+        rustix::fs::syncfs(File::open(self.folder(container))?)?;
+        write(&self.folder(container), label)
+    }
+
+    /// Makes an unused root that of `container`, in place of any that it has.
+    ///
+    /// # Errors
+    /// The disk's. The root is still kept.
+    pub fn resume(
+        &self,
+        kept: &KeptRoot,
+        container: ContainerId,
+        label: &Label,
+        first: Option<u32>,
+    ) -> io::Result<()> {
+        let (own, _pinned) = (
+            self.folder(container),
+            self.layers.pin(kept.root.layers.clone()),
+        );
+        if kept.directory != own {
+            remove_tree(&set_aside(&own, &self.layers))?;
+            let _renaming = lock(&self.kept.idle);
+            hand_on(&kept.directory, &own)?;
+        }
+        if kept.root.stacked > 0 {
+            // The kernel refuses the work directory of a volatile mount.
+            remove_tree(&own.join(WORK))?;
+            make_folder(&own.join(WORK), first)?;
+        }
+        counter(&catalogue::AGENT_WRITABLE_LAYERS, &["reused"]).increment(1);
+        write(&own, label)
+    }
+
+    /// Lets the root of a container end with its task, unless a carry-over needs it.
+    pub fn unkeep(&self, container: ContainerId) {
+        if let Some(kept) = self
+            .kept(container)
+            .filter(|it| it.label.role != Role::Source)
+            && let Err(error) = fs::remove_file(kept.directory.join(KEPT_ROOT))
+        {
+            tracing::warn!(%container, %error, "cannot discard a writable layer");
+        }
+    }
+
+    /// Removes the kept roots that have been unused for `age`, and those beyond the limits.
+    pub fn collect_kept(&self, age: Duration, now: Instant) {
+        let mut idle = lock(&self.kept.idle);
+        let earlier = std::mem::take(&mut *idle);
+        let (mut counts, mut unneeded) = (BTreeMap::<_, usize>::new(), Vec::new());
+        for kept in self.all_kept().into_iter().filter(|it| !self.is_live(it)) {
+            let since = earlier.get(&kept.directory).copied().unwrap_or(now);
+            let count = counts
+                .entry((kept.label.owner, kept.label.index))
+                .or_default();
+            *count += 1;
+            let is_surplus =
+                *count > limits::KEPT_ROOTS_PER_INDEX || idle.len() >= limits::KEPT_ROOTS;
+            let limit = match kept.label.role {
+                Role::Source => limits::CARRY_SOURCE_KEPT,
+                Role::None | Role::Copied if is_surplus => limits::ROOT_YOUNG,
+                Role::None | Role::Copied => age.max(limits::KEPT_ROOT_LEAST),
+            };
+            if now - since < limit {
+                idle.insert(kept.directory, since);
+            } else {
+                unneeded.push(set_aside(&kept.directory, &self.layers));
+            }
+        }
+        drop(idle);
+        for directory in unneeded {
+            counter(&catalogue::AGENT_WRITABLE_LAYERS, &["collected"]).increment(1);
+            // A partly deleted root must not return after a power cut.
+            let synced = shoal_disk::sync_folder(&self.home.join("roots"));
+            if let Err(error) = synced.and_then(|()| remove_tree(&directory)) {
+                tracing::warn!(%error, "cannot remove a writable layer");
+            }
+        }
+    }
+}
