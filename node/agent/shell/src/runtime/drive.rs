@@ -542,9 +542,25 @@ impl Driver {
             let why = self.agent.last_message(task);
             tracing::info!(%task, why, "restarting a task locally, because its exit was not reported to a master");
         }
+        if spawns
+            .iter()
+            .any(|it| it.assignment.spec.settings().kept_layer.is_some())
+        {
+            self.report_live();
+        }
         if let Some(life) = self.life {
             self.preparer.start(spawns, life);
         }
+    }
+
+    /// Tells the image store which writable layers are in use.
+    fn report_live(&self) {
+        let live = self
+            .agent
+            .tasks()
+            .filter(|(task, state, _)| !state.is_terminal() || self.pids.contains_key(task));
+        let images = &self.preparer.workshop.around.images;
+        images.set_live(live.map(|(.., container)| container));
     }
 
     fn lease(&self, task: TaskKey, kill_at: shoal_api::Instant) {
@@ -631,6 +647,7 @@ impl Driver {
         let local =
             tasks.filter(|task| task.spec.is_standby() || task.spec.restart_policy().is_some());
         let kept = site::kept_images(view.as_deref(), local);
+        self.report_live();
         self.caretaker.sweep(known, kept);
         self.sweep_networks();
     }
@@ -648,6 +665,9 @@ impl Driver {
 
     /// Shows how the agent is, if that changed.
     fn show(&self) {
+        if self.preparer.workshop.around.images.awaits_live() {
+            self.report_live();
+        }
         self.lanes.show(&self.agent);
         self.site.publish(self.agent.site());
         let status = Status {

@@ -1,7 +1,7 @@
 //! Syncs the sandboxes that a start after a power cut relies on.
 //!
 //! Only standbys and tasks with `restart.offline = "restart"` reuse a sandbox after a reboot, so no other task waits for
-//! the disk. Every start rebuilds the root file system, the templates and the secret files.
+//! the disk. Every start rebuilds the templates, the secret files and, unless its layer is kept, the root file system.
 //!
 //! The link `CONTAINER.synced` beside a sandbox records the sync. Releases before 0.3 synced only standbys.
 

@@ -67,7 +67,7 @@ pub fn provide(
     cancel: &Cancel,
 ) -> Result<Option<shoal_images::Root>, String> {
     let (around, spec) = (&workshop.around, &spawn.assignment.spec);
-    let Some(wanted) = spec.image() else {
+    let Some(image) = spec.image() else {
         return Ok(None);
     };
     let secret = spec.secrets().find(|secret| secret.is_pull_config());
@@ -83,19 +83,19 @@ pub fn provide(
             let values = around.load_secrets(&spawn.assignment, &[secret], owner.as_ref(), cancel);
             values?.pop().map(Into::into)
         }
-        None => wanted.login.clone(),
+        None => image.login.clone(),
     };
     let wanted = &Image {
         login,
         // Where no master is reached a registry may not be either.
-        fresh: wanted.fresh && spawn.start == Start::First,
-        ..wanted.clone()
+        fresh: image.fresh && spawn.start == Start::First,
+        ..image.for_platform(spec.settings().platform)
     };
     if let Some(daemon) = docker::of(around, &spawn.assignment) {
         docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
         return Ok(None);
     }
-    check_options(around, &spawn.assignment, wanted, means)?;
+    check_options(around, &spawn.assignment, image, means)?;
     if !means.has(Isolator::Images) {
         return Err(
             "this agent cannot run images: it must run as root, and `isolation`, if set, must \
@@ -110,24 +110,18 @@ pub fn provide(
         );
     }
     let provide = |fresh| {
-        provide_files(
-            around,
-            spawn,
-            Image {
-                fresh,
-                ..wanted.clone()
-            },
-            means,
-            cancel,
-        )
+        let image = Image {
+            fresh,
+            ..wanted.clone()
+        };
+        provide_files(around, spawn, image, means, cancel)
     };
-    match provide(wanted.fresh) {
+    let create = || match provide(wanted.fresh) {
         // A run of a site job takes the image that was pulled in advance.
-        Err(_) if wanted.fresh && spec.site().and(spec.local_run()).is_some() => {
-            provide(false).map(Some)
-        }
-        root => root.map(Some),
-    }
+        Err(_) if wanted.fresh && spec.site().and(spec.local_run()).is_some() => provide(false),
+        root => root,
+    };
+    super::layer::provide(&around.images, spawn, means.users(), cancel, create).map(Some)
 }
 
 fn provide_files(
@@ -311,7 +305,9 @@ fn finish(
         });
         parts.extend(task.hostname().map(|it| Part::Hostname(it.to_string())));
     }
-    let directories = image_files::volume_directories(&root.process, parts, is_root);
+    // Docker does not open a missing directory to other users.
+    let is_closed = is_root || task.settings().docker_rules;
+    let directories = image_files::volume_directories(&root.process, parts, is_closed);
     parts.splice(mounts..mounts, directories);
     let settings = task.settings();
     // It may be inside a mount.

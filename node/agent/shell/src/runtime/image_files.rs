@@ -101,8 +101,8 @@ fn of_host(name: &str, hostname: Option<&str>) -> Vec<u8> {
 }
 
 /// The `VOLUME` directories that the task's own `mounts` do not replace. One that the image has keeps its owner and
-/// mode. A missing one is created in the task's writable layer, and can be written by the task's user.
-pub fn volume_directories(process: &Process, mounts: &[Part], is_root: bool) -> Vec<Part> {
+/// mode. A missing one is created in the task's writable layer, and any user can write to it unless it `is_closed`.
+pub fn volume_directories(process: &Process, mounts: &[Part], is_closed: bool) -> Vec<Part> {
     let is_mounted = |path: &Path| {
         mounts.iter().any(|part| {
             let at = |target: &str| Path::new(target.trim_start_matches('/')) == path;
@@ -116,7 +116,7 @@ pub fn volume_directories(process: &Process, mounts: &[Part], is_root: bool) -> 
     let paths = process.volume_paths().filter(is_possible);
     let folder = |path: &str| Part::Folder {
         path: path.to_owned(),
-        mode: if is_root { 0o755 } else { 0o777 },
+        mode: if is_closed { 0o755 } else { 0o777 },
     };
     paths.map(folder).collect()
 }

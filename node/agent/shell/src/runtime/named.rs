@@ -65,7 +65,19 @@ impl Workshop {
         cancel: &Cancel,
     ) -> Result<(), String> {
         let daemon = docker::of(&self.around, &spawn.assignment);
-        for mount in spawn.assignment.spec.named_volumes() {
+        self.carry(spawn, cancel)?;
+        let spec = &spawn.assignment.spec;
+        for mount in spec.named_volumes() {
+            let is_docker =
+                spec.settings().docker_rules && !mount.no_copy && mount.at.starts_with('/');
+            let container_root;
+            let first = match is_docker {
+                true => {
+                    container_root = self.around.isolation.means(spec)?.owner(None)?;
+                    Ownership::Docker(container_root.as_ref())
+                }
+                false => Ownership::Task(owner),
+            };
             let copy = |to: &Path| match (root, daemon) {
                 _ if mount.no_copy || !mount.at.starts_with('/') => Ok(()),
                 (Some(root), _) => self
@@ -78,11 +90,36 @@ impl Workshop {
                 }
                 (None, None) => Ok(()),
             };
-            provide(&self.sandboxes, &self.sandboxes.named(mount), owner, copy)
+            provide(&self.sandboxes, &self.sandboxes.named(mount), first, copy)
                 .map_err(|error| format!("cannot create the volume {}: {error}", mount.name))?;
         }
         Ok(())
     }
+}
+
+/// Who owns a new volume at a path that the image lacks.
+#[derive(Clone, Copy)]
+enum Ownership<'a> {
+    /// The task's user.
+    Task(Option<&'a Identity>),
+    /// The container's root. An image's directory passes its owner and mode to any empty volume.
+    Docker(Option<&'a Identity>),
+}
+
+/// Creates a volume unless it exists. Returns its locked parent directory, which keeps other tasks from filling it.
+pub(super) fn create(
+    sandboxes: &Sandboxes,
+    volume: &Path,
+    owner: Option<&Identity>,
+) -> io::Result<File> {
+    let parent = volume.parent().unwrap_or(volume);
+    sandboxes.make_volume(volume, owner)?;
+    if is_mounted(&sandboxes.root, volume) {
+        fs::set_permissions(parent, Permissions::from_mode(0o700))?;
+    }
+    let lock = File::open(parent)?;
+    lock.lock()?;
+    Ok(lock)
 }
 
 /// Creates a volume. If it is empty, it gets the files, the owner and the mode that `copy` gives a new directory.
@@ -92,17 +129,14 @@ impl Workshop {
 fn provide(
     sandboxes: &Sandboxes,
     volume: &Path,
-    owner: Option<&Identity>,
+    ownership: Ownership<'_>,
     copy: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let parent = volume.parent().unwrap_or(volume);
-    let earlier_owner = fs::metadata(volume).ok().map(|it| it.uid());
-    sandboxes.make_volume(volume, owner)?;
-    if is_mounted(&sandboxes.root, volume) {
-        fs::set_permissions(parent, Permissions::from_mode(0o700))?;
-    }
-    let lock = File::open(parent)?;
-    lock.lock()?;
+    let (owner, earlier_owner) = match ownership {
+        Ownership::Task(owner) => (owner, fs::metadata(volume).ok().map(|it| it.uid())),
+        Ownership::Docker(owner) => (owner, None),
+    };
+    let lock = create(sandboxes, volume, owner)?;
     let (partial, seed) = (
         volume.with_extension("partial"),
         volume.with_extension("seed"),
@@ -125,23 +159,28 @@ fn provide(
         fs::rename(&partial, &seed)?;
         lock.sync_all()?;
     }
-    for entry in fs::read_dir(&seed)? {
+    move_entries(&seed, volume)?;
+    remove_tree(&seed)?;
+    lock.sync_all()
+}
+
+/// Durably gives `to` the owner and the mode of `from`, and the entries that it lacks.
+pub(super) fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
         match renameat_with(
             CWD,
-            seed.join(&name),
+            from.join(&name),
             CWD,
-            volume.join(&name),
+            to.join(&name),
             RenameFlags::NOREPLACE,
         ) {
             Ok(()) | Err(Errno::EXIST) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    copy_ownership(&seed, volume)?;
-    File::open(volume)?.sync_all()?;
-    remove_tree(&seed)?;
-    lock.sync_all()
+    copy_ownership(from, to)?;
+    File::open(to)?.sync_all()
 }
 
 fn copy_ownership(from: &Path, to: &Path) -> io::Result<()> {
@@ -172,7 +211,7 @@ mod tests {
             .unwrap();
         assert_eq!(volume, data.path().join("volumes/named/shop+db/7"));
         let fill = |name: &str, end: io::Result<()>| {
-            provide(&sandboxes, &volume, None, |to| {
+            provide(&sandboxes, &volume, Ownership::Task(None), |to| {
                 fs::set_permissions(to, Permissions::from_mode(0o750))?;
                 fs::write(to.join(name), "").and(end)
             })

@@ -123,7 +123,7 @@ impl Workshop {
             pull::pull(
                 around,
                 &[task],
-                image.clone(),
+                image.for_platform(task.spec.settings().platform),
                 logins.first().map(|it| &*it.name),
                 cancel,
             )?;

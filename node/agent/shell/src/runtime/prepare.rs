@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use shoal_agent::{Input, Spawn, Start};
 use shoal_api::isolation::ResourceLimits;
@@ -60,6 +60,8 @@ pub struct Workshop {
     pub events: mpsc::Sender<Input>,
     pub around: Surroundings,
     limits: Arc<Limits>,
+    /// The caretaker sets it.
+    pub(super) trash: Arc<OnceLock<super::trash::VolumeTrash>>,
 }
 
 /// What executors may use, as it is to be from now on. Only the newest word counts: an older one that is written
@@ -210,6 +212,7 @@ impl Preparer {
             events,
             around,
             limits: Arc::default(),
+            trash: Arc::default(),
         };
         Preparer {
             workshop,
@@ -406,6 +409,7 @@ impl Workshop {
         !has_devices
             && volumes.iter().all(Vec::is_empty)
             && spec.named_volumes().is_empty()
+            && spec.settings().kept_layer.is_none()
             && !spawn.assignment.needs_network_namespace()
             && spec.uris().is_empty()
             && docker::of(&self.around, &spawn.assignment).is_none()

@@ -131,7 +131,9 @@ impl Caretaker {
         Caretaker {
             sandboxes: workshop.sandboxes.clone(),
             images: Arc::clone(&workshop.around.images),
-            trash: VolumeTrash::new(&workshop.sandboxes, rules.trash_retention),
+            trash: (workshop.trash)
+                .get_or_init(|| VolumeTrash::new(&workshop.sandboxes, rules.trash_retention))
+                .clone(),
             events: workshop.events.clone(),
             logs: Arc::new(Mutex::new(logs)),
             log_handles,
@@ -302,6 +304,8 @@ impl Caretaker {
         let nameless = weigh::nameless(&groups, &self.sandboxes.root);
         for one in running {
             if let Some((quota, used)) = weigh::excess(&self.sandboxes, one, &nameless) {
+                // With this layer, its replacement would exceed the quota too.
+                self.images.unkeep(one.container);
                 self.tell(Input::DiskExceeded {
                     task: one.task.key.clone(),
                     quota,
@@ -322,6 +326,7 @@ impl Caretaker {
         tokio::task::spawn_blocking(move || {
             let age = own.rules.age(used(&own.sandboxes.root));
             own.images.sweep(&known);
+            own.images.collect_kept(age, Instant::now());
             let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
             // The disk fills slowly as a rule, and each look at all sandboxes costs something.
             let soon = swept.is_some_and(|(at, before)| may_wait(at.elapsed(), before, age));

@@ -9,9 +9,10 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use shoal_agent::AgentView;
-use shoal_api::TaskKey;
+use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
-use shoal_api::trash::{OwnedVolume, VolumeKey};
+use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
+use shoal_api::{TaskKey, TaskSpec};
 use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
 use shoal_trash::archive::Privileges;
@@ -75,6 +76,7 @@ impl VolumeTrash {
                 .put(&directory, entry(volume, Reason::Removed))?;
             tracing::info!(id, service, "moved a volume to the trash");
         }
+        let _absent = fs::remove_file(super::carry::marker(&directory));
         if let Some(parent) = directory.parent() {
             // It stays if it holds another volume with the same id.
             let _kept = fs::remove_dir(parent);
@@ -82,6 +84,33 @@ impl VolumeTrash {
         drop(held);
         self.refresh();
         Ok(())
+    }
+
+    /// Moves a directory with the previous contents of a task's named volume to the trash.
+    pub(super) fn put_replaced(
+        &self,
+        directory: &Path,
+        mount: &NamedMount,
+        task: &TaskSpec,
+    ) -> io::Result<()> {
+        let owner = VolumeOwner {
+            service: mount.name.to_string(),
+            index: None,
+            users: vec![task.user.as_deref().unwrap_or_default().to_owned()],
+        };
+        let volume = OwnedVolume {
+            terms: mount.terms().into(),
+            owner,
+        };
+        self.store
+            .put(directory, entry(&volume, Reason::Replaced))?;
+        self.refresh();
+        Ok(())
+    }
+
+    /// The directory of the named volumes. It may not exist yet.
+    pub(super) fn named_directory(&self) -> PathBuf {
+        self.sandboxes.root.join(super::named::DIRECTORY)
     }
 
     /// Replaces the contents of a volume, and returns the entry that holds its previous contents.

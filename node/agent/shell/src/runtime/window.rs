@@ -225,6 +225,21 @@ impl Window {
         pulled.await.map_err(|error| error.to_string())?
     }
 
+    /// Keeps the data of a container for a carry-over.
+    ///
+    /// # Errors
+    /// Why the update must not stop the container.
+    pub async fn hold_data(&self, carry: shoal_api::layer::CarryOver) -> Result<(), String> {
+        let view = self.view().await.ok_or("the agent is stopping")?;
+        let (around, volumes) = (self.around.clone(), self.trash.named_directory());
+        let held = tokio::task::spawn_blocking(move || {
+            let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
+            let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
+            super::carry::hold(&around, &volumes, &tasks, &carry)
+        });
+        held.await.map_err(|error| error.to_string())?
+    }
+
     /// Downloads a file for the next `launches` tasks of a `version` of a service.
     ///
     /// # Errors

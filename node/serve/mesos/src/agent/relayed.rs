@@ -104,6 +104,7 @@ impl Relayed {
                 shoal_serve_core::blobs::receive(&self.window, request)
             }
             "/prefetch" => self.prefetch(request).await,
+            "/carry-over" => self.carry_over(request).await,
             "/since" => self.since(asked).await,
             "/exec" => self.exec(asked, request).await,
             "/port-forward" => {
@@ -135,6 +136,18 @@ impl Relayed {
             return refused(StatusCode::BAD_REQUEST, "an image is required");
         };
         match self.window.pull_image(image, secret).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(why) => refused(StatusCode::CONFLICT, why),
+        }
+    }
+
+    async fn carry_over(&self, request: Request<Incoming>) -> Reply {
+        let (parts, incoming) = request.into_parts();
+        let bytes = body::read(&parts.headers, incoming).await;
+        let Ok(carry) = serde_json::from_slice(&bytes.unwrap_or_default()) else {
+            return refused(StatusCode::BAD_REQUEST, "a carry-over is required");
+        };
+        match self.window.hold_data(carry).await {
             Ok(()) => reply::empty(StatusCode::NO_CONTENT),
             Err(why) => refused(StatusCode::CONFLICT, why),
         }

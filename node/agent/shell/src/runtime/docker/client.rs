@@ -11,8 +11,7 @@ use std::{fs, io};
 
 use serde::Deserialize;
 use shoal_agent::Signal;
-use shoal_agent::image::ImageName;
-use shoal_agent::image::{Digest, Process};
+use shoal_agent::image::{Digest, ImageName, Platform, Process};
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{Image, Timestamp};
 use shoal_host::cancel::Cancel;
@@ -140,11 +139,28 @@ impl Client {
     pub fn provide(&self, image: &Image, cancel: &Cancel) -> Result<(), String> {
         // What is a name is no option.
         ImageName::parse(&image.name)?;
-        let has_it = ["image", "inspect", "--format={{.Id}}", &*image.name];
-        if !image.fresh && self.tell(&has_it, "", limits::TOOL_TIME, cancel).is_ok() {
+        let has_it = [
+            "image",
+            "inspect",
+            "--format={{.Os}}/{{.Architecture}}",
+            &*image.name,
+        ];
+        let wanted = image.platform().map(Platform::parse);
+        let fits = |own: String| {
+            wanted
+                .as_ref()
+                .is_none_or(|it| it.matches(&Platform::parse(&own)))
+        };
+        if !image.fresh
+            && self
+                .tell(&has_it, "", limits::TOOL_TIME, cancel)
+                .is_ok_and(fits)
+        {
             return Ok(());
         }
-        let pull = ["pull", "--quiet", &*image.name];
+        let platform = wanted.map(|it| format!("--platform={it}"));
+        let mut pull = vec!["pull", "--quiet", &*image.name];
+        pull.extend(platform.as_deref());
         let pulled = self.tell(&pull, "", limits::FETCH_TIME, cancel);
         let failed = |why| format!("cannot pull image '{}': {why}", image.name);
         pulled.map(drop).map_err(failed)
@@ -173,11 +189,11 @@ impl Client {
         .ok()
     }
 
-    /// The health check that a container has from its image.
+    /// A part of a container's configuration, which includes that of its image.
     ///
     /// # Errors
     /// The daemon's message.
-    pub fn health(&self, name: &str) -> Result<shoal_agent::image::ImageHealth, String> {
+    pub fn configuration<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T, String> {
         let config = self.ask(&["container", "inspect", "--format={{json .Config}}", name])?;
         serde_json::from_str(&config).map_err(|error| error.to_string())
     }

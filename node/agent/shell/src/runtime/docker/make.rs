@@ -35,7 +35,12 @@ pub fn provide(
     cancel: &Cancel,
 ) -> Result<(), String> {
     let is_kept = isolation.grants.bounding.is_some() || means.has(Isolator::Landlock);
-    if is_kept && image.daemon != DaemonOptions::default() {
+    let has_options = image
+        .daemon
+        .parameters
+        .iter()
+        .any(|it| &*it.0 != "platform");
+    if is_kept && (image.daemon.is_privileged || has_options) {
         return Err(
             "privileged containers and Docker parameters are not allowed, because they could \
              bypass this agent's restrictions (bounding_capabilities, linux/landlock)"

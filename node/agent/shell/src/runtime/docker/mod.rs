@@ -127,7 +127,7 @@ impl Surroundings {
     ) -> Result<shoal_agent::image::ImageHealth, String> {
         let container = task.container();
         match self.docker.as_ref().filter(|docker| docker.has(container)) {
-            Some(docker) => docker.client.health(&name_of(container)),
+            Some(docker) => docker.client.configuration(&name_of(container)),
             None => self.images.health_of_task(container),
         }
     }
@@ -198,6 +198,14 @@ impl Docker {
     /// Whether this container is the daemon's. A task that was started before the agent had one is not.
     pub fn has(&self, container: ContainerId) -> bool {
         self.containers().contains_key(&name_of(container))
+    }
+
+    /// The configuration of a container. It blocks.
+    pub(super) fn configuration(
+        &self,
+        container: ContainerId,
+    ) -> Result<shoal_agent::image::Process, String> {
+        self.client.configuration(&name_of(container))
     }
 
     /// The first process of a container that runs, once that is known.

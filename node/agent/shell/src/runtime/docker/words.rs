@@ -165,6 +165,9 @@ impl Options {
         if let Some(name) = spec.hostname().filter(|_| spec.networks().is_empty()) {
             self.add("hostname", name);
         }
+        if let Some(platform) = settings.platform {
+            self.add("platform", platform);
+        }
         if let Some(path) = settings.working_dir {
             self.add("workdir", path);
         }
