@@ -31,6 +31,8 @@ pub const FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
 pub const FAILURE_STABLE: Duration = Duration::from_secs(600);
 /// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.
 pub const BALANCE_WAIT: Duration = Duration::from_secs(10);
+/// Definitions whose writable layers are remembered for one index. More: the second oldest is forgotten.
+pub const LAYERS_PER_INDEX: usize = 3;
 /// Failures of a new version that make a crash loop.
 pub const CRASH_LOOP_FAILURES: u32 = 3;
 /// How long after its deployment began a crash loop marks a version as failed.

@@ -197,7 +197,8 @@ impl Pull {
             &secrets[..]
         });
         let secret = demanded.chain(own).find(|secret| secret.is_pull_config());
-        let image = Image::clone(task.image.as_ref()?);
+        let platform = shoal_api::container::Settings::among(demands).platform;
+        let image = task.image.as_ref()?.for_platform(platform);
         let is_connected = |id| state.offers.agent(id).is_some_and(|row| row.is_connected());
         let agents = matching(state, &rendered.comparisons).into_iter();
         let agents =

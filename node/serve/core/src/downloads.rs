@@ -58,6 +58,7 @@ pub async fn request(
                     serde_json::to_vec(image),
                 )
             }
+            Download::CarryOver(carry) => ("/carry-over".to_owned(), serde_json::to_vec(carry)),
             Download::CachedFile(url) | Download::File(url) => {
                 let containers = downloads.iter().filter(|it| *it == download).count() as u32;
                 let file = StagedFile {

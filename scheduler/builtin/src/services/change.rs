@@ -74,9 +74,10 @@ impl Services {
         self.check_change(&changes, &groups, now.level)?;
         self.check_site_sizes(&changes)?;
         super::site::check_exclusive(&changes)?;
-        if undoes.is_none() {
-            self.check_volumes(&changes, now)?;
-        }
+        let version = self.new_version(now);
+        let checked = if undoes.is_none() { &changes[..] } else { &[] };
+        let carries = self.plan_carries(checked, version, now.fleet)?;
+        self.check_volumes(checked, now)?;
         let layers = self.layers(&changes, &groups)?;
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
@@ -84,7 +85,7 @@ impl Services {
         for deployment in locked {
             self.fail(deployment, Arc::clone(&why), out);
         }
-        let version = self.new_version(now);
+        self.begin_carries(carries);
         let before = changes.iter().map(|change| {
             let row = self.services.get(&change.service);
             (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
@@ -119,11 +120,10 @@ impl Services {
             ..row.story(number, Turn::Began)
         }));
         self.deployments.insert(number, row);
-        let deployment = DeploymentId(number);
         self.begin_step(number, now, out);
         self.advance(number, now, out);
         Ok(Deployed {
-            deployment,
+            deployment: DeploymentId(number),
             version,
         })
     }
@@ -539,6 +539,7 @@ impl Services {
         let Some((began, told)) = told else { return };
         out.push(told);
         self.drop_gates(DeploymentId(number));
+        self.release_layers(number);
         let until = began + DEPLOYMENT_SHOWN;
         match until <= now.time {
             true => self.forget_done(number),

@@ -52,6 +52,11 @@ impl Services {
             let pins = rows.filter_map(|(index, row)| Some((index, row.agent?.into())));
             by_index.extend(pins.map(|(index, agent)| (index, Affinity::Only(agent))));
         }
+        if let Some((source, agent)) = self.carry_source(service).zip(self.carry_agent(service)) {
+            by_index
+                .entry(source.index)
+                .or_insert(Affinity::Only(agent));
+        }
         // A replacement is younger than the instance that it replaces, and so comes later.
         for (id, instance, identity) in self.identified(service) {
             let Some(identity) = identity else { continue };

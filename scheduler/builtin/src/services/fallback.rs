@@ -66,6 +66,7 @@ pub(super) fn launch(
                 Definition {
                     spec: &row.spec,
                     version,
+                    ledger: None,
                     ..definition
                 },
                 &ports,
@@ -106,7 +107,7 @@ pub(super) fn launch(
     Some(launch)
 }
 
-fn tasks(launch: &mut Launch) -> &mut [Arc<TaskSpec>] {
+pub(super) fn tasks(launch: &mut Launch) -> &mut [Arc<TaskSpec>] {
     match launch {
         Launch::Task { spec, .. } | Launch::TaskIn { spec, .. } => std::slice::from_mut(spec),
         Launch::Hosted(pod) => &mut pod.tasks,
@@ -140,6 +141,9 @@ fn check(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
     ];
     if let Some((_, why)) = differences.into_iter().find(|(differs, _)| *differs) {
         return Err(why.to_owned());
+    }
+    if let Some(gain) = super::carry::gains(old, new).first() {
+        return Err(format!("does not mount the volume {}", gain.name));
     }
     let fits = |old: &Resources, new: &Resources| match new.contains(old) {
         true => Ok(()),

@@ -242,6 +242,8 @@ impl Services {
         self.indexes.active.remove_range(&keys);
         self.indexes.ranges.remove(&service);
         self.steady.remove(&service);
+        self.carries.remove(&service);
+        self.remove_layers(service);
     }
 
     /// Gives every instance and home an index. Called when the ledger leaves format level 1; restarts nothing.
@@ -327,6 +329,8 @@ impl Services {
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));
+        let services = services.chain(self.carries.iter().map(|(service, _)| service));
+        let services = services.chain(self.kept_layers.iter().map(|((service, _), _)| service));
         let services = services.filter(|service| !self.names.contains(service));
         let ids = instances.chain(homes).map(|id| format!("{id:?}"));
         ids.chain(services.map(u64::to_string)).next()

@@ -6,10 +6,12 @@
 
 mod avoid;
 mod balance;
+mod carry;
 #[cfg(test)]
 mod chance;
 mod change;
 mod check_target;
+mod consistency;
 mod containers;
 mod context;
 mod disks;
@@ -23,6 +25,7 @@ mod health;
 mod history;
 mod homes;
 mod index;
+mod layers;
 mod level1;
 pub mod level2;
 mod migrate;
@@ -348,6 +351,8 @@ pub struct Services {
     gates: gates::Gates,
     gate_runs: gates::GateRuns,
     failures: avoid::FailureTable,
+    kept_layers: layers::LayerTable,
+    carries: carry::CarryTable,
     /// See [`steady`].
     steady: Table<u64, Mark>,
 }
@@ -378,6 +383,8 @@ impl Default for Services {
             gates: Table::new(section(39)),
             gate_runs: Table::new(section(40)),
             failures: Table::new(section(50)),
+            kept_layers: Table::new(section(62)),
+            carries: Table::new(section(63)),
             steady: Table::new(section(54)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
         }
@@ -653,6 +660,8 @@ impl Module for Services {
             .with(self.gates.hash())
             .with(self.gate_runs.hash())
             .with(self.failures.hash())
+            .with(self.kept_layers.hash())
+            .with(self.carries.hash())
             .with(self.overrides.hash())
             .with(self.steady.hash())
     }
@@ -686,6 +695,8 @@ impl Module for Services {
         self.gates.write_unless_empty(1, writer);
         self.gate_runs.write_unless_empty(1, writer);
         self.failures.write_unless_empty(1, writer);
+        self.kept_layers.write_unless_empty(1, writer);
+        self.carries.write_unless_empty(1, writer);
         self.overrides.write_unless_empty(1, writer);
         self.steady.write_unless_empty(1, writer);
     }
@@ -727,68 +738,14 @@ impl Module for Services {
             gates: Table::read_or_empty(section(39), 1, snapshot)?,
             gate_runs: Table::read_or_empty(section(40), 1, snapshot)?,
             failures: Table::read_or_empty(section(50), 1, snapshot)?,
+            kept_layers: Table::read_or_empty(section(62), 1, snapshot)?,
+            carries: Table::read_or_empty(section(63), 1, snapshot)?,
             steady: Table::read_or_empty(section(54), 1, snapshot)?,
             dark: Services::default().dark.filled(VERSION, snapshot)?,
         })
     }
 
     fn check(&self) -> Result<(), Violation> {
-        let violation = |invariant, detail| {
-            Err(Violation {
-                module: Services::NUMBER,
-                invariant,
-                detail,
-            })
-        };
-        if self.names.len() != self.services.len() {
-            return violation("services have names", format!("{}", self.names.len()));
-        }
-        for (id, row) in self.services.iter() {
-            if self.names.get(&row.number).map(|named| &named.0) != Some(id) {
-                return violation("services have names", format!("{id}"));
-            }
-        }
-        for (id, _) in self.services.iter() {
-            let group = id.parent();
-            if group.is_some_and(|group| !self.groups.contains(&group)) {
-                return violation("services are in groups", format!("{id}"));
-            }
-        }
-        if let Some((number, _)) = self.scales.iter().find(|(id, _)| !self.names.contains(id)) {
-            return violation("who scales itself is there", format!("{number}"));
-        }
-        let mut waiting = 0;
-        for (id, row) in self.instances.iter() {
-            let waits = matches!(row.stage, Stage::Waiting { .. });
-            waiting += usize::from(waits);
-            if waits != self.queue.contains(id) {
-                return violation("waiting instances are queued", format!("{id:?}"));
-            }
-            let service = self.numbered(id.service);
-            if waits && !service.is_some_and(|service| self.wants(service, row.configured)) {
-                return violation("who waits is wanted", format!("{id:?}"));
-            }
-        }
-        if waiting != self.queue.len() {
-            return violation("waiting instances are queued", format!("{waiting}"));
-        }
-        let mut health = self.health.iter();
-        if let Some((id, _)) = health.find(|(id, _)| !self.instances.contains(id)) {
-            return violation("health is of instances", format!("{id:?}"));
-        }
-        let mut tenants = self.homes.iter().filter_map(|(_, row)| row.tenant);
-        if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
-            return violation("who is in a home is there", format!("{id:?}"));
-        }
-        if let Some(deployment) = self.stray_gate() {
-            return violation(
-                "gates belong to running deployments",
-                format!("{deployment}"),
-            );
-        }
-        match self.stray_index_row() {
-            Some(owner) => violation("index rows have owners", owner),
-            None => Ok(()),
-        }
+        self.check_tables()
     }
 }

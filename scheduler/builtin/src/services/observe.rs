@@ -203,6 +203,7 @@ impl Services {
         }
         if seen.state == TaskState::Running && placed.started.is_none() {
             placed.started = Some(now.wall);
+            self.record_layer(id);
         }
         if let Some(spec) = &spec {
             // An update without a result, such as a sidecar's, says nothing about readiness.

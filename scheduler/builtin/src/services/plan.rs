@@ -81,17 +81,20 @@ pub fn place<'a>(
         let avoided = services.avoided_agents((row, definition), &filter, targets, now);
         let mut awaited = services.awaited_agents(row, spec, now);
         awaited.retain(|it| !avoided.contains(&it.agent));
-        for (instance, _) in services.pending(row, definition) {
+        for (instance, own) in services.pending(row, definition) {
             if placed + tasks > limit {
                 plan.deferred += 1;
                 break;
             }
+            services.prefer_layer((instance, own), &mut filter, [&avoided, &closed], now);
             let found = search.find(&open, &mut filter, instance, |filter, one| {
                 let agent = one.target.agent;
                 let is_emptier = |it: &Target<'_>| filter.load(it.agent) < filter.load(agent);
                 let is_better = |it| is_emptier(it) && filter.fit(instance, it).is_some();
                 let is_avoided = avoided.contains(&agent) && !filter.is_assigned(instance);
-                !is_avoided && !closed.contains(&agent) && !awaited.iter().any(is_better)
+                !is_avoided
+                    && !closed.contains(&agent)
+                    && (filter.is_assigned(instance) || !awaited.iter().any(is_better))
             });
             let Some((at, fit)) = found else {
                 plan.unplaced += 1;
@@ -100,14 +103,13 @@ pub fn place<'a>(
                     None => break,
                 }
             };
-            let chosen = &mut open[at];
-            chosen.target.take(&fit, &mut filter);
+            open[at].target.take(&fit, &mut filter);
             let claim = Claim {
                 instance,
                 ports: fit.ports,
                 home: None,
             };
-            chosen.placement.unbuilt.push((claim, fit.resources));
+            open[at].placement.unbuilt.push((claim, fit.resources));
             placed += tasks;
         }
     }
@@ -147,6 +149,8 @@ pub(super) struct Definition<'a> {
     pub(super) index: Option<u32>,
     /// What its tasks get for local overrides, once it is being placed.
     pub(super) delegation: Option<super::Delegation<'a>>,
+    /// Where its predecessor is recorded. A standby has none.
+    pub(super) ledger: Option<&'a Services>,
 }
 
 impl Definition<'_> {
@@ -160,7 +164,7 @@ impl Definition<'_> {
 impl Services {
     /// The pending instances of one definition, each with that definition and its index.
     pub(super) fn pending<'d>(
-        &self,
+        &'d self,
         row: &ServiceRow,
         definition: Definition<'d>,
     ) -> impl Iterator<Item = (InstanceId, Definition<'d>)> {
@@ -170,6 +174,7 @@ impl Services {
             let index = identity.map(|identity| identity.index);
             let definition = Definition {
                 index,
+                ledger: Some(self),
                 ..definition
             };
             (is_own && instance.placed().is_none()).then_some((id, definition))
@@ -202,6 +207,7 @@ impl Services {
         let (id, row) = self.service_of(instance)?;
         let mut definition = definitions_of(row).find(|it| it.configured == pending.configured)?;
         definition.index = self.index_of(instance);
+        definition.ledger = Some(self);
         definition.delegation = self.delegation((id, row), definition.configured, *now);
         Some((id, definition))
     }
@@ -221,6 +227,7 @@ fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definition<'_>> {
         configured,
         index: None,
         delegation: None,
+        ledger: None,
     })
 }
 
@@ -325,23 +332,26 @@ pub(super) fn build(
     resources: Resources,
     (agent, info): (AgentId, &AgentInfo),
 ) -> Option<Launch> {
-    let host = &info.http.host;
-    if definition.spec.is_pod() {
-        return pods::launch(
+    let mut launch = if definition.spec.is_pod() {
+        pods::launch(
             service,
             definition,
             instance,
             ports,
             resources,
             (agent, info),
-        );
-    }
-    let mut spec = task_spec(service, definition, instance, ports, resources, host)?;
-    super::check_target::direct_to_host(&mut spec.demands, definition.spec, &info.version);
-    Some(Launch::Task {
-        agent: AgentName::Id(agent),
-        spec: Arc::new(spec),
-    })
+        )?
+    } else {
+        let host = &info.http.host;
+        let mut spec = task_spec(service, definition, instance, ports, resources, host)?;
+        super::check_target::direct_to_host(&mut spec.demands, definition.spec, &info.version);
+        Launch::Task {
+            agent: AgentName::Id(agent),
+            spec: Arc::new(spec),
+        }
+    };
+    super::layers::annotate(&mut launch, definition, instance.service, agent);
+    Some(launch)
 }
 
 fn task_spec(

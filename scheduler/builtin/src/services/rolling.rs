@@ -274,8 +274,8 @@ impl Rollout<'_> {
 
     fn starts(&self, replicas: &[Replica<'_>]) -> Vec<(u32, Generation)> {
         let (goal, spec) = (self.goal, &self.goal.spec);
-        // Two instances of one index would share an agent or a volume.
-        let is_exclusive = self.is_system() || spec.has_volumes();
+        // Two instances of one index would share an agent, a volume or a writable layer.
+        let is_exclusive = self.is_system() || spec.has_volumes() || goal.hands_over();
         let (mut vacant, mut updated, mut migrated) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas.iter().filter(|one| one.current().is_none()) {
             let start = match replica.target {

@@ -309,7 +309,8 @@ impl Goal {
     /// each has volumes, the old one has to make room first.
     pub fn bounds(&self) -> (u32, u32) {
         let (least, most) = self.spec.upgrade.bounds(self.instances);
-        if self.spec.kind == ServiceKind::Everywhere || self.spec.has_volumes() {
+        if self.spec.kind == ServiceKind::Everywhere || self.spec.has_volumes() || self.hands_over()
+        {
             let all = self.instances;
             return (least.min(all.saturating_sub(1)), all);
         }

@@ -228,6 +228,7 @@ impl Standby<'_> {
             configured,
             index: Some(self.index),
             delegation: self.delegation,
+            ledger: None,
         };
         let (ports, taken) = reserved::fit(free, definition.spec, instance)?;
         super::fallback::launch(definition, &ports, agent.1, |definition, ports| {

@@ -17,6 +17,7 @@ use shoal_api::{
 };
 
 mod indexes;
+mod layers;
 pub(super) mod sidecars;
 mod system;
 

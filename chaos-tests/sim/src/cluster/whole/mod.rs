@@ -9,6 +9,7 @@ mod features;
 mod files;
 mod gates;
 mod lanes;
+mod layers;
 mod mesos;
 mod networks;
 mod volumes;

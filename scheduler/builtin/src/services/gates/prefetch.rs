@@ -5,12 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shoal_api::container::Settings;
+use shoal_api::layer::CarryOver;
 use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, Image, ServiceSpec, Timestamp};
 
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
+use crate::services::layers::keeps_layers;
 use crate::services::settle::is_inactive;
 use crate::services::{Consequence, Context, Fate, Goal, Placed, ServiceRow, Services, system};
 use crate::spread::Spread;
@@ -24,6 +27,8 @@ pub enum Download {
     CachedFile(Arc<str>),
     /// A file that each task downloads again.
     File(Arc<str>),
+    /// The data of the container that it replaces, which the agent must keep and have room to copy.
+    CarryOver(CarryOver),
 }
 
 /// The downloads that the update of one service waits for.
@@ -79,7 +84,9 @@ pub fn downloads(spec: &ServiceSpec) -> Vec<Download> {
             }
         }
         let login = login.map(|it| Arc::clone(&it.name));
-        all.extend(task.image.clone().map(|it| Download::Image(it, login)));
+        let platform = Settings::among(demands).platform;
+        let image = task.image.as_ref().map(|it| it.for_platform(platform));
+        all.extend(image.map(|it| Download::Image(it, login)));
         let urls = task.uris.iter().map(|it| Arc::clone(&it.value));
         for url in urls.filter(|it| it.starts_with("http://") || it.starts_with("https://")) {
             all.push(match url.contains("#sha256=") || cached.contains(&url) {
@@ -96,14 +103,19 @@ fn is_pinned(spec: &ServiceSpec) -> bool {
     spec.kind == ServiceKind::Everywhere || spec.has_volumes()
 }
 
+/// Whether the newest definition stops each instance first, and replaces it on the same agent.
+fn stays(row: &ServiceRow) -> bool {
+    is_pinned(&row.spec) || (row.spec.config == row.goal.spec.config && keeps_layers(&row.spec))
+}
+
 /// The downloads of the newest definition, without those that the agents have from the old one.
 fn missing(row: &ServiceRow) -> Vec<Download> {
     let (mut new, old) = (downloads(&row.spec), downloads(&row.goal.spec));
     new.retain(|download| {
         let is_reused = match download {
-            Download::Image(image, _) => !image.fresh && is_pinned(&row.spec),
+            Download::Image(image, _) => !image.fresh && stays(row),
             Download::CachedFile(_) => true,
-            Download::File(_) => false,
+            Download::File(_) | Download::CarryOver(_) => false,
         };
         !(is_reused && row.goal.former.is_none() && old.contains(download))
     });
@@ -120,9 +132,10 @@ impl Services {
             ..row.goal.clone()
         }
         .bounds();
-        (least < instances || is_pinned(&row.spec))
-            && self.at_stake(row).next().is_some()
-            && !missing(row).is_empty()
+        !self.carry_overs(row).is_empty()
+            || (least < instances || stays(row))
+                && self.at_stake(row).next().is_some()
+                && !missing(row).is_empty()
     }
 
     /// The old instances that serve, or may serve out of reach.
@@ -150,6 +163,14 @@ impl Services {
                     *hosts.entry(placed.agent).or_default() += 1;
                 }
             }
+            let carried = self.carry_overs(row);
+            if let Some(source) = self
+                .carry_source(row.number)
+                .filter(|_| !carried.is_empty())
+            {
+                hosts.entry(source.agent.into()).or_insert(1);
+            }
+            let carried = carried.into_iter().map(Download::CarryOver);
             let spares = spares(&row.spec, now.fleet)
                 .into_iter()
                 .map(|it| (it, Recipient::Spare));
@@ -163,7 +184,7 @@ impl Services {
                 deployment: gate.0.deployment,
                 service: *service,
                 version: row.version,
-                downloads: missing(row),
+                downloads: carried.chain(missing(row)).collect(),
                 agents,
             })
         });

@@ -1,0 +1,67 @@
+//! The invariants between the tables of the services module.
+
+use shoal_ledger::{Module, Violation};
+
+use super::{Services, Stage};
+
+impl Services {
+    pub(super) fn check_tables(&self) -> Result<(), Violation> {
+        let violation = |invariant, detail| {
+            Err(Violation {
+                module: Services::NUMBER,
+                invariant,
+                detail,
+            })
+        };
+        if self.names.len() != self.services.len() {
+            return violation("services have names", format!("{}", self.names.len()));
+        }
+        for (id, row) in self.services.iter() {
+            if self.names.get(&row.number).map(|named| &named.0) != Some(id) {
+                return violation("services have names", format!("{id}"));
+            }
+        }
+        for (id, _) in self.services.iter() {
+            let group = id.parent();
+            if group.is_some_and(|group| !self.groups.contains(&group)) {
+                return violation("services are in groups", format!("{id}"));
+            }
+        }
+        if let Some((number, _)) = self.scales.iter().find(|(id, _)| !self.names.contains(id)) {
+            return violation("who scales itself is there", format!("{number}"));
+        }
+        let mut waiting = 0;
+        for (id, row) in self.instances.iter() {
+            let waits = matches!(row.stage, Stage::Waiting { .. });
+            waiting += usize::from(waits);
+            if waits != self.queue.contains(id) {
+                return violation("waiting instances are queued", format!("{id:?}"));
+            }
+            let service = self.numbered(id.service);
+            if waits && !service.is_some_and(|service| self.wants(service, row.configured)) {
+                return violation("who waits is wanted", format!("{id:?}"));
+            }
+        }
+        if waiting != self.queue.len() {
+            return violation("waiting instances are queued", format!("{waiting}"));
+        }
+        let mut health = self.health.iter();
+        if let Some((id, _)) = health.find(|(id, _)| !self.instances.contains(id)) {
+            return violation("health is of instances", format!("{id:?}"));
+        }
+        let mut tenants = self.homes.iter().filter_map(|(_, row)| row.tenant);
+        if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
+            return violation("who is in a home is there", format!("{id:?}"));
+        }
+        if let Some(deployment) = self.stray_gate() {
+            return violation(
+                "gates belong to running deployments",
+                format!("{deployment}"),
+            );
+        }
+        match self.stray_index_row() {
+            Some(owner) => violation("index rows have owners", owner),
+            None => Ok(()),
+        }
+    }
+}
