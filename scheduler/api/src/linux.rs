@@ -97,8 +97,8 @@ impl Demand {
             | Demand::Constraints(_)
             | Demand::NamedVolumes(_)
             | Demand::PrivateNetworks(_)
-            | Demand::Fallback(_)
-            | Demand::Supervision(_) => FormatLevel(3),
+            | Demand::Fallback(_) => FormatLevel(3),
+            Demand::Supervision(rule) => rule.required_level(),
             Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
             Demand::HealthCheck(_)
             | Demand::Check(_)

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::FormatLevel;
 use crate::check::{Found, Probe};
+use crate::container::Settings;
 use crate::service::{Backoff, ServiceSpec};
 use crate::task::{Command, Demand, TaskSpec};
 
@@ -26,6 +28,27 @@ pub enum Rule {
     StaysFinished,
     /// Its processes run only under the lease of its site. Every container of the pod has this rule.
     Exclusive,
+    /// The service starts as soon as its own dependencies allow, and is removed before them. The dependencies with
+    /// these paths need only have started.
+    Ordered(Vec<Arc<str>>),
+    /// As [`Rule::StaysFinished`], except that applying the same definition replaces those instances.
+    StartsOnApply,
+}
+
+impl Rule {
+    /// The lowest level at which masters and agents can decode it.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            Rule::Readiness(_)
+            | Rule::ImageHealth(_)
+            | Rule::RestartSidecars(_)
+            | Rule::StopSidecarsLast
+            | Rule::Oneshot
+            | Rule::StaysFinished
+            | Rule::Exclusive => FormatLevel(3),
+            Rule::Ordered(_) | Rule::StartsOnApply => FormatLevel(4),
+        }
+    }
 }
 
 /// When a ready instance becomes unready.
@@ -67,6 +90,10 @@ pub struct Supervision<'a> {
     pub stays_finished: bool,
     /// See [`Rule::Exclusive`].
     pub is_exclusive: bool,
+    /// See [`Rule::Ordered`].
+    pub ordered: Option<&'a [Arc<str>]>,
+    /// See [`Rule::StartsOnApply`].
+    pub starts_on_apply: bool,
 }
 
 impl Supervision<'_> {
@@ -84,6 +111,8 @@ impl Supervision<'_> {
                 Rule::Oneshot => all.is_oneshot = true,
                 Rule::StaysFinished => all.stays_finished = true,
                 Rule::Exclusive => all.is_exclusive = true,
+                Rule::Ordered(paths) => all.ordered = Some(paths),
+                Rule::StartsOnApply => (all.stays_finished, all.starts_on_apply) = (true, true),
             }
         }
         all
@@ -132,6 +161,12 @@ impl ServiceSpec {
     /// Whether it has [`Rule::Exclusive`].
     pub fn is_exclusive(&self) -> bool {
         self.supervision().is_exclusive
+    }
+
+    /// The settings of its main container.
+    pub fn main_settings(&self) -> Settings<'_> {
+        let main = self.containers().first();
+        Settings::among(main.map_or(&self.demands, |main| &main.demands))
     }
 
     /// The rules of its main container.

@@ -96,6 +96,11 @@ impl State {
             .filter(|(_, row)| definitions(row).next().is_some());
         let services = services
             .flat_map(|(id, row)| [&row.spec, &row.goal.spec].map(|it| (id.as_str(), it.site())));
+        let lingering = self
+            .services
+            .lingering()
+            .filter(|(_, it)| it.private_networks().is_some());
+        let services = services.chain(lingering.map(|(id, it)| (id.as_str(), it.site())));
         let jobs = self.jobs.jobs().filter_map(|(name, row)| {
             let demands = self.jobs.demands_of(row.number);
             PrivateNetworks::among(demands)
@@ -163,10 +168,15 @@ impl State {
             .and_then(|id| self.services.service(&id));
         let job = JobName::new(id).ok().and_then(|name| self.jobs.job(&name));
         let job = job.and_then(|row| PrivateNetworks::among(self.jobs.demands_of(row.number)));
+        let lingering = self
+            .services
+            .lingering()
+            .filter(|(it, _)| it.as_str() == id);
         let all = service
             .into_iter()
             .flat_map(definitions)
             .chain(job)
+            .chain(lingering.filter_map(|(_, it)| it.private_networks()))
             .flat_map(|it| &it.networks);
         let mut seen = BTreeSet::new();
         let names = all.filter(|it| seen.insert(&it.name)).map(|it| Names {

@@ -26,6 +26,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("post_start", 4),
     ("project", 4),
     ("volumes.anonymous", 4),
+    ("wait_for_start", 4),
 ];
 
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.

@@ -91,11 +91,23 @@ pub(super) fn write_job(state: &State, job: Job, now: Timestamp) -> Next {
 
 /// Whether a definition for many sites that the service depends on has yet to reach this site.
 pub(super) fn awaits_dependency(state: &State, app: &App, site: &str) -> bool {
+    let (services, starts) = (
+        &state.services,
+        app.spec.supervision().ordered.unwrap_or_default(),
+    );
+    let has_started = |path: &str| {
+        services.services_below(path).any(|(id, row)| {
+            row.spec.site().is_some_and(|it| *it.site == *site)
+                && locking(services, id).is_some()
+                && services.has_started(row)
+        })
+    };
     let mut all = app
         .spec
         .dependencies
         .iter()
         .filter(|path| !app.id.as_str().starts_with(&format!("{path}/")))
+        .filter(|path| !(starts.contains(path) && has_started(path)))
         .filter_map(|path| state.records.get::<super::record::Rollout>(path));
     state.level() >= FormatLevel(3) && all.any(|it| it.is_due_at(site))
 }

@@ -102,6 +102,7 @@ pub fn translate(
     }
     differences::of_project(project, report);
     dependencies(project, &mut services, report);
+    deploy::start_conditions(project, context, &mut services);
     let sidecars =
         Vec::from_iter(services.extract_if(.., |name, _| names::main(project, name) != *name));
     for (name, sidecar) in sidecars {

@@ -78,7 +78,8 @@ impl Services {
         let checked = if undoes.is_none() { &changes[..] } else { &[] };
         let carries = self.plan_carries(checked, version, now.fleet)?;
         self.check_volumes(checked, now)?;
-        let layers = self.layers(&changes, &groups)?;
+        let mut layers = self.layers(&changes, &groups)?;
+        layers.extend(self.stop_layers(&changes));
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
         let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
@@ -303,8 +304,8 @@ impl Services {
                 act(Phase::Layer(layer), ActionKind::Restart, &service, number);
             }
             (Wanted::Nothing, Some((number, ..))) => {
-                self.remove(&service, number, out);
-                act(Phase::Stop, ActionKind::Stop, &service, number);
+                self.remove(&service, number, layer, out);
+                act(Phase::Stop(layer), ActionKind::Stop, &service, number);
             }
             (Wanted::Restart | Wanted::Nothing, None) => unreachable!("it was checked"),
         }
@@ -355,6 +356,11 @@ impl Services {
         renewal: Renewal,
     ) {
         let is_restart = spec.is_none();
+        // As under Docker, a restart also starts the instances that have exited.
+        let revived = self
+            .service(id)
+            .filter(|it| is_restart && it.spec.main_settings().docker_rules);
+        let spec = spec.or(revived.map(|row| self.declared(id, row)));
         let changed = self.services.update(id, |row| {
             let spec = spec.unwrap_or_else(|| Arc::clone(&row.spec));
             if row.spec.instances != spec.instances {
@@ -398,9 +404,12 @@ impl Services {
         }
     }
 
-    fn remove(&mut self, id: &ServiceId, number: u64, out: &mut Vec<Consequence>) {
-        let all: Vec<InstanceId> = self.instances_of(number).map(|(one, _)| one).collect();
-        for instance in all {
+    /// The placed instances of a later `layer` linger.
+    fn remove(&mut self, id: &ServiceId, number: u64, layer: usize, out: &mut Vec<Consequence>) {
+        let due = self
+            .instances_of(number)
+            .filter(|(_, it)| layer == 0 || it.placed().is_none());
+        for instance in Vec::from_iter(due.map(|(one, _)| one)) {
             self.end(instance, out);
         }
         self.doom_homes(number, out);
@@ -420,6 +429,7 @@ impl Services {
         why: Arc<str>,
         out: &mut Vec<Consequence>,
     ) {
+        self.stop_all_lingering(deployment.0, out);
         let told = self.deployments.update(&deployment.0, |row| {
             let told = row.tell(deployment.0, Turn::Failed);
             row.done = Done::Failed(why);
@@ -562,6 +572,7 @@ impl Services {
                     let same = old.filter(|old| {
                         is_kept
                             && old.config == spec.config
+                            && !spec.supervision().starts_on_apply
                             && old.instances + finished == spec.instances
                     });
                     same.map_or(spec.instances, |old| old.instances)
@@ -652,7 +663,7 @@ enum Renewal {
 /// When an action comes among the others of its deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
-    Stop,
+    Stop(usize),
     Start,
     Layer(usize),
 }

@@ -1,8 +1,11 @@
 //! Gates: what a deployment waits for before it changes the goal of a service. From format level 3.
 //!
-//! Agents first download the new images and files (`prefetch`). Then the jobs in `depends_on` run (`jobs`). Until the
-//! gate opens, the service keeps its old goal, so an instance that crashes is replaced with the old definition.
+//! A service first waits for its dependencies in the same step (`dependencies`). Then agents download the new images and
+//! files (`prefetch`), and the jobs in `depends_on` run (`jobs`).
+//!
+//! Until the gate opens, the service keeps its old goal, so an instance that crashes is replaced with the old definition.
 
+mod dependencies;
 mod jobs;
 mod prefetch;
 #[cfg(test)]
@@ -41,12 +44,18 @@ pub(super) struct Gate {
     /// The first job that has not succeeded.
     #[prost(string, optional, tag = "5")]
     job: Option<String>,
+    /// While there are any, the other conditions are not set yet. From format level 4.
+    #[prost(message, repeated, tag = "50")]
+    awaited: Vec<dependencies::Awaited>,
 }
 
 impl Services {
     /// What the deployment of a service waits for before it starts or replaces instances.
     pub fn gate(&self, service: u64) -> Option<String> {
         let Proto(gate) = self.gates.get(&service)?;
+        if let Some(first) = gate.awaited.first() {
+            return self.describe_wait(first);
+        }
         Some(match &gate.job {
             Some(job) => format!("waiting for the job {job}"),
             None if self.carry_source(service).is_some() => {
@@ -85,6 +94,7 @@ impl Services {
             needs_jobs: (is_update || row.goal.instances == 0)
                 && !self.job_dependencies(&row.spec).is_empty(),
             job: None,
+            awaited: Vec::new(),
         };
         (gate.is_prefetching || gate.needs_jobs) && {
             self.gates.insert(action.number, Proto(gate));
@@ -106,7 +116,8 @@ impl Services {
     /// The time of the goal is later than that of the gate after a dark site has returned.
     fn gate_deadline(&self, service: u64) -> Option<Instant> {
         let (Proto(gate), row) = (self.gates.get(&service)?, self.numbered(service)?);
-        Some(Instant::from_nanos(gate.since).max(row.goal.since) + row.spec.trial.limit?)
+        let limit = row.spec.trial.limit.filter(|_| gate.awaited.is_empty())?;
+        Some(Instant::from_nanos(gate.since).max(row.goal.since) + limit)
     }
 
     /// Fails a deployment that has waited at a gate for longer than `update.timeout`.

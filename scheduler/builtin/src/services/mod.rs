@@ -32,6 +32,7 @@ mod migrate;
 mod named;
 mod networks;
 mod observe;
+mod order;
 mod orphans;
 mod overrides;
 mod partial;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use shoal_api::{Instant, ServiceId, ServiceRefusal, ServiceSpec};
 
+use super::order::is_ordered;
 use super::row::{Action, ActionKind, Former};
 use super::{
     Consequence, Context, Delay, DeploymentRow, GroupChange, GroupWanted, Pace, ServiceChange,
@@ -176,6 +177,22 @@ impl Services {
         services.collect()
     }
 
+    /// The services that a service depends on directly, each with the path that names it.
+    pub(super) fn direct_upstream<'a>(
+        &'a self,
+        id: &'a ServiceId,
+    ) -> Vec<(&'a str, &'a ServiceId)> {
+        let (future, mut all) = (Future::new(self, &[], &[]), Vec::new());
+        for need in future.needs(Node::Service(id)) {
+            for found in future.needs(need) {
+                if let (Node::Path(path), Node::Service(other)) = (need, found) {
+                    all.push((path, other));
+                }
+            }
+        }
+        all
+    }
+
     /// How many others must come before each service that is changed.
     pub(super) fn layers(
         &self,
@@ -198,6 +215,12 @@ impl Services {
             let needs = future.needs(node);
             if is_ready {
                 let before = needs.iter().map(|need| match (node, marks.get(need)) {
+                    // Its gate orders it within the step of its last dependency.
+                    (Node::Service(id), Some(Mark::Layer(layer)))
+                        if future.spec(id).is_some_and(is_ordered) =>
+                    {
+                        layer.saturating_sub(1)
+                    }
                     (Node::Path(_), Some(Mark::Layer(layer))) => layer + 1,
                     (Node::Service(_), Some(Mark::Layer(layer))) => *layer,
                     (_, Some(Mark::Open) | None) => 0,
@@ -229,7 +252,10 @@ impl Services {
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self.deployments.get(&number);
         for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
-            if matches!(action.kind, ActionKind::Scale | ActionKind::Restart)
+            if action.kind == ActionKind::Stop {
+                self.stop_lingering(number, &action, out);
+            } else if action.kind != ActionKind::Start
+                && !self.await_dependencies(number, &action)
                 && !self.close_gate(number, &action, now)
             {
                 self.begin_action(number, &action, now, out);
@@ -268,6 +294,7 @@ impl Services {
     /// Goes on to the next step, and to the end, as far as what is there allows.
     pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         loop {
+            self.release_dependents(number, now, out);
             let row = self.deployments.get(&number);
             let Some(row) = row.filter(|row| row.runs() && row.paused.is_none()) else {
                 return;
@@ -320,7 +347,9 @@ impl Services {
     ) {
         let waiting = self.deployments.iter().filter(|(_, row)| {
             let mut step = row.step().iter();
-            step.any(|action| action.number == service && self.is_done(action, now))
+            step.any(|action| {
+                action.number == service && (self.is_done(action, now) || self.is_awaited(service))
+            })
         });
         let waiting: Vec<u64> = waiting.map(|(number, _)| *number).collect();
         for number in waiting {

@@ -207,13 +207,7 @@ impl Services {
         number: u64,
         out: &mut Vec<Consequence>,
     ) {
-        let all: Vec<InstanceId> = self.instances_of(number).map(|(id, _)| id).collect();
-        for id in all {
-            let placed = self.instances.get(&id).and_then(|row| row.placed());
-            let tasks = placed.into_iter().flat_map(|placed| placed.tasks(id, path));
-            out.extend(tasks.map(|task| Consequence::Kill(task, None)));
-            self.instances.update(&id, |row| row.stage.end());
-        }
+        self.stop_removed(path, number, out);
         let homes = self.homes_of(number).filter(|(_, row)| !row.doomed);
         for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
             self.wiped(home);

@@ -13,6 +13,7 @@ use crate::model::{Duration, Health, Service};
 pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
     let mut readiness = readiness(&root.at("ready"), service, spec);
     let completion = completion(root, service, spec);
+    let mut order = order(root, service, spec);
     let pod = service.pod.clone().unwrap_or_default();
     let containers = match &mut spec.pod {
         Some(pod) => Vec::from_iter(pod.containers.iter_mut().map(|it| &mut it.demands)),
@@ -23,6 +24,7 @@ pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
     for (demands, health) in containers.into_iter().zip(checks) {
         let rules = [
             readiness.take(),
+            order.take(),
             health.0.iter().find(|it| it.image).map(image_health),
             pod.restart_sidecars
                 .then_some(Rule::RestartSidecars(spec.backoff)),
@@ -39,6 +41,19 @@ pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
     }
 }
 
+fn order(root: &Key, service: &Service, spec: &ServiceSpec) -> Option<Rule> {
+    let paths = Vec::from_iter(service.wait_for_start.iter().filter_map(|name| {
+        let at = service.depends_on.iter().position(|it| it == name);
+        let at = root.accept(
+            "wait_for_start",
+            at.ok_or(format!("`{name}` is not in `depends_on`; add it there")),
+        )?;
+        spec.dependencies.get(at).cloned()
+    }));
+    let is_implied = spec.main_settings().docker_rules && !spec.dependencies.is_empty();
+    (is_implied || !paths.is_empty()).then_some(Rule::Ordered(paths))
+}
+
 /// The rules of a service whose instances finish.
 fn completion(root: &Key, service: &Service, spec: &mut ServiceSpec) -> [Option<Rule>; 2] {
     let restart = &service.restart;
@@ -51,7 +66,8 @@ fn completion(root: &Key, service: &Service, spec: &mut ServiceSpec) -> [Option<
         );
         spec.restarts.finished = Finished::Done;
     }
-    let is_idle = restart.on_apply.is_some() && spec.restarts.finished == Finished::Again;
+    let finishes = spec.restarts.finished == Finished::Done;
+    let is_idle = restart.on_apply.is_some() && !finishes;
     root.refuse_if(
         is_idle,
         "restart.on_apply",
@@ -60,7 +76,10 @@ fn completion(root: &Key, service: &Service, spec: &mut ServiceSpec) -> [Option<
     let runs_again = restart.on_apply.unwrap_or(!service.oneshot);
     [
         service.oneshot.then_some(Rule::Oneshot),
-        (!runs_again).then_some(Rule::StaysFinished),
+        match runs_again {
+            true => (finishes && spec.main_settings().docker_rules).then_some(Rule::StartsOnApply),
+            false => Some(Rule::StaysFinished),
+        },
     ]
 }
 

@@ -208,6 +208,8 @@ container! {
         /// Services or groups that must be healthy before this service is deployed, such as `["db", "shop/cache"]`.
         /// A job without a schedule runs after them, once for each rollout, and must succeed.
         pub depends_on: Vec<String>,
+        /// The entries of `depends_on` that need only have started, and need not be healthy yet.
+        pub wait_for_start: Vec<String>,
         /// The role whose quota and reservations the service uses. Default: `"*"`, or `"marathon"` with a persistent volume.
         pub role: Option<String>,
         /// The resources to use: `"*"` for unreserved ones, the service's role for its reservations. Default: both.

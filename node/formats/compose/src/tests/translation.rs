@@ -8,6 +8,14 @@ use crate::load::schema::{SERVICE, Shape};
 /// Compose keys, and the native keys that they give.
 const MEANINGS: &[(&str, &str)] = &[
     (
+        "depends_on: {b: {condition: service_started}, c: {condition: service_healthy}}\n b: {image: i}\n c: {image: i}",
+        "depends_on: [shop/b, shop/c], wait_for_start: [shop/b]",
+    ),
+    (
+        "expose: [1]",
+        "restart: {on_success: false, on_apply: true}",
+    ),
+    (
         "",
         "limits: {cpus: unlimited, memory: unlimited}, health: {image: true, failures: 0}, image: {name: i, docker_rules: true}",
     ),

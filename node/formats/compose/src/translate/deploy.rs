@@ -1,9 +1,12 @@
 //! Replicas, restarts, updates, placement and hooks.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 use shoal_document::Node;
 
-use super::Service;
+use super::{Service, names};
+use crate::context::{Context, Rules};
 use crate::load::Project;
 use crate::tree::{Tree, placed};
 
@@ -93,6 +96,37 @@ pub(super) fn translate(service: &mut Service<'_>) {
     hooks(service);
 }
 
+/// Lists the dependencies of which all containers of a pod need only the start.
+pub(super) fn start_conditions(
+    project: &Project,
+    context: &Context,
+    services: &mut BTreeMap<&str, Node>,
+) {
+    let mut is_plain = BTreeMap::new();
+    for (name, service) in project.root.entries("services") {
+        for (other, item) in service.entries("depends_on") {
+            let edge = (
+                names::main(project, name),
+                names::service(project, names::main(project, other)),
+            );
+            *is_plain.entry(edge).or_insert(true) &= item.str("condition") == "service_started";
+        }
+    }
+    for ((from, to), is_plain) in is_plain {
+        if is_plain
+            && context.rules(from) == Rules::Docker
+            && let Some(native) = services.get_mut(from)
+            && let Some(entry) = native
+                .list("depends_on")
+                .iter()
+                .find(|it| it.str("") == to)
+                .cloned()
+        {
+            native.push("wait_for_start", entry);
+        }
+    }
+}
+
 fn restart(service: &mut Service<'_>, is_server: bool) {
     let policy = service
         .rest
@@ -129,9 +163,11 @@ fn restart(service: &mut Service<'_>, is_server: bool) {
             "a global or autoscaled service also restarts after it exits with 0",
         );
     } else if finishes {
-        service
-            .native
-            .put("restart", json!({ "on_success": false, "on_apply": false }));
+        let on_apply = is_server && service.rules == Rules::Docker;
+        service.native.put(
+            "restart",
+            json!({ "on_success": false, "on_apply": on_apply }),
+        );
     }
     if let Some(attempts) = if on_failure { attempts } else { Some(0) } {
         service

@@ -52,10 +52,9 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) -> bool {
-        let due = self
-            .gates
-            .iter()
-            .filter(|(_, gate)| !gate.0.is_prefetching && !self.is_on_hold(*now));
+        let due = self.gates.iter().filter(|(_, gate)| {
+            !gate.0.is_prefetching && gate.0.awaited.is_empty() && !self.is_on_hold(*now)
+        });
         let mut has_acted = false;
         for service in Vec::from_iter(due.map(|(service, _)| *service)) {
             let Some(((deployment, _), row)) =

@@ -1,0 +1,96 @@
+//! Stops services with `Rule::Ordered` before the dependencies that the same deployment removes.
+//!
+//! All rows are removed at once. The instances of a dependency *linger* until its step begins, or the deployment is
+//! cancelled. The order of starts is in `gates`.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use shoal_api::{ServiceId, ServiceSpec};
+
+use super::{Action, ActionKind, Consequence, ServiceChange, Services, Wanted};
+
+pub(super) fn is_ordered(spec: &ServiceSpec) -> bool {
+    spec.supervision().ordered.is_some()
+}
+
+impl Services {
+    /// For each removed service, the length of the longest chain of dependents that stop before it.
+    pub(super) fn stop_layers(&self, changes: &[ServiceChange]) -> BTreeMap<ServiceId, usize> {
+        let removed = changes.iter().filter(|it| it.wanted == Wanted::Nothing);
+        let removed =
+            removed.filter_map(|it| Some((&it.service, &self.service(&it.service)?.spec)));
+        // A site's agents follow its plan, which has no removed service.
+        let removed = removed.filter(|(_, spec)| spec.site().is_none());
+        let mut layers = BTreeMap::from_iter(removed.clone().map(|(id, _)| (id.clone(), 0)));
+        let dependents = removed.filter(|(_, spec)| is_ordered(spec));
+        let mut dependents = Vec::from_iter(dependents.map(|(id, _)| (id, self.upstream(id))));
+        // A service has more upstream services than each of its dependencies, so this order is topological.
+        dependents.sort_by_key(|(_, upstream)| Reverse(upstream.len()));
+        for (id, upstream) in dependents {
+            let next: usize = layers[id] + 1;
+            for other in upstream {
+                layers
+                    .entry(other.clone())
+                    .and_modify(|it| *it = next.max(*it));
+            }
+        }
+        layers
+    }
+
+    /// The removed services whose instances run until their dependents have stopped.
+    pub fn lingering(&self) -> impl Iterator<Item = (&ServiceId, &ServiceSpec)> {
+        self.deployments().flat_map(|(_, row)| {
+            let later = row.steps.iter().skip(row.current as usize + 1).flatten();
+            later
+                .take_while(|it| it.kind == ActionKind::Stop)
+                .filter_map(|action| {
+                    let (id, spec) = row.before.iter().find(|(id, _)| *id == action.service)?;
+                    Some((id, spec.as_deref()?))
+                })
+        })
+    }
+
+    /// Stops the instances of a removed service whose step begins. Those of the first step stop with their row.
+    pub(super) fn stop_lingering(
+        &mut self,
+        deployment: u64,
+        action: &Action,
+        out: &mut Vec<Consequence>,
+    ) {
+        if self
+            .deployments
+            .get(&deployment)
+            .is_some_and(|it| it.current > 0)
+        {
+            self.stop_removed(&action.service, action.number, out);
+        }
+    }
+
+    /// Stops all lingering instances of a deployment that is cancelled.
+    pub(super) fn stop_all_lingering(&mut self, deployment: u64, out: &mut Vec<Consequence>) {
+        let row = self.deployments.get(&deployment).into_iter();
+        let later = row.flat_map(|row| row.steps.iter().skip(row.current as usize + 1).flatten());
+        for action in Vec::from_iter(later.filter(|it| it.kind == ActionKind::Stop).cloned()) {
+            self.stop_removed(&action.service, action.number, out);
+        }
+    }
+
+    /// Stops the instances of a service that has no row.
+    pub(super) fn stop_removed(
+        &mut self,
+        path: &ServiceId,
+        number: u64,
+        out: &mut Vec<Consequence>,
+    ) {
+        for id in Vec::from_iter(self.instances_of(number).map(|(id, _)| id)) {
+            let placed = self.instances.get(&id).and_then(|row| row.placed());
+            let tasks = placed.into_iter().flat_map(|placed| placed.tasks(id, path));
+            out.extend(tasks.map(|task| Consequence::Kill(task, None)));
+            self.instances.update(&id, |row| row.stage.end());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
