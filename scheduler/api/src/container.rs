@@ -95,6 +95,10 @@ pub enum Setting {
     AnonymousVolumes,
     /// The agent keeps the writable layer after the task has ended.
     KeptLayer(Box<KeptLayer>),
+    /// The scheduler's variables, which templates and masters read but the container does not get.
+    HiddenVariables(Vec<Arc<str>>),
+    /// For the task itself, the names of its service resolve to its own address first.
+    OwnNames,
 }
 
 impl Setting {
@@ -125,6 +129,8 @@ impl Setting {
             | Setting::NameServer(_)
             | Setting::DnsSearch(_)
             | Setting::DnsOption(_)
+            | Setting::OwnNames
+            | Setting::HiddenVariables(_)
             | Setting::PostStart(_)
             | Setting::KeptLayer(_)
             | Setting::Platform(_) => FormatLevel(4),
@@ -268,6 +274,10 @@ pub struct Settings<'a> {
     pub dns_search: Vec<&'a str>,
     /// See [`Setting::DnsOption`].
     pub dns_options: Vec<&'a str>,
+    /// See [`Setting::HiddenVariables`].
+    pub hidden_variables: &'a [Arc<str>],
+    /// See [`Setting::OwnNames`].
+    pub own_names: bool,
     /// See [`Setting::PostStart`].
     pub post_start: Vec<&'a Command>,
     /// See [`Setting::KeptLayer`].
@@ -321,6 +331,8 @@ impl<'a> Settings<'a> {
             Setting::NameServer(it) => self.name_servers.push(it),
             Setting::DnsSearch(it) => self.dns_search.push(it),
             Setting::DnsOption(it) => self.dns_options.push(it),
+            Setting::HiddenVariables(it) => self.hidden_variables = it,
+            Setting::OwnNames => self.own_names = true,
             Setting::PostStart(it) => self.post_start.push(it),
             Setting::KeptLayer(it) => self.kept_layer = Some(it),
             Setting::Platform(it) => self.platform = Some(it),

@@ -212,6 +212,8 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         name_servers: _,
         dns_search: _,
         dns_options: _,
+        own_names: _,
+        hidden_variables: _,
         post_start: _,
         platform: _,
     } = settings;

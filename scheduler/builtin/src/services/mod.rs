@@ -15,6 +15,7 @@ mod consistency;
 mod containers;
 mod context;
 mod disks;
+mod docker_rules;
 mod eligible;
 mod events;
 mod fallback;

@@ -351,6 +351,7 @@ pub(super) fn build(
         }
     };
     super::layers::annotate(&mut launch, definition, instance.service, agent);
+    super::docker_rules::complete(&mut launch, service, definition);
     Some(launch)
 }
 

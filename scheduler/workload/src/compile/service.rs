@@ -22,6 +22,7 @@ use crate::defaults::NO_NETWORK;
 use crate::limits::{CONTAINERS, INSTANCES, VARIABLES_BYTES};
 use crate::model::{
     Constraint, Container, Instances, KillFirst, NetworkMode, Pod, Runtime, Service, Short,
+    is_default,
 };
 
 /// Compiles a service. The `source` of each template must have been replaced by its `content`.
@@ -62,6 +63,8 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
     for (name, own) in &service.sidecars {
         let key = root.at("sidecars").item(name);
         super::container::check_network(&key, own, network);
+        let why = "the containers of a pod share one resolver; set `dns` on the service";
+        key.refuse_if(!is_default(&own.dns), "dns", why);
         extension::add_to_sidecar(&key, name, own, &mut spec);
     }
     let additions = service.extension();
@@ -302,7 +305,8 @@ fn container(name: &str, checks: &Checks<'_>) -> pod::Container {
     let why = "each container of a pod has one health check; combine them in a `command`";
     key.refuse_if(own.health.0.len() > 1, "health", why);
     let (mut task, demands) = Task::compile(key, own, Scratch::Shared).into_parts();
-    if let Some(image) = &mut task.image {
+    let has_docker_rules = own.image.as_ref().is_some_and(|it| it.0.docker_rules);
+    if let Some(image) = task.image.as_mut().filter(|_| !has_docker_rules) {
         image.rules = Rules::Mesos;
     }
     pod::Container {

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use shoal_agent::limits::SHUTDOWN_GRACE;
-use shoal_api::HostPort;
 use shoal_api::task::{Assignment, Command};
+use shoal_api::{Environment, HostPort, TaskSpec};
 use shoal_keeper::protocol::{Identity, Spec};
 
 /// Where programs are looked for, unless the task says otherwise. Source: the recorded environment of
@@ -150,6 +150,21 @@ pub fn environment(
         all.push((name.to_string(), value.to_string()));
     }
     all
+}
+
+/// Under Docker's rules, removes what the agent and the scheduler have added. Returns the task's remaining variables.
+pub fn hide_variables(task: &TaskSpec, environment: &mut Vec<(String, String)>) -> Environment {
+    let settings = task.settings();
+    if !settings.docker_rules {
+        return task.environment.clone();
+    }
+    let own = task
+        .environment
+        .iter()
+        .filter(|(name, _)| settings.hidden_variables.iter().all(|it| **it != **name));
+    let own = Environment::from_iter(own.map(|(name, value)| (name.into(), value.into())));
+    environment.retain(|(name, _)| name == "PATH" || name == "TERM" || own.get(name).is_some());
+    own
 }
 
 #[cfg(test)]

@@ -351,13 +351,17 @@ pub fn visit(
     Ok(Some(root))
 }
 
-/// The task's `stop_signal` or else the image's `STOPSIGNAL`, unless that is TERM.
+/// The task's `stop_signal` or else the image's `STOPSIGNAL`, which only the first process gets. With `None`, all
+/// processes get TERM.
 pub fn stop_signal(task: &TaskSpec, root: Option<&shoal_images::Root>) -> Option<u8> {
     let number = task
         .settings()
         .stop_signal
         .or_else(|| signal_of_image(root?));
-    number.filter(|number| i32::from(*number) != libc::SIGTERM)
+    match task.settings().docker_rules {
+        true => number.or(Some(libc::SIGTERM as u8)),
+        false => number.filter(|number| i32::from(*number) != libc::SIGTERM),
+    }
 }
 
 fn signal_of_image(root: &shoal_images::Root) -> Option<u8> {
@@ -372,10 +376,12 @@ fn signal_of_image(root: &shoal_images::Root) -> Option<u8> {
 
 /// Where it begins.
 fn folder(task: &TaskSpec, root: &shoal_images::Root) -> String {
-    task.settings()
+    let settings = task.settings();
+    let default = if settings.docker_rules { "/" } else { SANDBOX };
+    settings
         .working_dir
         .or(root.process.folder())
-        .unwrap_or(SANDBOX)
+        .unwrap_or(default)
         .to_owned()
 }
 
@@ -387,7 +393,7 @@ fn complete(
     root: &shoal_images::Root,
     uid: u32,
 ) {
-    let own = &task.spec.environment;
+    let own = &super::command::hide_variables(&task.spec, environment);
     root.process.join(environment, own);
     environment.retain(|(name, value)| name != "HOME" || !value.is_empty());
     let hostname = task.spec.hostname().map(ToString::to_string);

@@ -268,6 +268,7 @@ fn variables(
             all.push((name.to_owned(), value.to_owned()));
         }
     }
+    command::hide_variables(&task.spec, &mut all);
     all
 }
 
