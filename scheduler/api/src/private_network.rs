@@ -8,11 +8,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::network::Joined;
-use crate::task::Demand;
-use crate::{ServiceSpec, TaskSpec};
+use crate::task::{Assignment, Demand};
+use crate::{ContainerId, ServiceSpec, TaskSpec};
 
 /// The name under which an agent reports a task's private address.
 pub const JOINED: &str = "private";
+
+/// Ends a name of single instances, and stands for an instance's index plus one.
+pub const NUMBER: char = '#';
 
 /// The private networks of a service or a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +33,7 @@ pub struct PrivateNetworks {
 pub struct Membership {
     /// The network's full name, such as `/shop/default`, or `/shop/default@berlin` in a site.
     pub name: Arc<str>,
-    /// The workload's short name and aliases there, in lower case.
+    /// The workload's short name and aliases there, in lower case. From format level 4, one may end with [`NUMBER`].
     pub names: Vec<Arc<str>>,
     /// Whether the network gives no access to the outside.
     pub internal: bool,
@@ -76,5 +79,13 @@ impl TaskSpec {
     /// Its private networks.
     pub fn private_networks(&self) -> Option<&PrivateNetworks> {
         PrivateNetworks::among(&self.demands)
+    }
+}
+
+impl Assignment {
+    /// The container whose networks the task has: its own, or that of its executor. Its id is the default hostname.
+    pub fn network_owner(&self) -> ContainerId {
+        let launch = self.spec.host().map_or(self.key.launch, |host| host.launch);
+        ContainerId::of(self.agent, launch)
     }
 }

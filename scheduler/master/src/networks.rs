@@ -194,15 +194,24 @@ impl State {
         let mut tasks = Vec::from_iter(self.private_tasks(agent));
         // The agent may have reused the address of a task whose end is not committed yet.
         tasks.sort_by_key(|it| std::cmp::Reverse(it.key.launch));
+        let mut hostnames = BTreeMap::<_, BTreeSet<String>>::new();
+        for task in tasks.iter().map(|it| &it.row.assignment) {
+            let (owner, own) = (task.network_owner(), task.spec.hostname());
+            let name = own.map_or_else(|| owner.to_string(), |it| it.to_ascii_lowercase());
+            hostnames.entry(owner).or_default().insert(name);
+        }
         let mut used = BTreeSet::new();
         for task in tasks {
             table.launched = table.launched.max(task.key.launch.0);
             if !task.row.assignment.is_sidecar() {
                 let address =
                     address_of(&task).filter(|it| lease.subnet.contains(*it) && used.insert(*it));
+                let names = hostnames
+                    .remove(&task.row.assignment.network_owner())
+                    .unwrap_or_default();
                 table
                     .tasks
-                    .extend(self.private_task(&task, address.unwrap_or(0)));
+                    .extend(self.private_task(&task, address.unwrap_or(0), names));
             }
         }
         table.peers.push(Peer {
@@ -214,7 +223,12 @@ impl State {
         });
     }
 
-    fn private_task(&self, task: &TaskRef<'_>, address: u32) -> Option<Task> {
+    fn private_task(
+        &self,
+        task: &TaskRef<'_>,
+        address: u32,
+        hostnames: BTreeSet<String>,
+    ) -> Option<Task> {
         let (row, spec) = (task.row, &task.row.assignment.spec);
         let own = spec
             .private_networks()
@@ -241,6 +255,7 @@ impl State {
             networks: own.networks.iter().map(|it| it.name.to_string()).collect(),
             is_ready: serves && !is_stopping,
             is_stopping,
+            hostnames: hostnames.into_iter().collect(),
         })
     }
 }

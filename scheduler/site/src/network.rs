@@ -7,7 +7,8 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-use shoal_api::{NodeId, TaskKey};
+use shoal_api::private_network::NUMBER;
+use shoal_api::{InstanceId, NodeId, TaskKey};
 
 use crate::plan::Node;
 
@@ -128,6 +129,9 @@ pub struct Task {
     /// Whether it is being killed or is unreachable.
     #[prost(bool, tag = "7")]
     pub is_stopping: bool,
+    /// The hostnames of its containers, in lower case.
+    #[prost(string, repeated, tag = "50")]
+    pub hostnames: Vec<String>,
 }
 
 /// What an agent reports to the masters.
@@ -178,14 +182,23 @@ impl Table {
     }
 
     /// The names in a network: `web` for a service, `web-0` for an instance and `tasks.web` for all instances.
+    ///
+    /// The hostnames of tasks never hide these names.
     pub fn names(&self, network: &str) -> BTreeMap<String, Vec<u32>> {
-        let (mut zone, mut services) = (BTreeMap::new(), BTreeMap::<_, Vec<u32>>::new());
+        let (mut zone, mut services) = (
+            BTreeMap::<_, Vec<u32>>::new(),
+            BTreeMap::<_, Vec<u32>>::new(),
+        );
         let mut tasks = Vec::from_iter(self.tasks_in(network));
         // During an update two tasks have one index, and the later one in this order gets the name.
         tasks.sort_by_key(|it| (!it.is_stopping, it.is_ready));
         for (service, names) in self.services_in(network) {
             let own = Vec::from_iter(tasks.iter().filter(|it| it.service == service.id));
             for name in names {
+                if let Some(prefix) = name.strip_suffix(NUMBER) {
+                    zone.extend(numbered(prefix, service, &own));
+                    continue;
+                }
                 services
                     .entry(name.clone())
                     .or_default()
@@ -200,8 +213,9 @@ impl Table {
                     .extend(staying);
             }
         }
-        zone.extend(services);
-        zone
+        let mut all = hostnames(&tasks);
+        all.extend(zone.into_iter().chain(services));
+        all
     }
 
     fn services_in(&self, network: &str) -> impl Iterator<Item = (&Service, &Vec<String>)> {
@@ -216,6 +230,36 @@ impl Table {
             .iter()
             .filter(move |it| it.address != 0 && it.networks.iter().any(|own| own == network))
     }
+}
+
+/// The name of a single instance is the virtual address, so that a client may cache it across restarts.
+fn numbered(prefix: &str, service: &Service, tasks: &[&&Task]) -> Vec<(String, Vec<u32>)> {
+    // A standby has no number, and takes over through the virtual address.
+    let instances = tasks
+        .iter()
+        .filter(|it| InstanceId::parse(&it.id).is_some());
+    let mut all =
+        Vec::from_iter(instances.filter_map(|it| Some((u64::from(it.index?) + 1, it.address))));
+    if all.iter().all(|(number, _)| *number == 1) {
+        all = vec![(1, service.address)];
+    }
+    all.iter()
+        .map(|(number, address)| (format!("{prefix}{number}"), vec![*address]))
+        .collect()
+}
+
+/// `tasks` has the stopping ones first. Such a task keeps its hostname only if no other task has it.
+fn hostnames(tasks: &[&Task]) -> BTreeMap<String, Vec<u32>> {
+    let mut all = BTreeMap::<_, Vec<u32>>::new();
+    for task in tasks.iter().rev() {
+        for name in &task.hostnames {
+            let addresses = all.entry(name.clone()).or_default();
+            if addresses.is_empty() || !task.is_stopping {
+                addresses.push(task.address);
+            }
+        }
+    }
+    all
 }
 
 impl Subnet {
@@ -272,6 +316,7 @@ mod tests {
                 networks: vec!["/a".into()],
                 is_ready,
                 is_stopping,
+                hostnames: Vec::new(),
             });
         let networks = vec![Names {
             network: "/a".into(),
@@ -304,5 +349,31 @@ mod tests {
         assert_eq!(format!("{:?}", table.names("/a")), zone);
         assert_eq!(table.reachable("/a"), [1, 2, 3, 100].into());
         assert!(table.names("/b").is_empty() && table.reachable("/b").is_empty());
+    }
+
+    #[test]
+    fn hostnames_and_numbered_aliases_name_single_tasks() {
+        let mut table = table(&[(0, false, true), (0, false, false), (1, true, false)]);
+        table.services[0].networks[0]
+            .names
+            .push("shop-web-#".into());
+        for (task, name) in table.tasks.iter_mut().zip(["host", "host", "web"]) {
+            task.hostnames.push(name.into());
+            let instance = InstanceId {
+                service: 1,
+                number: task.address.into(),
+            };
+            task.id = instance
+                .task_id(&shoal_api::ServiceId::new("/web").unwrap())
+                .unwrap()
+                .to_string();
+        }
+        let zone = table.names("/a");
+        assert_eq!(
+            ["host", "web", "shop-web-1", "shop-web-2"].map(|it| &zone[it][..]),
+            [[2], [100], [2], [3]]
+        );
+        table.tasks[2].id = "web.standby-1-1".into();
+        assert_eq!(table.names("/a")["shop-web-1"], [100]);
     }
 }

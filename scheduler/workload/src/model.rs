@@ -24,6 +24,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("pid", 4),
     ("pids_limit", 4),
     ("post_start", 4),
+    ("private_network.numbered_aliases", 4),
     ("project", 4),
     ("volumes.anonymous", 4),
     ("wait_for_start", 4),

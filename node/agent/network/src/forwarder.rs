@@ -3,19 +3,21 @@
 //! NAT alone cannot do this: systemd-resolved and dnsmasq ignore queries from other interfaces, and `::1` is another
 //! address family. The firewall redirects port 53 of the gateway here, so that a resolver can bind `0.0.0.0:53`.
 
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use shoal_api::network::Transport;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::resolver::ResolvConf;
-use crate::limits;
 use crate::settings::Subnet;
+use crate::{limits, space};
 
 const HEADER_BYTES: usize = 12;
 /// The QR flag, in the third byte of a header.
@@ -36,8 +38,17 @@ pub struct Forwarder {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     Respond(Vec<u8>),
-    Forward,
+    /// To the task's own servers, or else to the host's.
+    Forward(Option<OwnServers>),
     Ignore,
+}
+
+/// The name servers that a task has chosen. They are queried from its network namespace, so that a query reaches only
+/// what the task itself can reach.
+#[derive(Debug, PartialEq, Eq)]
+pub struct OwnServers {
+    pub servers: Vec<SocketAddr>,
+    pub namespace: String,
 }
 
 type Names = dyn Fn(Ipv4Addr, &[u8], Transport) -> Verdict + Send + Sync;
@@ -134,13 +145,15 @@ impl Relay {
     fn verdict(&self, client: SocketAddr, query: &[u8], transport: Transport) -> Verdict {
         match (&self.names, client.ip()) {
             (Some(names), IpAddr::V4(ip)) => names(ip, query, transport),
-            _ => Verdict::Forward,
+            _ => Verdict::Forward(None),
         }
     }
 
     async fn serve_udp(self: Arc<Self>, socket: UdpSocket) {
         let socket = Arc::new(socket);
         let slots = Arc::new(Semaphore::new(limits::FORWARDED_QUERIES));
+        // At most one entry for each address of the agent's subnet.
+        let mut shares = BTreeMap::<IpAddr, Arc<Semaphore>>::new();
         let mut buffer = vec![0; usize::from(u16::MAX)];
         loop {
             let received = socket.recv_from(&mut buffer).await.ok();
@@ -148,25 +161,30 @@ impl Relay {
                 continue;
             };
             // Local names need no slot, so they resolve while the host's servers are silent.
-            match self.verdict(client, &buffer[..length], Transport::Udp) {
+            let own = match self.verdict(client, &buffer[..length], Transport::Udp) {
                 Verdict::Respond(response) => {
                     let _lost = socket.send_to(&response, client).await;
                     continue;
                 }
                 Verdict::Ignore => continue,
-                Verdict::Forward => {}
-            }
-            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                Verdict::Forward(own) => own,
+            };
+            let share = own.as_ref().map(|_| {
+                let new = || Arc::new(Semaphore::new(limits::OWN_SERVER_QUERIES));
+                Arc::clone(shares.entry(client.ip()).or_insert_with(new)).try_acquire_owned()
+            });
+            let (Ok(share), Ok(slot)) = (share.transpose(), Arc::clone(&slots).try_acquire_owned())
+            else {
                 continue;
             };
             let (relay, socket) = (Arc::clone(&self), Arc::clone(&socket));
             let query = buffer[..length].to_vec();
             tokio::spawn(async move {
-                if let Some(response) = relay.resolve(query, Transport::Udp).await {
+                if let Some(response) = relay.resolve(query, own, Transport::Udp).await {
                     // The client retries.
                     let _lost = socket.send_to(&response, client).await;
                 }
-                drop(slot);
+                drop((share, slot));
             });
         }
     }
@@ -195,7 +213,7 @@ impl Relay {
             let response = match self.verdict(stream.peer_addr()?, &query, Transport::Tcp) {
                 Verdict::Respond(response) => Some(response),
                 Verdict::Ignore => None,
-                Verdict::Forward => self.resolve(query, Transport::Tcp).await,
+                Verdict::Forward(own) => self.resolve(query, own, Transport::Tcp).await,
             };
             let Some(response) = response else {
                 return Ok(());
@@ -205,19 +223,29 @@ impl Relay {
     }
 
     /// The first usable response of the servers, or else a failure. `None` if the message is not a query.
-    async fn resolve(&self, query: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
+    async fn resolve(
+        &self,
+        query: Vec<u8>,
+        own: Option<OwnServers>,
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
         if query.len() < HEADER_BYTES || query[2] & RESPONSE != 0 {
             return None;
         }
         let mut failure = query.clone();
         (failure[2], failure[3]) = (query[2] | RESPONSE, SERVFAIL);
-        let servers = (self.servers)();
+        let (servers, namespace) = own.map(|it| (it.servers, it.namespace)).unzip();
+        let servers = servers.unwrap_or_else(|| (self.servers)());
         for (at, server) in servers.iter().enumerate() {
             let limit = match at + 1 == servers.len() {
                 true => limits::FORWARDED_LAST_WAIT,
                 false => limits::FORWARDED_WAIT,
             };
-            let response = timeout(limit, exchange(*server, &query, transport)).await;
+            let response = timeout(
+                limit,
+                exchange(*server, namespace.as_deref(), &query, transport),
+            )
+            .await;
             match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(response) if TRY_NEXT.contains(&(response[3] & 0xf)) => failure = response,
                 Ok(response) => return Some(response),
@@ -229,10 +257,19 @@ impl Relay {
 }
 
 /// Sends a query from a new socket, and returns a response that has the query's id.
-async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
+async fn exchange(
+    server: SocketAddr,
+    namespace: Option<&str>,
+    query: &[u8],
+    transport: Transport,
+) -> io::Result<Vec<u8>> {
     let response = match transport {
         Transport::Tcp => {
-            let mut stream = TcpStream::connect(server).await?;
+            let socket = open_in(namespace, || match server {
+                SocketAddr::V4(_) => TcpSocket::new_v4(),
+                SocketAddr::V6(_) => TcpSocket::new_v6(),
+            })?;
+            let mut stream = socket.connect(server).await?;
             write_frame(&mut stream, query).await?;
             read_frame(&mut stream).await?
         }
@@ -241,7 +278,9 @@ async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io:
                 SocketAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
                 SocketAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
             };
-            let socket = UdpSocket::bind((any, 0)).await?;
+            let socket = open_in(namespace, || std::net::UdpSocket::bind((any, 0)))?;
+            socket.set_nonblocking(true)?;
+            let socket = UdpSocket::from_std(socket)?;
             socket.connect(server).await?;
             socket.send(query).await?;
             let mut buffer = vec![0; usize::from(u16::MAX)];
@@ -253,6 +292,13 @@ async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io:
     match response.len() >= HEADER_BYTES && response[..2] == query[..2] {
         true => Ok(response),
         false => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+fn open_in<T>(namespace: Option<&str>, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    match namespace {
+        Some(path) => space::visit(&File::open(path)?, open),
+        None => open(),
     }
 }
 
@@ -312,7 +358,7 @@ mod tests {
             Transport::Tcp => forwarder.tcp_port,
             Transport::Udp => forwarder.udp_port,
         };
-        exchange((HOST, port).into(), QUERY, by).await
+        exchange((HOST, port).into(), None, QUERY, by).await
     }
 
     #[tokio::test]

@@ -64,6 +64,21 @@ pub struct Member {
     pub is_internal: bool,
     /// The task's instance names.
     pub names: Vec<String>,
+    #[serde(default)]
+    pub resolution: Resolution,
+}
+
+/// How the DNS server's answers to one task differ from those to its neighbours.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolution {
+    /// The names that resolve to the task's own address first.
+    pub own_names: Vec<String>,
+    /// Its service and its index there.
+    pub instance: (String, Option<u32>),
+    /// The name servers that replace the host's.
+    pub servers: Vec<String>,
+    /// The path of its network namespace.
+    pub namespace: String,
 }
 
 /// What a task is started with.

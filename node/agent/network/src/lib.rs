@@ -49,7 +49,7 @@ use settings::Networking;
 
 pub use lease::Place;
 pub use names::NameFile;
-pub use resolver::{HOST_FILE as RESOLV_CONF, UPSTREAM_FILE};
+pub use resolver::{HOST_FILE as RESOLV_CONF, UPSTREAM_FILE, with_dns_settings};
 pub use tools::{finish_within, missing, path as search_path};
 
 /// All that an agent made.
@@ -112,7 +112,7 @@ impl Networks {
             Some(_) => "the task requests a private network",
             None => "the task requests a container network",
         })?;
-        let container = owner(task);
+        let container = task.network_owner();
         let turn = self.turn(container);
         let _held = lock(&turn);
         if let Some(mut lease) = self.leases.get(container) {
@@ -406,13 +406,6 @@ fn check_privileges(need: &str) -> Result<(), String> {
 
 fn folder(data: &Path) -> PathBuf {
     data.join("networks")
-}
-
-/// Whose networks a task has: its own, or those of its executor.
-fn owner(task: &Assignment) -> ContainerId {
-    let host = task.spec.host();
-    let launch = host.map_or(task.key.launch, |host| host.launch);
-    ContainerId::of(task.agent, launch)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -51,3 +51,9 @@ pub const PRIVATE_DNS_SECONDS: u32 = 5;
 /// Bytes of a DNS query on a private network, and of a response over UDP. More: dropped, or truncated. Source: DNS
 /// Flag Day 2020.
 pub const PRIVATE_DNS_BYTES: u16 = 1232;
+/// Addresses that a task finds under its own service's name. More: left out; `tasks.NAME` has all. Ours: they fit into
+/// a response of 512 bytes.
+pub const OWN_NAME_ADDRESSES: usize = 24;
+/// UDP queries of one task that are relayed to its own name servers at once. More: dropped, and the client retries.
+/// Ours: a silent server or a loop must leave slots for other tasks.
+pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;

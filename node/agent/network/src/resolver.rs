@@ -3,6 +3,9 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use shoal_api::TaskSpec;
+use shoal_api::container::Settings;
+
 /// The port of every server in a `resolv.conf`.
 pub const DNS_PORT: u16 = 53;
 /// Where libc looks for name servers.
@@ -74,6 +77,42 @@ impl ResolvConf {
     }
 }
 
+/// A `resolv.conf` with the task's own servers, search domains and options.
+pub fn with_dns_settings(text: &str, task: &TaskSpec) -> String {
+    let mut settings = task.settings();
+    if task.private_networks().is_some() {
+        // The agent's server stays, and forwards outside names to the task's.
+        settings.name_servers.clear();
+        let options = &mut settings.dns_options;
+        if !options.is_empty() && !options.iter().any(|it| it.starts_with("ndots:")) {
+            options.push("ndots:0");
+        }
+    }
+    replace_lines(text, &settings)
+}
+
+fn replace_lines(text: &str, own: &Settings<'_>) -> String {
+    let mut text = text.to_owned();
+    for (keys, values, separator) in [
+        (&["nameserver"][..], &own.name_servers, "\nnameserver "),
+        (&["search", "domain"], &own.dns_search, " "),
+        (&["options"], &own.dns_options, " "),
+    ] {
+        if values.is_empty() {
+            continue;
+        }
+        let kept = text
+            .lines()
+            .filter(|line| !keys.iter().any(|key| line.starts_with(key)));
+        text = kept.flat_map(|line| [line, "\n"]).collect();
+        // A single dot stands for no search domain.
+        if values[..] != ["."] {
+            text += &format!("{} {}\n", keys[0], values.join(separator));
+        }
+    }
+    text
+}
+
 /// The bridge has its own loopback interface, and no IPv6.
 fn is_reachable(ip: IpAddr) -> bool {
     ip.is_ipv4() && !ip.is_loopback() && !ip.is_unspecified()
@@ -121,5 +160,19 @@ mod tests {
             assert_eq!(conf(host).for_bridge(gateway, &conf(fallback)), task);
         }
         assert!(!conf("nameserver 192.0.2.1\n#nameserver 127.0.0.1\n").needs_forwarder());
+    }
+
+    #[test]
+    fn each_setting_replaces_only_its_own_lines() {
+        let (host, mut own) = (
+            "nameserver ::1\ndomain lan\noptions edns0",
+            Settings::default(),
+        );
+        assert_eq!(replace_lines(host, &own), host);
+        (own.name_servers, own.dns_search) = (vec!["192.0.2.1", "192.0.2.2"], vec!["."]);
+        assert_eq!(
+            replace_lines(host, &own),
+            "options edns0\nnameserver 192.0.2.1\nnameserver 192.0.2.2\n"
+        );
     }
 }

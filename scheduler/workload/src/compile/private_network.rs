@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shoal_api::private_network::{Membership, PrivateNetworks};
+use shoal_api::private_network::{Membership, NUMBER, PrivateNetworks};
 use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 
@@ -117,18 +117,24 @@ impl Member<'_> {
         let PrivateNetwork {
             name,
             aliases,
+            numbered_aliases,
             internal,
         } = network;
         let why = "is not the name of a network, such as \"default\" or \"shop/default\"";
         key.refuse_if(!is_path(name) || name.len() > NETWORK_NAME_BYTES, "", why);
         key.at_most("aliases", aliases.len(), NETWORK_ALIASES);
         let mut names = vec![Arc::<str>::from(self.name.to_ascii_lowercase())];
-        for alias in aliases.iter().take(NETWORK_ALIASES) {
+        key.at_most("numbered_aliases", numbered_aliases.len(), NETWORK_ALIASES);
+        let numbered = numbered_aliases
+            .iter()
+            .map(|it| (it, format!("{it}-{NUMBER}")));
+        let all = aliases.iter().map(|it| (it, it.clone())).chain(numbered);
+        for (alias, stored) in all.take(2 * NETWORK_ALIASES) {
             let why = format!(
                 "the alias {alias:?} is not a host name; use letters, digits, `-`, `_` and `.`"
             );
             key.refuse_if(!is_host_name(alias), "", &why);
-            let alias = alias.to_ascii_lowercase().into();
+            let alias = stored.to_ascii_lowercase().into();
             if !names.contains(&alias) {
                 names.push(alias);
             }

@@ -16,6 +16,8 @@ table! {
         pub name: String,
         /// More names by which the other tasks in the network find this workload.
         pub aliases: Vec<String>,
+        /// Names of single instances, which are counted from 1: `"shop-web"` gives `shop-web-1`, `shop-web-2` and so on.
+        pub numbered_aliases: Vec<String>,
         /// If all its networks are internal, the task cannot connect to anything outside them. Default: false.
         pub internal: bool,
     }

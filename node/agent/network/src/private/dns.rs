@@ -1,15 +1,17 @@
 //! Answers a task's DNS queries for the names of its networks.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use hickory_proto::op::{Edns, Message, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::{RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable as _, BinEncoder};
 use shoal_api::network::Transport;
 
+use super::plan::resolver_alias;
 use super::protocol::{Client, Config};
-use crate::forwarder::Verdict;
+use crate::forwarder::{OwnServers, Verdict};
 use crate::limits;
+use crate::resolver::DNS_PORT;
 use crate::settings::Subnet;
 
 /// Decides about one query.
@@ -23,11 +25,20 @@ pub fn answer(config: &Config, from: Ipv4Addr, query: &[u8], transport: Transpor
     };
     let labels = request.queries[0].name.iter().map(String::from_utf8_lossy);
     let name = labels.collect::<Vec<_>>().join(".").to_ascii_lowercase();
-    let found = lookup(config, client, &name);
+    let own = client.records.iter().find(|it| it.name == name);
+    let found = own.map(|it| it.addresses.clone()).or_else(|| {
+        // Rotating by the query id spreads clients over the addresses.
+        let all = config.lookup(&client.networks, &name)?;
+        let (last, first) = all.split_at(usize::from(request.id) % all.len().max(1));
+        Some([first, last].concat())
+    });
     // Databases look up their clients' addresses, and must not wait for an outside server.
     let is_private = reversed(&name).is_some_and(|address| range(config).contains(address));
-    if found.is_none() && !is_private && !client.is_internal {
-        return Verdict::Forward;
+    if found.is_none() && !is_private {
+        let servers = own_servers(config, client);
+        if servers.is_some() || !client.is_internal {
+            return Verdict::Forward(servers);
+        }
     }
     let mut bytes = Vec::new();
     let mut encoder = BinEncoder::new(&mut bytes);
@@ -35,7 +46,7 @@ pub fn answer(config: &Config, from: Ipv4Addr, query: &[u8], transport: Transpor
         Transport::Udp => request.max_payload().min(limits::PRIVATE_DNS_BYTES),
         Transport::Tcp => u16::MAX,
     });
-    match response(&request, found).emit(&mut encoder) {
+    match response(&request, found.as_deref()).emit(&mut encoder) {
         Ok(()) => Verdict::Respond(bytes),
         Err(_) => Verdict::Ignore,
     }
@@ -56,11 +67,23 @@ fn decode(query: &[u8]) -> Option<Message> {
         .then_some(message)
 }
 
-fn lookup<'a>(config: &'a Config, client: &Client, name: &str) -> Option<&'a [u32]> {
-    client.networks.iter().find_map(|network| {
-        let zone = config.zones.iter().find(|zone| zone.network == *network)?;
-        let at = zone.records.binary_search_by_key(&name, |it| &it.name);
-        Some(&zone.records[at.ok()?].addresses[..])
+/// The name servers of a task, without the addresses of this server. `None` if the host's servers apply.
+fn own_servers(config: &Config, client: &Client) -> Option<OwnServers> {
+    let gateway = Ipv4Addr::from(config.gateway);
+    let this = [
+        gateway,
+        resolver_alias(Subnet::around(gateway, 30)),
+        Ipv4Addr::new(127, 0, 0, 11),
+    ];
+    let all = client
+        .servers
+        .iter()
+        .filter_map(|it| it.parse::<IpAddr>().ok());
+    let others = all.filter(|it| !this.map(IpAddr::V4).contains(&it.to_canonical()));
+    let servers = Vec::from_iter(others.map(|it| SocketAddr::new(it, DNS_PORT)));
+    (!servers.is_empty()).then(|| OwnServers {
+        servers,
+        namespace: client.namespace.clone(),
     })
 }
 
@@ -85,10 +108,7 @@ fn response(request: &Message, found: Option<&[u32]>) -> Message {
     match found {
         None => response.metadata.response_code = ResponseCode::NXDomain,
         Some(addresses) if [RecordType::A, RecordType::ANY].contains(&question.query_type) => {
-            // Rotating by the query id spreads clients over the addresses.
-            let (last, first) =
-                addresses.split_at(usize::from(request.id) % addresses.len().max(1));
-            for address in first.iter().chain(last) {
+            for address in addresses {
                 let data = RData::from(Ipv4Addr::from(*address));
                 response.add_answer(Record::from_rdata(
                     question.name.clone(),

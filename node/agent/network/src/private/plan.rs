@@ -7,6 +7,7 @@ use shoal_site::network::{self, Table};
 
 use super::protocol::{Client, Config, Record, Zone};
 use crate::lease::Member;
+use crate::limits;
 use crate::settings::Subnet;
 
 /// What the router should do.
@@ -86,19 +87,55 @@ impl Plan {
                     .collect(),
             }
         });
-        let clients = self.members.iter().map(|member| Client {
-            address: member.address.into(),
-            networks: member.networks.clone(),
-            is_internal: member.is_internal,
-        });
-        Config {
+        let config = Config {
             gateway: gateway(self.subnet).into(),
             range_prefix: self.range.prefix().into(),
             zones: zones.collect(),
-            clients: clients.collect(),
             ..Config::default()
-        }
+        };
+        let clients = Vec::from_iter(self.members.iter().map(|member| Client {
+            address: member.address.into(),
+            networks: member.networks.clone(),
+            is_internal: member.is_internal,
+            records: own_records(member, table, &config),
+            servers: member.resolution.servers.clone(),
+            namespace: member.resolution.namespace.clone(),
+        }));
+        Config { clients, ..config }
     }
+}
+
+/// A server cannot listen on a virtual address. So a task finds its own address under its names, and then those of the
+/// other replicas and of other services with the same alias. The task that it replaces is left out.
+fn own_records(member: &Member, table: &Table, config: &Config) -> Vec<Record> {
+    let (own, (id, index)) = (member.address.to_bits(), &member.resolution.instance);
+    let service = table.services.iter().find(|it| it.id == *id);
+    let replicas = table
+        .tasks
+        .iter()
+        .filter(|it| it.service == *id && it.index != *index && !it.is_stopping);
+    let records = member.resolution.own_names.iter().map(|name| {
+        let mut addresses = vec![own];
+        if let Some(service) =
+            service.filter(|it| it.networks.iter().any(|it| it.names.contains(name)))
+        {
+            let shared = config.lookup(&member.networks, name).unwrap_or_default();
+            let others = replicas
+                .clone()
+                .map(|it| it.address)
+                .chain(shared.iter().copied());
+            addresses.extend(
+                others
+                    .filter(|it| ![own, service.address].contains(it))
+                    .take(limits::OWN_NAME_ADDRESSES - 1),
+            );
+        }
+        Record {
+            name: name.clone(),
+            addresses,
+        }
+    });
+    records.collect()
 }
 
 pub fn subnet_of(subnet: network::Subnet) -> Subnet {

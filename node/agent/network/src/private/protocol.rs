@@ -63,6 +63,15 @@ pub struct Client {
     /// Whether outside names are hidden from it.
     #[prost(bool, tag = "3")]
     pub is_internal: bool,
+    /// Its own names, which come before the zones. Their addresses keep their order.
+    #[prost(message, repeated, tag = "50")]
+    pub records: Vec<Record>,
+    /// The IP addresses of the name servers that replace the host's.
+    #[prost(string, repeated, tag = "51")]
+    pub servers: Vec<String>,
+    /// The path of its network namespace, from which those servers are queried.
+    #[prost(string, tag = "52")]
+    pub namespace: String,
 }
 
 /// The actual state.
@@ -83,5 +92,16 @@ impl Status {
     /// The state of each tunnel.
     pub fn peers(&self) -> &[shoal_wireguard::PeerStatus] {
         self.wireguard.as_ref().map_or(&[], |it| &it.peers)
+    }
+}
+
+impl Config {
+    /// The addresses of a name in the first of these networks that has it.
+    pub(super) fn lookup(&self, networks: &[String], name: &str) -> Option<&[u32]> {
+        networks.iter().find_map(|network| {
+            let zone = self.zones.iter().find(|zone| zone.network == *network)?;
+            let at = zone.records.binary_search_by_key(&name, |it| &it.name);
+            Some(&zone.records[at.ok()?].addresses[..])
+        })
     }
 }

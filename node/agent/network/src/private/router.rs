@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use shoal_api::network::Network;
-use shoal_api::private_network::PrivateNetworks;
+use shoal_api::private_network::{NUMBER, PrivateNetworks};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId};
 use shoal_site::network::{Report, Table};
@@ -23,7 +23,7 @@ use super::protocol::{Config, Status};
 use super::tunnel::Identity;
 use super::{links, rules};
 use crate::firewall::Repair;
-use crate::lease::{Lease, Member, Part, ROUTER_PREFIX};
+use crate::lease::{Lease, Member, Part, ROUTER_PREFIX, Resolution};
 use crate::settings::Subnet;
 use crate::{Leases, Networks, bridge, conntrack, limits, lock, space};
 
@@ -110,6 +110,7 @@ impl Router {
                 .collect(),
             is_internal: wanted.is_internal(),
             names: instance_names(task, wanted),
+            resolution: resolution(task, wanted, &lease.space),
         }));
         networks.leases.keep(lease)?;
         state.table = Some(table);
@@ -352,8 +353,36 @@ fn instance_names(task: &Assignment, wanted: &PrivateNetworks) -> Vec<String> {
         return Vec::new();
     };
     let names = wanted.networks.iter().flat_map(|network| &network.names);
+    let names = names.filter(|name| !name.ends_with(NUMBER));
     let names: BTreeSet<String> = names.map(|name| format!("{name}-{index}")).collect();
     names.into_iter().collect()
+}
+
+fn resolution(task: &Assignment, wanted: &PrivateNetworks, namespace: &str) -> Resolution {
+    let (settings, index) = (
+        task.spec.settings(),
+        task.spec.environment.first("SHOAL_INSTANCE_INDEX"),
+    );
+    let index: Option<u32> = index.and_then(|it| it.parse().ok());
+    let number = (u64::from(index.unwrap_or(0)) + 1).to_string();
+    let names = wanted
+        .networks
+        .iter()
+        .flat_map(|it| &it.names)
+        .chain(task.spec.hostname());
+    let names = names
+        .filter(|_| settings.own_names)
+        .map(|it| it.to_ascii_lowercase().replace(NUMBER, &number));
+    Resolution {
+        own_names: BTreeSet::from_iter(names).into_iter().collect(),
+        instance: (wanted.owner.to_string(), index),
+        servers: settings
+            .name_servers
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        namespace: space::path(namespace).display().to_string(),
+    }
 }
 
 /// Waits until the data plane has the current configuration, and briefly for the handshakes of new tunnels.

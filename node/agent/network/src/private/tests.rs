@@ -16,7 +16,7 @@ use super::plan::Plan;
 use super::tunnel::Identity;
 use crate::conntrack::{Flow, Tuple};
 use crate::forwarder::Verdict;
-use crate::lease::Member;
+use crate::lease::{Member, Resolution};
 use crate::limits;
 use crate::settings::{Subnet, TunnelPort};
 
@@ -65,6 +65,7 @@ fn plan(table: &Table, down: &[Ipv4Addr]) -> Plan {
         networks: vec![network.into()],
         is_internal: address == OTHER,
         names: Vec::new(),
+        resolution: Resolution::default(),
     });
     Plan::new(table, Subnet::around(WEB, 24), members.into(), down)
 }
@@ -106,7 +107,10 @@ fn a_task_resolves_only_the_names_of_its_networks() {
             "{name}"
         );
     }
-    assert_eq!(ask(WEB, &query("example.org", A), Udp), Verdict::Forward);
+    assert_eq!(
+        ask(WEB, &query("example.org", A), Udp),
+        Verdict::Forward(None)
+    );
     assert_eq!(ask(ip(2, 3), &query("db", A), Udp), Verdict::Ignore);
 }
 
@@ -192,4 +196,31 @@ fn the_key_and_a_chosen_port_survive_a_restart() {
     let first = load(0);
     assert!(first.port != 0 && load(0) == first);
     assert_eq!((load(9).port, load(9).public_key), (9, first.public_key));
+}
+
+#[test]
+fn a_server_finds_itself_first_and_never_its_predecessor() {
+    let mut table = table(&[ip(2, 3), ip(2, 4)]);
+    (table.tasks[0].index, table.tasks[1].index) = (Some(0), Some(1));
+    let mut plan = plan(&table, &[]);
+    plan.members[0].resolution = Resolution {
+        own_names: vec!["db".into()],
+        instance: ("/db".into(), Some(0)),
+        servers: vec!["127.0.0.11".into(), "10.213.1.2".into(), "192.0.2.1".into()],
+        namespace: "own".into(),
+    };
+    let ask = |name| dns::answer(&plan.names(&table), WEB, &query(name, A), Udp);
+    let (Verdict::Respond(bytes), Verdict::Forward(Some(own))) = (ask("db"), ask("example.org"))
+    else {
+        panic!("only outside names go to the task's servers");
+    };
+    let answers = Message::from_vec(&bytes).unwrap().answers;
+    assert_eq!(
+        Vec::from_iter(answers.into_iter().map(|it| it.data)),
+        [WEB.into(), ip(2, 4).into()]
+    );
+    assert_eq!(
+        format!("{:?} {}", own.servers, own.namespace),
+        "[192.0.2.1:53] own"
+    );
 }

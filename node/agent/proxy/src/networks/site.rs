@@ -60,6 +60,7 @@ fn task(table: &Table, service: &str, process: &ProcessView) -> Option<Task> {
             || networks.map(|it| it.network.clone()).collect(),
             |it| it.networks.clone(),
         ),
+        hostnames: planned.map(|it| it.hostnames.clone()).unwrap_or_default(),
         is_ready: process.is_routed,
         is_stopping: !process.is_routed && process.state != State::Unhealthy,
     })

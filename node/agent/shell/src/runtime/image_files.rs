@@ -9,6 +9,7 @@ use shoal_agent::image::Process;
 use shoal_api::container::HOST_GATEWAY;
 use shoal_api::{HostPort, TaskSpec};
 use shoal_keeper::protocol::Part;
+use shoal_network::with_dns_settings;
 
 use super::{private, resolv_conf};
 
@@ -42,7 +43,7 @@ pub fn name_files(
             let options = options.read(true).custom_flags(libc::O_NOFOLLOW);
             options.open(&source)?.read_to_end(&mut text)?;
         } else {
-            text = of_host(name, spec.hostname().map(|it| &**it));
+            text = of_host(name, spec);
         }
         // A fetched archive may have put a link there.
         let _absent = fs::remove_file(&source);
@@ -91,12 +92,16 @@ fn extra_hosts(spec: &TaskSpec, agent: &HostPort, has_network: bool) -> io::Resu
         .ok_or_else(|| io::Error::other(why))
 }
 
-fn of_host(name: &str, hostname: Option<&str>) -> Vec<u8> {
+fn of_host(name: &str, spec: &TaskSpec) -> Vec<u8> {
+    let hostname = spec.hostname().map(|it| &**it);
     let text = fs::read(Path::new("/etc").join(name));
     match name {
         "hostname" => format!("{}\n", hostname.map_or_else(host_name, str::to_owned)).into_bytes(),
         "hosts" => text.unwrap_or_else(|_| b"127.0.0.1 localhost\n::1 localhost\n".to_vec()),
-        _ => resolv_conf::stamped(&String::from_utf8_lossy(&text.unwrap_or_default())).into_bytes(),
+        _ => {
+            let text = with_dns_settings(&String::from_utf8_lossy(&text.unwrap_or_default()), spec);
+            resolv_conf::stamped(&text).into_bytes()
+        }
     }
 }
 

@@ -7,17 +7,20 @@ use std::path::Path;
 
 use shoal_api::TaskSpec;
 use shoal_keeper::protocol::Fixture;
-use shoal_network::{NameFile, Place, RESOLV_CONF};
+use shoal_network::{NameFile, Place, RESOLV_CONF, with_dns_settings};
 
 use super::{private, resolv_conf};
 
-/// The files of a task's network, with the task's own hostname in place of its pod's.
+/// The files of a task's network, with the task's DNS settings, and its own hostname in place of its pod's.
 pub fn of_network(place: &Place, spec: &TaskSpec, sandbox: &Path) -> Result<Vec<Fixture>, String> {
     let mut files = place.files.clone();
     if let Some(name) = spec.hostname() {
         for file in &mut files {
             file.text = file.text.replace(&place.network.hostname, name);
         }
+    }
+    for file in files.iter_mut().filter(|it| it.path == RESOLV_CONF) {
+        file.text = with_dns_settings(&file.text, spec);
     }
     fixtures(&files, sandbox)
         .map_err(|error| format!("cannot set up name resolution for the task's network: {error}"))

@@ -18,7 +18,7 @@ use rustix::mount::{self, MountFlags, MountPropagationFlags, MoveMountFlags, Ope
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
 use shoal_api::ContainerId;
 use shoal_api::task::Assignment;
-use shoal_network::{Place, RESOLV_CONF, UPSTREAM_FILE};
+use shoal_network::{Place, RESOLV_CONF, UPSTREAM_FILE, with_dns_settings};
 
 use super::prepare::{Surroundings, Workshop};
 use super::sandbox::Sandboxes;
@@ -99,7 +99,11 @@ impl NameWatch {
         // A task that holds a lease on the file must not block the agent.
         let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(openat(CWD, path, flags, Mode::empty())?);
-        resolv_conf::update(&file, text, task.spec.image().is_some())?;
+        resolv_conf::update(
+            &file,
+            &with_dns_settings(text, &task.spec),
+            task.spec.image().is_some(),
+        )?;
         Ok(place)
     }
 }

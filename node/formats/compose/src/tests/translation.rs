@@ -45,7 +45,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
     (
         "networks: [n, my_app_default]\nnetworks: {n: {internal: true}, my_app_default: {external: true}}",
-        "private_network: [{name: my-app/default}, {name: n, internal: true}]",
+        "private_network: [{name: my-app/default, numbered_aliases: [shop-a]}, {name: n, internal: true, numbered_aliases: [shop-a]}]",
     ),
     (
         "\n b: {image: i, depends_on: {a: {condition: service_completed_successfully}}}",
@@ -96,7 +96,7 @@ fn a_shared_network_makes_a_pod_without_a_dependency_cycle() {
     assert_eq!(Vec::from_iter(native.keys()), ["shop/a", "shop/c"]);
     assert_has(
         &native["shop/a"],
-        "depends_on: null, private_network: [{name: default, aliases: [b, n]}]",
+        "depends_on: null, private_network: [{name: default, aliases: [b, n], numbered_aliases: [shop-b]}]",
     );
     assert_has(&native["shop/a"]["sidecars"]["b"]["image"], "name: i");
 }

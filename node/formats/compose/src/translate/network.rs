@@ -7,6 +7,7 @@ use serde_json::json;
 use shoal_document::Node;
 
 use super::{Service, names};
+use crate::context::Rules;
 use crate::load::short;
 use crate::tree::{Tree, placed};
 
@@ -27,11 +28,11 @@ pub(super) fn translate(service: &mut Service<'_>) {
             other if other.contains(':') => service.refuse(&mode, "network_mode", "can share only the network of an enabled service of this project; write `service:NAME`"),
             other => {
                 let name = names::resource(service.project, &placed(json!({ "name": other }), mode.position));
-                service.native.push("private_network", placed(json!({ "name": name, "aliases": aliases(service) }), mode.position));
+                service.native.push("private_network", placed(json!({ "name": name, "aliases": aliases(service), "numbered_aliases": container_names(service) }), mode.position));
             }
         }
     }
-    let shared = aliases(service);
+    let (shared, numbered) = (aliases(service), container_names(service));
     for (name, attachment) in service.rest.make("networks").map() {
         let Some(network) = service.project.find("networks", name) else {
             continue;
@@ -50,6 +51,7 @@ pub(super) fn translate(service: &mut Service<'_>) {
         let native = json!({
             "name": names::resource(service.project, network),
             "aliases": (!aliases.is_empty()).then_some(aliases),
+            "numbered_aliases": numbered,
             "internal": network.is("internal").then_some(true),
         });
         let native = service.report.copy(&placed(native, attachment.position));
@@ -83,6 +85,18 @@ fn aliases<'a>(service: &Service<'a>) -> BTreeSet<&'a str> {
     let is_label = |it: &str| (1..64).contains(&it.len()) && !it.contains("{{");
     all.retain(|it| it.split('.').all(is_label) && id.rsplit('/').next() != Some(it));
     all
+}
+
+/// What precedes the number in the names that Compose gives the containers of the service and its sidecars.
+fn container_names(service: &Service<'_>) -> Option<Vec<String>> {
+    let project = service.project;
+    let unnamed = project.root.entries("services").filter(|(name, it)| {
+        names::main(project, name) == service.name && !it.has("container_name")
+    });
+    let all = unnamed.map(|(name, _)| format!("{}-{name}", project.name));
+    let all =
+        Vec::from_iter(all.filter(|it| it.split('.').all(|label| (1..62).contains(&label.len()))));
+    (service.rules == Rules::Docker && !all.is_empty()).then_some(all)
 }
 
 fn port(service: &mut Service<'_>, rest: &mut Node) {

@@ -171,6 +171,13 @@ impl Options {
         if let Some(path) = settings.working_dir {
             self.add("workdir", path);
         }
+        for (option, values) in [
+            ("dns", &settings.name_servers),
+            ("dns-search", &settings.dns_search),
+            ("dns-option", &settings.dns_options),
+        ] {
+            values.iter().for_each(|it| self.add(option, it));
+        }
         for (name, address) in settings.extra_hosts {
             self.add("add-host", format!("{name}:{address}"));
         }
