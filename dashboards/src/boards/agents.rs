@@ -124,6 +124,7 @@ fn tasks() -> Row {
             image_pulls(),
             downloads(),
             download_faults(),
+            post_start_hooks(),
             pre_stop_hooks(),
             lines(
                 "Stray processes",
@@ -169,6 +170,12 @@ fn download_faults() -> Panel {
     let faults = rate(&catalogue::AGENT_DOWNLOAD_FAULTS, &[]);
     let query = format!("sum by (cause) ({faults})");
     lines("Download faults", Unit::PerSecond, "{{cause}}", query)
+}
+
+fn post_start_hooks() -> Panel {
+    let hooks = rate(&catalogue::POST_START_HOOKS, &[]);
+    let query = format!("sum by (result) ({hooks})");
+    lines("Post-start hooks", Unit::PerSecond, "{{result}}", query)
 }
 
 fn pre_stop_hooks() -> Panel {

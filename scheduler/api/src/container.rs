@@ -88,7 +88,7 @@ pub enum Setting {
     /// An option of `resolv.conf`.
     DnsOption(Arc<str>),
     /// A command that runs in the container after it has started.
-    PostStart(Command),
+    PostStart(Hook),
     /// The variant of the image, as `OS/ARCHITECTURE[/VARIANT]`.
     Platform(Arc<str>),
     /// Some of its named volumes must not be shared with a second instance.
@@ -136,6 +136,19 @@ impl Setting {
             | Setting::Platform(_) => FormatLevel(4),
         }
     }
+}
+
+/// A command that runs in a container, with the settings in which it differs from that container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    /// What it runs.
+    pub command: Command,
+    /// A user of the image. Only a task that is authorized as root has one.
+    pub user: Option<Arc<str>>,
+    /// Its working directory.
+    pub working_dir: Option<Arc<str>>,
+    /// More variables.
+    pub environment: Vec<(Arc<str>, Arc<str>)>,
 }
 
 /// A file that the agent writes before the task starts.
@@ -282,6 +295,7 @@ pub struct Settings<'a> {
     pub post_start: Vec<&'a Command>,
     /// See [`Setting::KeptLayer`].
     pub kept_layer: Option<&'a KeptLayer>,
+    pub post_start: Vec<&'a Hook>,
     /// See [`Setting::Platform`].
     pub platform: Option<&'a str>,
     /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.

@@ -70,7 +70,7 @@ mod workload;
 
 pub use check::{Check, Health, PortRef, Ready};
 pub use constraint::Constraint;
-pub use container::{Capabilities, Device, Dns, Pid, Tmpfs, Ulimit, UlimitRange, Word};
+pub use container::{Capabilities, Device, Dns, Hook, Pid, Tmpfs, Ulimit, UlimitRange, Word};
 pub use effective::NetworkMode;
 pub use file::File;
 pub use forms::{OneOrMany, Short, Shorthand};

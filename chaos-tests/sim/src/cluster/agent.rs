@@ -496,6 +496,9 @@ impl Cluster {
                 task,
                 ..
             } => self.probe(host, task, kind, &assignment),
+            Output::PostStart(task, since) => {
+                self.step_agent(host, Input::PostStarted(task.key.clone(), since, Ok(())))
+            }
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
             Output::TrashVolume(volume) => {
                 self.access_volume(host, &volume.terms, crate::invariants::Access::Trash);

@@ -35,6 +35,7 @@ mod manual;
 mod networks;
 mod overrides;
 mod port;
+mod post_start;
 mod pre_stop;
 mod process;
 mod quota;

@@ -234,6 +234,7 @@ impl Agent {
             } => self.probed(&task, kind, found, &why),
             Input::NotProbed { task, kind } => self.not_probed(&task, kind),
             Input::ImageHealth { task, kind, timing } => self.adopt_timing(&task, kind, timing),
+            Input::PostStarted(task, since, result) => self.post_started(&task, since, result),
             Input::PreStopped { task } => self.pre_stopped(&task),
             Input::PortFaults(faults) => self.site_tasks.port_faults = faults,
             Input::Prepared { task, result } if self.pins.downloads.contains_key(&task) => {

@@ -144,6 +144,8 @@ pub enum Input {
         /// The settings.
         timing: crate::image::HealthTiming,
     },
+    /// The answer to [`Output::PostStart`].
+    PostStarted(TaskKey, Timestamp, Result<(), Arc<str>>),
     /// The answer to [`Output::PreStop`], whether or not the hook succeeded.
     PreStopped {
         /// The task.
@@ -373,6 +375,9 @@ pub enum Output {
         /// By which check.
         kind: CheckKind,
     },
+    /// Run the post-start hooks in the process that started at this time; answer `PostStarted` with the same time.
+    /// [`Output::GiveUp`] kills them.
+    PostStart(Arc<Assignment>, Timestamp),
     /// Run the pre-stop hook of a running task; answer `PreStopped`. [`Output::GiveUp`] kills the hook.
     PreStop {
         /// The task.

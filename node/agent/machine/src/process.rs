@@ -17,6 +17,7 @@ use crate::health::Watch;
 use crate::limits;
 use crate::machine::Agent;
 use crate::port::{End, Failure, KeeperTask, Output, Process, Signal, Spawn, Start};
+use crate::post_start::PostStart;
 use crate::pre_stop::PreStop;
 use crate::record::{Record, Ticket};
 use crate::restart::{Held, Tries};
@@ -32,6 +33,7 @@ pub(crate) struct Runtime {
     /// The launch, and that it is STARTING, are on disk once this is.
     pub launched: Ticket,
     pub kill: Option<Kill>,
+    pub post_start: Option<PostStart>,
     /// It runs and is looked at.
     pub watch: Option<Watch>,
     /// Updates minted in this life that may not be on disk: sequence and ticket, in order.
@@ -140,6 +142,7 @@ impl Runtime {
             stage,
             launched: Ticket(0),
             kill: None,
+            post_start: None,
             watch: None,
             unwritten: VecDeque::new(),
             flight: None,
@@ -627,7 +630,10 @@ impl Agent {
             Process::Running { since } => self.observe_running(task, since),
             Process::Ended { .. } | Process::NotStarted { .. }
                 if matches!(runtime.stage, Stage::Down | Stage::Dormant) => {}
-            Process::Ended { end, at } => self.observe_end(task, &end, at),
+            Process::Ended { end, at } => match self.end_post_start(task, at) {
+                Some(failure) => self.end_or_hold(task, failure),
+                None => self.observe_end(task, &end, at),
+            },
             Process::NotStarted { failure, at } => self.observe_failure(task, failure, at),
         }
     }
@@ -648,9 +654,7 @@ impl Agent {
             self.release(task);
             self.say_restarted(task, since);
         }
-        self.say_running(task, since);
-        self.pass_absent_checks(task);
-        self.begin_watch(task, since);
+        self.begin_post_start(task, since, before);
         self.expect_executor(task, before);
         self.terminate(task);
     }

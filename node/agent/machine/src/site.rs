@@ -275,6 +275,7 @@ impl Agent {
             Stage::Dormant => State::Preparing,
             Stage::Writing if own.is_standby => State::Preparing,
             Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
+            Stage::Running if runtime.post_start.is_some() => State::Unhealthy,
             Stage::Running if self.passes_checks(task, own) => State::Healthy,
             Stage::Running => State::Unhealthy,
             Stage::Down if runtime.held.as_ref().is_some_and(|held| held.is_done) => State::Healthy,

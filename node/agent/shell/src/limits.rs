@@ -104,6 +104,8 @@ pub const DISK_WATCH: Duration = Duration::from_secs(60);
 pub const DISK_WATCH_LEAST: Duration = Duration::from_secs(5);
 /// Bytes of a task's `resolv.conf` that the agent reads. A longer file counts as edited by the task. Ours.
 pub const RESOLV_CONF_BYTES: u64 = 64 * 1024;
+/// How long one `post_start` hook may run. Longer: the task fails. Ours.
+pub const POST_START: Duration = Duration::from_secs(600);
 /// How often the agent checks task logs. A log can exceed its size limit by what the task writes in this time. Ours.
 pub const LOG_LOOK: Duration = Duration::from_secs(1);
 /// Tasks whose memory pressure is monitored. More: it is not reported for them. Ours: each costs three descriptors.

@@ -100,6 +100,8 @@ fn has_docker_defaults(own: &Container) -> bool {
 fn image_user(own: &Container) -> Option<&str> {
     let name = own.user.as_deref().unwrap_or_default();
     let is_fixed = name == "root" || name.split(':').all(|it| it.parse::<u32>().is_ok());
+    // A hook with a user of its own needs the same permission as a container that runs as root.
+    let is_fixed = is_fixed && own.post_start.iter().all(|it| it.0.user.is_none());
     (is_non_root(own) || (has_docker_defaults(own) && !is_fixed)).then_some(name)
 }
 

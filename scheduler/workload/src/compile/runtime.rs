@@ -2,12 +2,12 @@
 
 use core::net::IpAddr;
 
-use shoal_api::container::Setting;
+use shoal_api::container::{Hook, Setting};
 
 use super::container::is_name;
 use super::key::Key;
 use crate::limits::CONTAINER_ENTRIES;
-use crate::model::{Container, Dns, Image, Pid, Short, Word, is_default};
+use crate::model::{self, Container, Dns, Image, Pid, Short, Word, is_default};
 
 pub(super) fn settings(key: &Key, own: &Container) -> Vec<Setting> {
     let Some(Short(image)) = &own.image else {
@@ -28,9 +28,9 @@ pub(super) fn settings(key: &Key, own: &Container) -> Vec<Setting> {
     all.extend(processes(key, own));
     all.extend(dns(&key.at("dns"), &own.dns));
     key.at_most("post_start", own.post_start.len(), CONTAINER_ENTRIES);
-    for (index, command) in own.post_start.iter().enumerate() {
+    for (index, Short(one)) in own.post_start.iter().enumerate() {
         let key = key.at("post_start").item(index);
-        all.push(Setting::PostStart(super::task::program(&key, command)));
+        all.extend(hook(&key, one, image).map(Setting::PostStart));
     }
     all
 }
@@ -90,6 +90,37 @@ fn processes(key: &Key, own: &Container) -> Vec<Setting> {
         Pid::Pod => Setting::PodPid,
     }));
     all
+}
+
+fn hook(key: &Key, own: &model::Hook, image: &Image) -> Option<Hook> {
+    if let Some(Word(user)) = &own.user {
+        let why = "needs `image.docker_rules`, and cannot be combined with `image.non_root`";
+        key.refuse_if(!image.docker_rules || image.non_root, "user", why);
+        let why = "must be `USER` or `USER:GROUP`, each a name or a number";
+        key.refuse_if(!user.splitn(2, ':').all(is_name), "user", why);
+    }
+    let is_relative = own
+        .working_dir
+        .as_ref()
+        .is_some_and(|it| !it.starts_with('/'));
+    key.refuse_if(is_relative, "working_dir", "must be an absolute path");
+    let why = "a variable's name cannot be empty or contain `=`";
+    key.refuse_if(
+        own.env.keys().any(|it| it.is_empty() || it.contains('=')),
+        "env",
+        why,
+    );
+    let command = key.accept("command", own.command.as_ref().ok_or("is required"))?;
+    Some(Hook {
+        command: super::task::program(key, command),
+        user: own.user.as_ref().map(|it| it.0.as_str().into()),
+        working_dir: own.working_dir.as_deref().map(Into::into),
+        environment: own
+            .env
+            .iter()
+            .map(|(name, value)| (name.as_str().into(), value.as_str().into()))
+            .collect(),
+    })
 }
 
 fn dns(key: &Key, own: &Dns) -> Vec<Setting> {

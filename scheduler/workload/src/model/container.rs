@@ -152,6 +152,38 @@ by_forms!(Ulimit, |generator| {
 });
 
 table! {
+    /// A command that runs in a container. A string is short for `{ command = "..." }`.
+    #[schemars(extend("required" = ["command"]))]
+    pub struct Hook {
+        /// A line for `/bin/sh`, or a program and its arguments.
+        pub command: Option<super::Command>,
+        /// `USER[:GROUP]` in the image. It needs `image.docker_rules`, and the permission to run the container as root.
+        /// Default: the container's user.
+        pub user: Option<Word>,
+        /// The working directory. Default: the container's.
+        pub working_dir: Option<String>,
+        /// More environment variables.
+        pub env: std::collections::BTreeMap<String, String>,
+    }
+}
+
+impl Shorthand for Hook {
+    fn expand(text: &str) -> Hook {
+        Hook {
+            command: Some(super::Command::Shell(text.to_owned())),
+            ..Hook::default()
+        }
+    }
+
+    fn key(&self) -> &str {
+        match &self.command {
+            Some(super::Command::Shell(line)) => line,
+            Some(super::Command::Exec(_)) | None => "",
+        }
+    }
+}
+
+table! {
     /// How a container resolves names outside the cluster.
     pub struct Dns {
         /// The IP addresses of the name servers. Default: those of the agent.

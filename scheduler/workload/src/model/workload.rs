@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::check::{Check, Health, Ready};
 use super::constraint::Constraint;
-use super::container::{Capabilities, Device, Dns, Pid, Tmpfs, Ulimit, Word};
+use super::container::{Capabilities, Device, Dns, Hook, Pid, Tmpfs, Ulimit, Word};
 use super::forms::{OneOrMany, Short};
 use super::job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
@@ -97,8 +97,8 @@ macro_rules! task {
                 pub no_new_privileges: bool,
                 /// The container's name servers, search domains and resolver options.
                 pub dns: Dns,
-                /// Commands that run in order in the container after it has started.
-                pub post_start: Vec<Command>,
+                /// Commands that run in order in the container after each start. If one fails, the task fails.
+                pub post_start: Vec<Short<Hook>>,
                 /// Free-form metadata. Changing a label of a service replaces its instances. The tasks of a job or a
                 /// lane find the label `team` in `$SHOAL_LABEL_TEAM`.
                 pub labels: BTreeMap<String, String>,

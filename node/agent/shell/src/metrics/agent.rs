@@ -24,6 +24,7 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
     let expired = counter(&catalogue::SITE_LEASES_EXPIRED, &[]);
     let untrusted = gauge(&catalogue::AGENT_CLOCK_UNTRUSTED, &[]);
     for result in ["ok", "failed", "timeout"] {
+        counter(&catalogue::POST_START_HOOKS, &[result]).increment(0);
         counter(&catalogue::TASK_HOOKS, &[result]).increment(0);
     }
     loop {

@@ -30,7 +30,7 @@ use crate::limits;
 pub struct Checks {
     /// The latest run of each check.
     runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<CheckState>)>,
-    /// The pre-stop hooks, which are cancelled like checks.
+    /// The post-start and pre-stop hooks, which are cancelled like checks.
     pub(super) hooks: BTreeMap<TaskKey, AbortHandle>,
     slots: Arc<Semaphore>,
     /// The address that the agent advertises.
@@ -162,6 +162,10 @@ pub(super) async fn run(
             Ok((identity, way.transpose()?.flatten()))
         });
         (identity, way) = prepared.await?;
+        // The command of a container must never run on the host.
+        if way.is_none() && assignment.spec.image().is_some() {
+            return Err(AgentFault("the container has no process".to_owned()));
+        }
     }
     let subject = Subject {
         assignment,

@@ -433,6 +433,7 @@ impl Driver {
                     assignment,
                     kind,
                 } => self.probe(task, container, assignment, kind),
+                Output::PostStart(task, since) => self.post_start(task, since),
                 Output::PreStop {
                     task,
                     container,

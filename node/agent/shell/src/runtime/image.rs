@@ -92,6 +92,7 @@ pub fn provide(
         ..image.for_platform(spec.settings().platform)
     };
     if let Some(daemon) = docker::of(around, &spawn.assignment) {
+        super::hooks::check_for_daemon(spec)?;
         docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
         return Ok(None);
     }

@@ -8,6 +8,10 @@ use crate::load::schema::{SERVICE, Shape};
 /// Compose keys, and the native keys that they give.
 const MEANINGS: &[(&str, &str)] = &[
     (
+        "post_start: [{command: a b, user: root, environment: [A=x]}]",
+        "post_start: [{command: [a, b], user: root, env: {A: x}}]",
+    ),
+    (
         "depends_on: {b: {condition: service_started}, c: {condition: service_healthy}}\n b: {image: i}\n c: {image: i}",
         "depends_on: [shop/b, shop/c], wait_for_start: [shop/b]",
     ),

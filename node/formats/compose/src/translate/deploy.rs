@@ -8,7 +8,7 @@ use shoal_document::Node;
 use super::{Service, names};
 use crate::context::{Context, Rules};
 use crate::load::Project;
-use crate::tree::{Tree, placed};
+use crate::tree::{Tree, placed, table};
 
 /// Whether the project is written for Swarm: it has a key that only Swarm reads, and none that only Compose reads.
 pub(super) fn is_stack(project: &Project) -> bool {
@@ -40,6 +40,9 @@ pub(super) fn is_stack(project: &Project) -> bool {
 
 pub(super) fn translate(service: &mut Service<'_>) {
     service.rest.take("profiles");
+    if service.rules == Rules::Docker {
+        post_start(service);
+    }
     let written = service.written;
     let is_implied = ["links", "network_mode", "ipc", "pid"]
         .iter()
@@ -289,6 +292,34 @@ fn placement(service: &mut Service<'_>) {
     all.extend(most.map(|it| placed(format!("max {} per hostname", it.str("")), it.position)));
     all.into_iter()
         .for_each(|it| service.native.push("constraints", it));
+}
+
+fn post_start(service: &mut Service<'_>) {
+    for mut hook in service.rest.take_list("post_start") {
+        let mut native = table(hook.position);
+        hook.take_if("user", |it| it == service.written.str("user"));
+        for key in ["command", "user", "working_dir"] {
+            hook.take(key)
+                .into_iter()
+                .for_each(|it| native.set(key, it));
+        }
+        for (name, value) in hook
+            .take_map("environment")
+            .into_iter()
+            .filter(|it| it.1.has(""))
+        {
+            native.make("env").map().insert(name, value);
+        }
+        if hook.take("image").is_some() || !native.has("command") {
+            service.refuse(
+                &hook,
+                "post_start",
+                "needs `command`, and cannot have `image`",
+            );
+        }
+        service.native.push("post_start", native);
+        service.rest.push("post_start", hook);
+    }
 }
 
 fn hooks(service: &mut Service<'_>) {

@@ -12,6 +12,7 @@ use shoal_agent::{
     KeeperEvent, KeeperTask, Output, Process, Record, Recovered, RequestNumber, Share, Ticket, Use,
 };
 use shoal_api::check::{Check, CheckKind, Found, HealthCheck, Pace, Probe};
+use shoal_api::container::{Hook, Setting};
 use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as Said};
 use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
@@ -227,6 +228,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
                 complete: true,
             }),
         },
+        "post-started" => post_started(words),
         "pre-stopped" => pre_stopped(words),
         _ => Input::Message {
             connection: words.connection(),
@@ -242,6 +244,25 @@ fn room(words: &Words<'_>) -> Input {
         "readonly" => Room::ReadOnly,
         other => panic!("no such room: {other}"),
     })
+}
+
+fn post_started(words: &Words<'_>) -> Input {
+    let since = Timestamp::from_nanos(words.duration("since").unwrap().as_nanos() as i64);
+    let result = words
+        .plain
+        .get(1)
+        .map_or(Ok(()), |why| Err(Arc::from(*why)));
+    Input::PostStarted(key(words.plain[0]), since, result)
+}
+
+fn post_start(words: &Words<'_>) -> Option<Demand> {
+    let line = format!("sleep {}", words.duration("post-start")?.as_secs());
+    Some(Demand::Container(vec![Setting::PostStart(Hook {
+        command: Command::Shell(line.into()),
+        user: None,
+        working_dir: None,
+        environment: Vec::new(),
+    })]))
 }
 
 fn pre_stopped(words: &Words<'_>) -> Input {
@@ -484,6 +505,7 @@ fn demands(words: &Words<'_>) -> Vec<Demand> {
         .chain(check)
         .chain(most)
         .chain(lifecycle(words))
+        .chain(post_start(words))
         .chain(uris)
         .chain(image)
         .chain(host(words))

@@ -38,6 +38,7 @@ pub fn output(output: &Output) -> String {
         Output::Lease { task, kill_at } => format!("lease {} until {kill_at}", key(task)),
         Output::Note { to, .. } => format!("note to {to}"),
         Output::GiveUp { task } => format!("give up {}", key(task)),
+        Output::PostStart(task, _) => format!("run post-start of {}", key(&task.key)),
         Output::PreStop { task, .. } => format!("run pre-stop of {}", key(task)),
         Output::Probe { task, kind, .. } => {
             let kind = match kind {

@@ -1,0 +1,143 @@
+//! Runs the post-start and pre-stop hooks of a task, as a command check runs.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use shoal_agent::Input;
+use shoal_api::check::Probe;
+use shoal_api::container::{Hook, Setting};
+use shoal_api::task::{Assignment, Demand};
+use shoal_api::{ContainerId, TaskKey, TaskSpec, Timestamp};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+
+use super::checks;
+use super::drive::Driver;
+use super::prepare::Workshop;
+use super::probe::AgentFault;
+use super::reach::Host;
+use crate::limits;
+
+impl Driver {
+    /// Runs the hooks in order outside the agent's loop, until one fails.
+    pub(super) fn post_start(&mut self, of: Arc<Assignment>, since: Timestamp) {
+        let (workshop, task) = (self.preparer.workshop.clone(), of.key.clone());
+        let pid = self.pids.get(&task).copied();
+        let hooks = tokio::spawn(async move {
+            let result = run_post_start(&workshop, &of, pid).await;
+            let label = result.as_ref().map_or_else(|(label, _)| *label, |()| "ok");
+            counter(&catalogue::POST_START_HOOKS, &[label]).increment(1);
+            let input =
+                Input::PostStarted(of.key.clone(), since, result.map_err(|(_, why)| why.into()));
+            // An error means that the agent has stopped.
+            let _stopped = workshop.events.send(input).await;
+        });
+        self.checks.hooks.insert(task, hooks.abort_handle());
+    }
+
+    /// Runs the hook outside the agent's loop, and reports its end whatever its result.
+    pub(super) fn pre_stop(&mut self, task: TaskKey, container: ContainerId, of: Arc<Assignment>) {
+        let workshop = self.preparer.workshop.clone();
+        let pid = self.pids.get(&task).copied();
+        let sandbox = workshop.sandboxes.path(of.agent, &task, container);
+        let hook = tokio::spawn(async move {
+            let pid = workshop.around.first(&of, pid).await;
+            let task = of.key.clone();
+            let lifecycle = of.spec.lifecycle().expect("the task has a hook");
+            let probe = Probe::Command {
+                command: lifecycle.pre_stop.clone().expect("the task has a hook"),
+                environment: Vec::new(),
+            };
+            let result = match run(
+                &workshop,
+                (&of, &probe, lifecycle.pre_stop_timeout),
+                sandbox,
+                pid,
+            )
+            .await
+            {
+                Ok(()) => "ok",
+                Err((result, error)) => {
+                    tracing::warn!(%task, error, "the pre-stop hook failed; stopping the task");
+                    result
+                }
+            };
+            counter(&catalogue::TASK_HOOKS, &[result]).increment(1);
+            // An error means that the agent has stopped.
+            let _stopped = workshop.events.send(Input::PreStopped { task }).await;
+        });
+        self.checks.hooks.insert(task, hook.abort_handle());
+    }
+}
+
+/// A command enters a container of the Docker daemon with the user and the directory of its first process.
+pub fn check_for_daemon(task: &TaskSpec) -> Result<(), String> {
+    let hooks = task.settings().post_start;
+    match hooks
+        .iter()
+        .any(|it| it.user.is_some() || it.working_dir.is_some())
+    {
+        true => Err(
+            "under the Docker daemon, `post_start` cannot set `user` or `working_dir`; remove them"
+                .to_owned(),
+        ),
+        false => Ok(()),
+    }
+}
+
+async fn run_post_start(
+    workshop: &Workshop,
+    task: &Arc<Assignment>,
+    pid: Option<u32>,
+) -> Result<(), (&'static str, String)> {
+    let pid = workshop.around.first(task, pid).await;
+    for (number, hook) in (1..).zip(task.spec.settings().post_start) {
+        let probe = Probe::Command {
+            command: hook.command.clone(),
+            environment: hook.environment.clone(),
+        };
+        let sandbox = workshop
+            .sandboxes
+            .path(task.agent, &task.key, task.container());
+        let result = run(
+            workshop,
+            (&with_settings(task, hook), &probe, limits::POST_START),
+            sandbox,
+            pid,
+        )
+        .await;
+        result
+            .map_err(|(label, why)| (label, format!("post_start hook {number} failed: {why}")))?;
+    }
+    Ok(())
+}
+
+/// The task with the user and the working directory of a hook. A later setting replaces an earlier one.
+fn with_settings(task: &Assignment, hook: &Hook) -> Arc<Assignment> {
+    let settings = [
+        hook.user.clone().map(Setting::ImageUser),
+        hook.working_dir.clone().map(Setting::WorkingDir),
+    ];
+    let mut task = task.clone();
+    Arc::make_mut(&mut task.spec)
+        .demands
+        .push(Demand::Container(settings.into_iter().flatten().collect()));
+    Arc::new(task)
+}
+
+/// An error is the label of the metric, and the cause.
+async fn run(
+    workshop: &Workshop,
+    (task, probe, timeout): (&Arc<Assignment>, &Probe, Duration),
+    sandbox: PathBuf,
+    pid: Option<u32>,
+) -> Result<(), (&'static str, String)> {
+    let begun = Instant::now();
+    let host = Host::at(Vec::new());
+    match checks::run(workshop, (task, probe, timeout), sandbox, pid, &host).await {
+        Ok(report) if report.found.is_good() => Ok(()),
+        Ok(report) if begun.elapsed() >= timeout => Err(("timeout", report.why)),
+        Ok(report) => Err(("failed", report.why)),
+        Err(AgentFault(why)) => Err(("failed", why)),
+    }
+}
