@@ -1,14 +1,16 @@
-//! A service whose deployments wait for a download and a job. Both can fail.
+//! A service whose deployments wait for a download and a job. Both can fail. Also a chain of services that start and
+//! stop in order.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::job::{Delivery, JobName, Trigger};
+use shoal_api::supervision::Rule;
 use shoal_api::task::Uri;
 use shoal_api::{Amount, Dice, FormatLevel, Resources, ServiceId, Timestamp};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
-use shoal_builtin::services::{Moment, Prefetched, Wanted};
+use shoal_builtin::services::{Moment, Others, Prefetched, ServiceChange, Services, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_ledger::Proto;
 use shoal_master::Request;
@@ -45,6 +47,9 @@ impl Cluster {
                 result,
             ))));
         }
+        if state.level() >= FormatLevel(4) && dice.chance(100) {
+            return Some(chain(dice, &state.services));
+        }
         let (id, job) = (
             ServiceId::new("/gated").ok()?,
             JobName::new("migrate").ok()?,
@@ -67,6 +72,35 @@ impl Cluster {
         let update = change(&id, row, Wanted::Spec(Box::new(spec)));
         (row.is_none() || dice.chance(150)).then_some(Request::ChangeServices(update))
     }
+}
+
+/// Creates, updates or removes three services. The second needs the start of the first, and the third needs both.
+fn chain(dice: &mut Dice, services: &Services) -> Request {
+    let paths = ["/first", "/second", "/third"].map(Arc::<str>::from);
+    let removes = dice.chance(400);
+    let changes = paths.iter().enumerate().map(|(at, path)| {
+        let service = ServiceId::new(path).expect("it is a path");
+        let known = services.service(&service).map(|it| it.version);
+        let mut spec = steady_service(dice, 1);
+        spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+        spec.dependencies = paths[..at].to_vec();
+        spec.demands
+            .push(Rule::Ordered(paths[..at.min(1)].to_vec()).into());
+        let wanted = match removes && known.is_some() {
+            true => Wanted::Nothing,
+            false => Wanted::Spec(Box::new(spec)),
+        };
+        ServiceChange {
+            service,
+            known,
+            wanted,
+        }
+    });
+    Request::ChangeServices(ServicesCommand::Change {
+        changes: changes.collect(),
+        groups: Vec::new(),
+        others: Others::Cancel,
+    })
 }
 
 fn migration(dice: &mut Dice, job: JobName, now: Timestamp) -> Request {
