@@ -70,6 +70,8 @@ def names(_: Cluster) -> None:
     for name, answer in [("postgres", "db-0"), ("db-0", "db-0"), ("outside.test", "lan"), ("pool", "refused")]:
         expect(WEB.ask(name), answer, name)
     expect(WEB.resolve("tasks.db"), [DB.address()], "all instances")
+    hostname = DB.run("--uts", "uname", "-n").strip()
+    expect(WEB.resolve(hostname), [DB.address()], "the hostname of a task on another host")
     with WEB.open(socket.SOCK_DGRAM) as flow:
         flow.connect(("127.0.0.11", 53))
         query = b"\0\7\1\0\0\1\0\0\0\0\0\0\2db\0\0\1\0\1"
