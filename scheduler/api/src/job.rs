@@ -134,6 +134,9 @@ pub struct JobSpec {
     pub news: Vec<News>,
     /// All of it, in the words that it was written in.
     pub definition: Bytes,
+    /// Caches the decoded `definition`.
+    #[serde(skip)]
+    pub decoded: crate::memo::Memo,
     /// When a run of it is over.
     pub completion: Completion,
     /// The URIs of its task of which agents may keep what they fetch.

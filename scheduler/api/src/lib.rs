@@ -64,6 +64,7 @@ pub mod local;
 pub mod maintenance;
 pub mod matcher;
 pub mod member;
+pub mod memo;
 mod mobility;
 pub mod named;
 pub mod network;

@@ -248,6 +248,9 @@ pub struct ServiceSpec {
     pub config: u64,
     /// All of it, in the words that it was written in.
     pub definition: Bytes,
+    /// Caches the decoded `definition`.
+    #[serde(skip)]
+    pub decoded: crate::memo::Memo,
     /// What runs together, if an instance is more than one task.
     pub pod: Option<Box<Pod>>,
     /// Networks that each instance has for itself, without ports; it is in that of its machine if there are none.

@@ -4,10 +4,12 @@
 //! format level 3, that form carries the [`Workload`] itself as its definition.
 
 pub mod compile;
+mod decoded;
 pub mod defaults;
 pub mod limits;
 pub mod model;
 mod stored;
 
 pub use compile::KeyError;
+pub use decoded::{Decoded, Summary};
 pub use stored::{Workload, extension_of};

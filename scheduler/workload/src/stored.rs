@@ -20,10 +20,17 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// Decodes a stored definition. `None` if it is in Marathon's or Chronos' format.
+    /// Decodes a whole stored definition. `None` if it is foreign or unreadable, which [`crate::Decoded`] tells apart.
     pub fn stored(definition: &[u8]) -> Option<Workload> {
+        Workload::decode(definition)?.ok()
+    }
+
+    /// `None` if the definition is in Marathon's or Chronos' format.
+    pub(crate) fn decode(definition: &[u8]) -> Option<serde_json::Result<Workload>> {
         let inner = definition.strip_prefix(WORKLOAD_PREFIX.as_bytes())?;
-        serde_json::from_slice(inner.strip_suffix(b"}")?).ok()
+        Some(serde_json::from_slice(
+            inner.strip_suffix(b"}").unwrap_or_default(),
+        ))
     }
 
     pub(crate) fn encode(&self) -> Bytes {

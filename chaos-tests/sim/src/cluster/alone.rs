@@ -108,6 +108,7 @@ pub(super) fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
         switch: Switch::On,
         news: Vec::new(),
         definition: Bytes::new(),
+        decoded: Default::default(),
         completion: Completion::Task,
         untrusted_clock: any(dice, [UntrustedClock::Run, UntrustedClock::Hold]),
         kept_uris: Vec::new(),

@@ -94,6 +94,7 @@ fn spec(dice: &mut Dice) -> ServiceSpec {
         },
         config: dice.below(3),
         definition: Bytes::new(),
+        decoded: Default::default(),
         pod: None,
         networks: Vec::new(),
         holding: Holding::default(),
@@ -478,14 +479,14 @@ fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> Job
         ),
         limit: None,
         failure: Failure::Soft,
-        urgency: if dice.chance(300) {
-            Urgency::High
-        } else {
-            Urgency::Normal
+        urgency: match dice.chance(300) {
+            true => Urgency::High,
+            false => Urgency::Normal,
         },
         switch: Switch::On,
         news: News::ALL.to_vec(),
         definition: Bytes::new(),
+        decoded: Default::default(),
         completion: Completion::Task,
         untrusted_clock: shoal_api::job::UntrustedClock::Run,
         kept_uris: Vec::new(),

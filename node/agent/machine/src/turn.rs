@@ -267,6 +267,7 @@ mod tests {
             switch: Switch::On,
             news: Vec::new(),
             definition: bytes::Bytes::new(),
+            decoded: Default::default(),
             completion: Completion::Task,
             untrusted_clock: UntrustedClock::Run,
             kept_uris: Vec::new(),

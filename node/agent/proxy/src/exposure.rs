@@ -12,18 +12,12 @@ pub type Exposures = BTreeMap<String, Exposure>;
 
 /// The ports of a definition that are published, have host names or are in a serverset.
 pub fn exposures(spec: &ServiceSpec) -> Exposures {
-    // Most definitions have none of the keys, and searching is much faster than parsing.
-    let text = std::str::from_utf8(&spec.definition).unwrap_or_default();
-    if !["\"publish\"", "\"hostnames\"", "\"serverset\""]
-        .iter()
-        .any(|key| text.contains(key))
-    {
-        return Exposures::new();
-    }
-    let extension = shoal_workload::extension_of(&spec.definition);
-    let mut ports = extension.unwrap_or_default().ports;
-    ports.retain(|_, port| port.is_routed());
+    let decoded = shoal_workload::Decoded::of(spec);
+    let ports = decoded.exposures().iter();
     ports
+        .filter(|(_, port)| port.is_routed())
+        .cloned()
+        .collect()
 }
 
 /// The agents that `publish_on` selects.

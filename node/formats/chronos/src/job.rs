@@ -165,6 +165,7 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         },
         news: news(given)?,
         definition: Bytes::from(kept(given, dialect).to_string()),
+        decoded: Default::default(),
         completion: match flag(given, "async", false) {
             true => Completion::Call,
             false => Completion::Task,

@@ -257,6 +257,7 @@ impl Reader<'_> {
             dependencies,
             config: 0,
             definition: Bytes::new(),
+            decoded: Default::default(),
             pod: None,
             networks,
             holding,

@@ -1,10 +1,8 @@
 //! Which events of a service send a notification. The setting is stored in labels, so a change replaces no instance.
 
 use shoal_api::ServiceSpec;
-use shoal_workload::model::Service;
+use shoal_workload::Decoded;
 pub use shoal_workload::model::ServiceEvent;
-
-use crate::app::stored;
 
 /// The label with the events, separated by commas.
 pub(crate) const EVENTS: &str = "SHOAL_NOTIFY";
@@ -25,22 +23,19 @@ pub struct Subscription {
 impl Subscription {
     /// The settings in a definition, if it has one of the labels.
     pub fn of(spec: &ServiceSpec) -> Option<Subscription> {
-        // Most definitions have neither label, and need not be parsed.
-        let text = std::str::from_utf8(&spec.definition).ok();
-        let text = text.filter(|text| {
-            [EVENTS, "\"notify\"", "\"owner\""]
-                .iter()
-                .any(|key| text.contains(key))
-        })?;
-        if let Some(Service { notify, owner, .. }) = Service::stored(text.as_bytes()) {
-            let is_set = !notify.is_empty() || owner.is_some();
-            return is_set.then(|| Subscription {
-                events: notify,
-                owner: owner.unwrap_or_default(),
-            });
-        }
-        let definition = stored(spec);
-        let label = |name: &str| definition.get("labels")?.get(name)?.as_str();
+        let decoded = Decoded::of(spec);
+        let labels = match &*decoded {
+            Decoded::Native(service) => {
+                let is_set = !service.notify.is_empty() || service.owner.is_some();
+                return is_set.then(|| Subscription {
+                    events: service.notify.clone(),
+                    owner: service.owner.clone().unwrap_or_default(),
+                });
+            }
+            Decoded::Foreign { labels, .. } => labels,
+            Decoded::Unreadable(_) => return None,
+        };
+        let label = |name: &str| labels.get(name).map(String::as_str);
         label(EVENTS).or(label(OWNER))?;
         Some(Subscription {
             events: label(EVENTS).and_then(parse_events).unwrap_or_default(),

@@ -101,11 +101,8 @@ impl Reader<'_> {
         let overhead = self.part("executorResources", |own| own.resources(&EXECUTOR));
         self.put("role", json!("*"));
         let placement = self.fields.get("scheduling").map(|all| &all["placement"]);
-        let role = self.role(
-            &kept,
-            &kind,
-            placement.map(|all| &all["acceptedResourceRoles"]),
-        );
+        let accepted = placement.map(|all| &all["acceptedResourceRoles"]);
+        let role = self.role(&kept, &kind, accepted);
         let scheduling = self.part("scheduling", |own| own.scheduling(&role, &kept));
         let together = together(&containers, user, &overhead);
         self.finish(ServiceSpec {
@@ -127,6 +124,7 @@ impl Reader<'_> {
             dependencies: Vec::new(),
             config: 0,
             definition: Bytes::new(),
+            decoded: Default::default(),
             pod: Some(Box::new(Pod {
                 containers,
                 overhead,

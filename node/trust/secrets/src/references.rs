@@ -77,13 +77,7 @@ pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
 
 /// The secrets that hold the certificates of a service, by the name of the port.
 pub fn tls_secrets(spec: &ServiceSpec) -> BTreeMap<String, String> {
-    // Searching is much faster than parsing.
-    if !std::str::from_utf8(&spec.definition).is_ok_and(|text| text.contains("\"tls_secret\"")) {
-        return BTreeMap::new();
-    }
-    let service = shoal_workload::model::Service::stored(&spec.definition).unwrap_or_default();
-    let secrets = service.tls_secrets();
-    secrets
-        .map(|(port, name)| (port.to_owned(), name.to_owned()))
-        .collect()
+    let decoded = shoal_workload::Decoded::of(spec);
+    let secrets = decoded.native().map(|it| it.tls_secrets.clone());
+    secrets.unwrap_or_default()
 }

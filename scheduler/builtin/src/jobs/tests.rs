@@ -77,6 +77,7 @@ pub(crate) fn spec(trigger: Trigger) -> JobSpec {
         switch: Switch::On,
         news: News::ALL.to_vec(),
         definition: bytes::Bytes::new(),
+        decoded: Default::default(),
         completion: Completion::Task,
         untrusted_clock: shoal_api::job::UntrustedClock::Run,
         kept_uris: Vec::new(),

@@ -126,6 +126,7 @@ pub(crate) fn spec(instances: u32, config: u64) -> ServiceSpec {
         dependencies: Vec::new(),
         config,
         definition: bytes::Bytes::new(),
+        decoded: Default::default(),
         pod: None,
         networks: Vec::new(),
         holding: Holding::default(),

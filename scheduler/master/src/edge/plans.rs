@@ -115,8 +115,8 @@ fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> 
     let goal = &row.goal;
     let policy = goal.spec.site();
     let definitions = || goal.former.iter().map(|it| &it.spec).chain([&goal.spec]);
-    let extension = shoal_workload::extension_of(&row.spec.definition).unwrap_or_default();
-    let named = (extension.ports.iter()).filter(|(_, port)| !port.hostnames.is_empty());
+    let ports = shoal_workload::Decoded::of(&row.spec).exposures().to_vec();
+    let named = ports.iter().filter(|(_, port)| !port.hostnames.is_empty());
     let http = named.map(|(name, port)| HttpPort {
         name: name.clone(),
         hostnames: port.hostnames.clone(),
@@ -124,7 +124,7 @@ fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> 
     });
     let http = http.collect();
     let mut listeners = crate::listeners::of(&row.spec);
-    let published = extension.ports.into_iter().filter_map(|(name, port)| {
+    let published = ports.into_iter().filter_map(|(name, port)| {
         let selectors = port.publish_on.into_iter();
         let listener = listeners.remove(&name);
         Some(Published {

@@ -42,6 +42,7 @@ pub(super) fn everywhere() -> ServiceSpec {
         dependencies: Vec::new(),
         config: 1,
         definition: Bytes::new(),
+        decoded: Default::default(),
         pod: None,
         networks: Vec::new(),
         holding: Holding::default(),

@@ -238,6 +238,7 @@ fn policies(root: &Key, own: &Job, task: Task, trigger: Trigger) -> JobSpec {
         news: (own.notify.as_ref())
             .map_or(News::USUAL.to_vec(), |all| all.iter().map(news).collect()),
         definition: Workload::Job(Box::new(own.clone())).encode(),
+        decoded: Default::default(),
         completion: if own.async_completion {
             Completion::Call
         } else {

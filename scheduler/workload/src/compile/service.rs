@@ -151,6 +151,7 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
         dependencies: dependencies.map(Arc::from).collect(),
         config: 0,
         definition: Bytes::new(),
+        decoded: Default::default(),
         pod,
         holding: volumes::holding(root, service, &containers),
         demands,
@@ -185,6 +186,7 @@ fn config(spec: &ServiceSpec, service: &Service, mut hooks: Extension) -> u64 {
         trial: _,
         config: _,
         definition: _,
+        decoded: _,
         priority: _,
     } = spec;
     let tasks = (

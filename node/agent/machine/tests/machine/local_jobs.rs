@@ -125,6 +125,7 @@ fn job(retries: u32) -> JobSpec {
         switch: Switch::On,
         news: Vec::new(),
         definition: Bytes::new(),
+        decoded: Default::default(),
         completion: Completion::Task,
         untrusted_clock: UntrustedClock::Run,
         kept_uris: Vec::new(),

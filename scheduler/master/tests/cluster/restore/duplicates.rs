@@ -37,6 +37,7 @@ pub(crate) fn local_job() -> Request {
         switch: Switch::On,
         news: Vec::new(),
         definition: Bytes::new(),
+        decoded: Default::default(),
         completion: Completion::Task,
         untrusted_clock: UntrustedClock::Run,
         kept_uris: Vec::new(),

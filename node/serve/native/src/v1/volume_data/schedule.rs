@@ -8,7 +8,8 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_master::{Answer, Request, State};
 use shoal_master_shell::records::update;
 use shoal_master_shell::status_cache::Board;
-use shoal_workload::model::{Service, Snapshots};
+use shoal_workload::Decoded;
+use shoal_workload::model::Snapshots;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -41,15 +42,8 @@ impl Schedule {
 }
 
 pub(super) fn policy(spec: &ServiceSpec) -> Option<Snapshots> {
-    // Most definitions need not be parsed.
-    if !spec.has_volumes()
-        || !str::from_utf8(&spec.definition)
-            .ok()?
-            .contains("\"snapshots\"")
-    {
-        return None;
-    }
-    Service::stored(&spec.definition)?.snapshots
+    let snapshots = Decoded::of(spec).native()?.snapshots.clone();
+    snapshots.filter(|_| spec.has_volumes())
 }
 
 /// All schedules, by the first subject of each group.
