@@ -85,6 +85,8 @@ conditions! {
         "A healthy service cannot place a new instance.";
     ORPHANS_RUNNING = "orphans_running", "service", Some(PROBLEM_ALERT),
         "After a restore, tasks of a service run that no service manages.";
+    DEFINITION_UNREADABLE = "definition_unreadable", "service", Some(PROBLEM_ALERT),
+        "A master cannot decode the stored definition of a service or a job.";
     IMAGE_UNAVAILABLE = "image_unavailable", "image", Some(PROBLEM_ALERT),
         "No connected agent stores a loaded image.";
     DATA_AT_RISK = "data_at_risk", "service", Some(PROBLEM_ALERT),

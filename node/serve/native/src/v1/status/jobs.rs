@@ -11,6 +11,7 @@ use shoal_v1::placement::Placement;
 use shoal_v1::status::{JobStatus, JobSummary, Problem, RunStatus, Severity};
 
 use super::super::jobs::describe;
+use super::definitions::unreadable;
 use super::nodes::subject;
 use super::{Inspector, blocker, problem};
 use crate::limits::{STATUS_HISTORY, STATUS_STALLED};
@@ -130,6 +131,8 @@ impl Inspector<'_> {
         row: &JobRow,
         problems: &mut Vec<Problem>,
     ) -> (JobSummary, Option<Placement>) {
+        let definition = shoal_workload::Decoded::of_job(&row.spec);
+        problems.extend(unreadable("job", name.as_str(), &definition));
         let jobs = &self.view.state.jobs;
         let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
         let is_unheld = describe::lacks_holder(jobs, row);

@@ -2,6 +2,7 @@
 
 mod checks;
 mod cluster;
+mod definitions;
 mod floating;
 mod forwarding;
 mod images;

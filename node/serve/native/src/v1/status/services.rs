@@ -144,6 +144,12 @@ impl<'a> Inspector<'a> {
         deployment: Option<Deployment<'_>>,
         problems: &mut Vec<Problem>,
     ) -> (ServiceSummary, Option<Placement>) {
+        let definition = shoal_workload::Decoded::of(&row.spec);
+        problems.extend(super::definitions::unreadable(
+            "service",
+            id.as_str(),
+            &definition,
+        ));
         problems.extend(self.restored_secrets(id, row));
         problems.extend(self.local_override(id));
         self.assess((id, row), deployment, self.placement(row), problems)
