@@ -13,10 +13,11 @@ use shoal_api::job::Trigger;
 use shoal_api::lane::LaneSpec;
 use shoal_api::{FormatLevel, Timestamp};
 use shoal_marathon::App;
-use shoal_workload::KeyError;
 use shoal_workload::compile::{self, CompiledJob};
+use shoal_workload::{KeyError, Workload};
 
 use crate::model::{Job, Lane, Service, keys_above};
+use crate::read::MultiSite;
 
 /// The first level that stores workloads.
 const LEVEL: FormatLevel = FormatLevel(3);
@@ -103,4 +104,23 @@ pub fn lane(name: &str, lane: &Lane, level: FormatLevel) -> Result<LaneSpec, Vec
     check_keys(lane, level)?;
     job(name, &lane.as_job(), level, compile::VALIDATED_AT)?;
     Ok(spec)
+}
+
+/// Checks that a ledger of this level may store a valid definition with `sites`, even if no site matches yet.
+///
+/// # Errors
+/// The keys for which the level is too low.
+pub fn check_multi_site(wanted: &MultiSite, level: FormatLevel) -> Result<(), Vec<KeyError>> {
+    if level == FormatLevel::NEWEST {
+        return Ok(());
+    }
+    // It is stored as written, so a key counts even with its default value.
+    check_keys(&wanted.definition, level)?;
+    // A site's variable can hold a table with more keys.
+    let samples = wanted.samples().unwrap_or_default();
+    samples.iter().try_for_each(|sample| match &sample.spec {
+        Workload::Service(own) => check_keys(own, level),
+        Workload::Job(own) => check_keys(own, level),
+        Workload::Lane(own) => check_keys(own, level),
+    })
 }

@@ -5,16 +5,16 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use shoal_api::Timestamp;
 use shoal_api::job::JobSpec;
 use shoal_api::service::{ServiceId, ServiceSpec};
+use shoal_api::{FormatLevel, Timestamp};
 use shoal_chronos::Dialect;
 use shoal_marathon::{App, Problem};
 use shoal_workload::KeyError;
 
 use super::{LEVEL, level2};
 use crate::export::{self, Exported};
-use crate::model::{Job, Service};
+use crate::model::{Job, Service, keys_above};
 
 /// Reads the app or pod `given`, which replaces `old`. `None` if Marathon's reader alone loses nothing of `old`.
 pub fn marathon_update(
@@ -38,8 +38,9 @@ pub fn marathon_update(
     shown.ports.clone_from(&old.ports);
     shoal_marathon::keep_equivalent(&shown, &mut sent);
     shown.instances = sent.instances;
-    let app = merge(&workload, &export::service(&shown), &export::service(&sent))
-        .and_then(|new| super::service(id.as_str(), &new, LEVEL).map_err(|it| KeyError::join(&it)));
+    let app = merge(&workload, &export::service(&shown), &export::service(&sent)).and_then(|new| {
+        super::service(id.as_str(), &new, level_of(&workload)).map_err(|it| KeyError::join(&it))
+    });
     Some(app.map_err(Problem::Text).map(|mut app| {
         export::keep_equivalent(id, old, &mut app.spec);
         app.spec.instances = sent.instances;
@@ -67,13 +68,21 @@ pub fn chronos_update(
         &export::job(&shown.spec),
         &export::job(&sent.spec),
     )?;
-    let new = super::job(name, &new, LEVEL, now).map_err(|it| KeyError::join(&it))?;
+    let new = super::job(name, &new, level_of(&workload), now).map_err(|it| KeyError::join(&it))?;
     sent.spec = JobSpec {
         trigger: sent.spec.trigger.clone(),
         ..new.spec
     };
     sent.demands = new.demands;
     Ok(())
+}
+
+/// A level that the ledger has reached, because it stores this workload.
+fn level_of(stored: &impl Serialize) -> FormatLevel {
+    let keys = keys_above(LEVEL, &json!(stored));
+    keys.into_iter()
+        .map(|(_, level)| level)
+        .fold(LEVEL, Ord::max)
 }
 
 fn merge<T: Serialize + DeserializeOwned>(

@@ -328,6 +328,49 @@ fn newer_keys_of_a_job_need_level_3_and_survive_an_update_through_chronos() {
 }
 
 #[test]
+fn a_key_of_level_4_survives_an_update_through_marathon_or_chronos() {
+    let old = stored("pids_limit = 9\nimage = 'a'", 4).unwrap();
+    let mut given = shoal_marathon::with_defaults(shoal_marathon::stored(&old));
+    given["labels"]["team"] = json!("shop");
+    let new = marathon_update(&id(), Some(&old), &given).unwrap().unwrap();
+    assert_eq!(
+        Ok(new.spec),
+        stored("pids_limit = 9\nimage = 'a'\nlabels.team = 'shop'", 4)
+    );
+
+    let with = |it| {
+        toml::from_str::<Job>(&format!("command = '{it}'\npids_limit = 9\nimage = 'a'")).unwrap()
+    };
+    let store = |command| job("a", &with(command), FormatLevel(4), VALIDATED_AT).unwrap();
+    let given = shoal_chronos::render("a", &with("new"));
+    let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
+    chronos_update(&store("old").spec, &mut sent, VALIDATED_AT).unwrap();
+    assert_eq!(sent, store("new"));
+}
+
+#[test]
+fn a_definition_with_sites_stores_no_key_above_the_level() {
+    for (keys, level) in [
+        ("image = 'a'", 3),
+        ("image = 'a'\npids_limit = 9", 4),
+        ("image = 'a'\ninit_process = false", 4),
+        (
+            "image = '${site.image}'\nsites.variables.'*'.image = { name = 'a', confined = true }",
+            4,
+        ),
+    ] {
+        let wanted = MultiSite {
+            kind: crate::read::Kind::Service,
+            name: "/a".to_owned(),
+            definition: toml::from_str(&format!("sites.match = '*'\n{keys}")).unwrap(),
+        };
+        wanted.samples().unwrap();
+        let lowest = (3..=4).find(|it| check_multi_site(&wanted, FormatLevel(*it)).is_ok());
+        assert_eq!(lowest, Some(level), "{keys}");
+    }
+}
+
+#[test]
 fn snapshots_are_validated_and_replace_no_instance() {
     let with = |key: &str, level| {
         stored(

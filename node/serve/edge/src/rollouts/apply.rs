@@ -23,6 +23,10 @@ pub(super) fn plan(
     let (name, kind) = (&wanted.name, wanted.kind.table());
     permit.name(wanted)?;
     permit.define(state, &samples(wanted)?)?;
+    shoal_spec::store::check_multi_site(wanted, state.level()).map_err(|errors| {
+        let why = shoal_workload::KeyError::join(&errors);
+        conflict(format!("{kind} {name}: {why}"), "")
+    })?;
     let mut rollout = state.records.get::<Rollout>(name).unwrap_or_default();
     let old = rollout.target.read();
     match &old {
