@@ -85,9 +85,9 @@ pub fn contents(state: &State) -> String {
     format!("{agents} agents, {frameworks} frameworks, {tasks} tasks that have not ended")
 }
 
-/// The step that a restored ledger of an older format level needs, as a line; otherwise nothing.
+/// The step that a restored ledger below format level 3 needs, as a line; otherwise nothing.
 pub fn finalize_note(state: &State) -> String {
-    if state.level() == FormatLevel::NEWEST {
+    if state.level() >= FormatLevel(3) {
         return String::new();
     }
     format!(
