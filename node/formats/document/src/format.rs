@@ -49,10 +49,19 @@ impl Format {
     /// # Errors
     /// The first syntax error, duplicate key or exceeded limit.
     pub fn parse(self, text: &str) -> Result<Vec<Node>, Diagnostic> {
+        self.parse_within(text, crate::limits::TREE_BYTES)
+    }
+
+    /// The same, with a limit on the estimated bytes of memory for the keys and values.
+    ///
+    /// # Errors
+    /// The first syntax error, duplicate key or exceeded limit.
+    pub fn parse_within(self, text: &str, limit: usize) -> Result<Vec<Node>, Diagnostic> {
+        crate::footprint::check(self, text, limit)?;
         let documents = match self {
             Format::Json => json::parse(text),
             Format::Toml => toml::parse(text),
-            Format::Yaml => yaml::parse(text),
+            Format::Yaml => yaml::parse(text, limit),
         };
         documents.map_err(|error| cause::explain(text, self == Format::Json, error))
     }

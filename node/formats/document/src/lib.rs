@@ -5,6 +5,7 @@
 mod cause;
 mod diagnostic;
 pub mod env_file;
+mod footprint;
 mod format;
 mod json;
 pub mod limits;
@@ -17,6 +18,7 @@ mod toml;
 mod yaml;
 
 pub use diagnostic::{Diagnostic, Position};
+pub use footprint::TABLE_BYTES;
 pub use format::Format;
 pub use node::{Content, Node};
 pub use schema::{Checked, Schema, Type, UnknownKey};

@@ -8,12 +8,13 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput, Tag};
 use serde_json::Value;
 
 use crate::diagnostic::{Diagnostic, Position};
-use crate::limits::ALIAS_BYTES;
+use crate::footprint::{self, TABLE_BYTES};
+use crate::limits::{ALIAS_BYTES, COMPOSE_TREE_BYTES};
 use crate::node::{Content, Node, check_depth, insert};
 use crate::scalar;
 
-pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
-    read(text, Dialect::Core)
+pub(crate) fn parse(text: &str, limit: usize) -> Result<Vec<Node>, Diagnostic> {
+    read(text, Dialect::Core, limit)
 }
 
 /// Reads YAML as Docker Compose does. `022` and `1_000` are numbers, and a value with the tag `!reset` or `!override`
@@ -22,7 +23,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
 /// # Errors
 /// The first syntax error, duplicate key or exceeded limit.
 pub fn parse_compose(text: &str) -> Result<Vec<Node>, Diagnostic> {
-    read(text, Dialect::Compose).map_err(|error| crate::cause::explain(text, false, error))
+    footprint::check(crate::Format::Yaml, text, COMPOSE_TREE_BYTES)?;
+    read(text, Dialect::Compose, COMPOSE_TREE_BYTES)
+        .map_err(|error| crate::cause::explain(text, false, error))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -31,12 +34,15 @@ enum Dialect {
     Compose,
 }
 
-fn read(text: &str, dialect: Dialect) -> Result<Vec<Node>, Diagnostic> {
+fn read(text: &str, dialect: Dialect, limit: usize) -> Result<Vec<Node>, Diagnostic> {
     let mut reader = Reader {
         dialect,
         parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
-        copied: 0,
+        copied: Copied {
+            bytes: 0,
+            limit: limit.min(ALIAS_BYTES),
+        },
     };
     let mut documents = Vec::new();
     loop {
@@ -59,8 +65,13 @@ struct Reader<'a> {
     dialect: Dialect,
     parser: Parser<'a, StrInput<'a>>,
     anchors: BTreeMap<usize, Node>,
-    /// Bytes copied into and out of `anchors`.
-    copied: usize,
+    copied: Copied,
+}
+
+/// The memory of the copies into and out of the anchors.
+struct Copied {
+    bytes: usize,
+    limit: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -195,24 +206,25 @@ fn resolve(text: String, dialect: Dialect) -> Content {
 
 /// Counts a copy of `node` at `depth` towards the limits, before the copy is made.
 fn charge(
-    copied: &mut usize,
+    copied: &mut Copied,
     node: &Node,
     position: Position,
     depth: usize,
 ) -> Result<(), Diagnostic> {
     check_depth(depth, position)?;
-    *copied += size_of::<Node>() + node.text().map_or(0, str::len);
+    copied.bytes += node.members().map_or(size_of::<Node>(), |_| TABLE_BYTES);
+    copied.bytes += node.text().map_or(0, str::len);
     for element in node.elements().unwrap_or_default() {
         charge(copied, element, position, depth + 1)?;
     }
     for (key, member) in node.members().into_iter().flatten() {
-        *copied += size_of::<String>() + key.len();
+        copied.bytes += size_of::<String>() + key.len();
         charge(copied, member, position, depth + 1)?;
     }
-    match *copied <= ALIAS_BYTES {
+    match copied.bytes <= copied.limit {
         true => Ok(()),
         false => {
-            let message = format!("YAML aliases expand to more than {ALIAS_BYTES} bytes");
+            let message = format!("YAML aliases expand to more than {} bytes", copied.limit);
             Err(Diagnostic::new(position, message))
         }
     }
@@ -223,6 +235,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn parse(text: &str) -> Result<Vec<Node>, Diagnostic> {
+        super::parse(text, ALIAS_BYTES)
+    }
 
     fn value(text: &str) -> Value {
         parse(text).unwrap()[0].to_value()

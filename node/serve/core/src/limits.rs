@@ -7,6 +7,8 @@ pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
 
 /// Listings that are being written or sent. Full: the next waits for [`LISTING_WAIT`], then 503.
 pub const LISTINGS: usize = 16;
+/// Files of the editor that are being planned; each can take much memory. Full: as for [`LISTINGS`].
+pub const FILE_PLANS: usize = 1;
 /// Threads that compute `/metrics`. More requests wait.
 pub const SCRAPES: usize = 2;
 /// Bytes up to which a listing of the native API releases its slot before it is sent.

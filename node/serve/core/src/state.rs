@@ -51,6 +51,8 @@ pub struct Api {
     pub facts: Facts,
     /// Room for listings that are being written or sent.
     pub listings: Arc<Semaphore>,
+    /// Slots for the files of the editor that are being planned.
+    pub file_plans: Arc<Semaphore>,
     /// Where those wait who want the same long listing.
     pub lines: lines::Lines,
     /// Seats for clients that follow the events.
@@ -79,7 +81,7 @@ pub struct Api {
     pub tunnels: Tunnels,
     /// The images that agents wait for before they have a task.
     pub image_requests: crate::images::Requests,
-    pub(crate) findings: std::sync::Mutex<crate::images::Findings>,
+    findings: std::sync::Mutex<crate::images::Findings>,
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
     /// The placers of the lane tasks that were submitted to this node.
@@ -95,6 +97,13 @@ pub struct Api {
 }
 
 impl Api {
+    /// Locks the results of image inspections.
+    pub fn image_findings(&self) -> std::sync::MutexGuard<'_, crate::images::Findings> {
+        self.findings
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
     /// The key that encrypts secrets. Only a master with TLS or of a development cluster has one.
     pub fn secrets_key(&self) -> Option<&ClusterKey> {
         self.dev_secrets_key
@@ -125,6 +134,7 @@ impl Api {
             dev_secrets_key: OnceLock::new(),
             facts,
             listings: Arc::new(Semaphore::new(limits::LISTINGS)),
+            file_plans: Arc::new(Semaphore::new(limits::FILE_PLANS)),
             lines: lines::Lines::default(),
             event_clients: Arc::new(Semaphore::new(limits::EVENT_CLIENTS)),
             operator_streams: streams::Seats::default(),

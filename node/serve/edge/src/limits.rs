@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Definitions in a file that is sent to `plan-toml`. A file with more is refused.
 pub const EDITOR_DEFINITIONS: usize = 200;
+/// Estimated bytes of memory for the keys and values of a TOML file that is sent to `plan-toml`. More: refused.
+pub const EDITOR_TREE_BYTES: usize = 12 * 1024 * 1024;
 /// Errors that `plan-toml` reports. The rest appear once these are corrected.
 pub const EDITOR_ERRORS: usize = 50;
 /// How long a batch waits for the first agent to announce its lane. Longer: it is refused. Ours.

@@ -198,7 +198,7 @@ impl<'a> Scope<'a> {
         };
         let limit = self.given.limit.unwrap_or(EXPANSION_BYTES);
         if self.expanded <= limit {
-            self.expanded += size(value);
+            self.expanded += size(value) + tables(value) * shoal_document::TABLE_BYTES;
         }
         if self.expanded > limit {
             return Err(format!(
@@ -222,6 +222,15 @@ impl<'a> Scope<'a> {
 pub(super) fn is_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
     !name.is_empty() && name.chars().all(is_allowed)
+}
+
+fn tables(content: &Content) -> usize {
+    let below = |node: &Node| tables(&node.content);
+    match content {
+        Content::Null | Content::String(_) | Content::Literal { .. } => 0,
+        Content::List(elements) => elements.iter().map(below).sum(),
+        Content::Object(members) => 1 + members.values().map(below).sum::<usize>(),
+    }
 }
 
 pub(super) fn size(content: &Content) -> usize {

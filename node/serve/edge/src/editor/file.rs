@@ -10,7 +10,7 @@ use shoal_marathon::absolute;
 use shoal_spec::read::{self, Object, Variables};
 use shoal_workload::Workload;
 
-use crate::limits::EDITOR_DEFINITIONS;
+use crate::limits::{EDITOR_DEFINITIONS, EDITOR_TREE_BYTES};
 
 /// What a Compose file has besides its definitions.
 pub(super) struct Project {
@@ -36,7 +36,9 @@ pub(super) fn read(
             });
             vec![own.document]
         }
-        false => Format::Toml.parse(text).map_err(|error| vec![error])?,
+        false => Format::Toml
+            .parse_within(text, EDITOR_TREE_BYTES)
+            .map_err(|error| vec![error])?,
     };
     let source = |_: &str| Err("only `shoal apply` can read a file; use `content`".to_owned());
     let mut errors = Vec::new();

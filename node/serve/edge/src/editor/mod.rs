@@ -19,6 +19,7 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::limits::LISTING_WAIT;
 use shoal_serve_core::route::services::EditorRoute;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{listing, page};
@@ -70,9 +71,16 @@ async fn plan(
         let (error, detail) = ("the request body is invalid", reply::excerpt(&error));
         reply::problem(StatusCode::BAD_REQUEST, error, detail, "")
     })?;
+    let slot =
+        tokio::time::timeout(LISTING_WAIT, Arc::clone(&api.file_plans).acquire_owned()).await;
+    let slot =
+        slot.map_err(|_| reply::unchanged("other files are being planned", "retry in a moment"))?;
     let (view, own, caller) = (view(master, false).await?, Arc::clone(api), caller.clone());
     let master = master.clone();
-    let work = move || Ok(plan::plan(&own, &caller, &master, &view, &request.toml));
+    let work = move || {
+        let _slot = slot;
+        Ok(plan::plan(&own, &caller, &master, &view, &request.toml))
+    };
     aside(api, work).await
 }
 
