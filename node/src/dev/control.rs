@@ -160,6 +160,13 @@ fn find_cluster(flags: &DevFlags) -> Result<PathBuf, Failure> {
     if is_running(&named) {
         return Ok(named);
     }
+    let demo = layout::data_folder(&DevFlags {
+        demo: true,
+        ..flags.clone()
+    })?;
+    if is_running(&demo) {
+        return Ok(demo);
+    }
     let ask = || {
         let client = Client::new(&flags.http.to_string()).ok()?;
         let answer = client.get("/flags").ok()?;

@@ -35,7 +35,7 @@ pub struct DevFlags {
         default_value = "127.0.0.1:5050"
     )]
     pub http: SocketAddr,
-    /// The data directory [default: .shoal/dev-PORT].
+    /// The data directory [default: .shoal/dev-PORT, or .shoal/demo-PORT].
     #[arg(long, global = true, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Delete the existing cluster first.

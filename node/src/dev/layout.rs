@@ -83,9 +83,10 @@ pub fn data_folder(flags: &DevFlags) -> Result<PathBuf, Failure> {
         Some(folder) => folder.clone(),
         None => {
             let ip = flags.http.ip();
+            let kind = if flags.demo { "demo" } else { "dev" };
             let name = match ip == IpAddr::V4(Ipv4Addr::LOCALHOST) {
-                true => format!("dev-{}", flags.http.port()),
-                false => format!("dev-{ip}-{}", flags.http.port()).replace(':', "_"),
+                true => format!("{kind}-{}", flags.http.port()),
+                false => format!("{kind}-{ip}-{}", flags.http.port()).replace(':', "_"),
             };
             Path::new(".shoal").join(name)
         }

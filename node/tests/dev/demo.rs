@@ -41,3 +41,30 @@ fn the_demo_needs_an_agent() {
     assert_eq!(output.status.code(), Some(2));
     assert!(text(&output.stderr).contains("--demo needs an agent"));
 }
+
+#[test]
+fn the_clusters_of_the_quick_start_run_in_order_in_one_directory() {
+    let readme = include_str!("../../../README.md").lines();
+    let commands = readme.filter_map(|line| {
+        let line = line.strip_prefix(".ci/").or(line.strip_prefix("$ "))?;
+        line.strip_prefix("shoal dev ")?.split('#').next()
+    });
+    let commands = Vec::from_iter(commands);
+    assert!(commands.len() > 1 && commands[0].contains("--demo"));
+    let mut dev = Cluster::stopped();
+    for flags in commands {
+        let mut command = dev.command(&["dev", "--http", dev.api()]);
+        command
+            .args(flags.split_whitespace())
+            .current_dir(dev.path(""));
+        command.stdout(fs::File::create(dev.path("dev.out")).unwrap());
+        dev.spawn(DEV, command);
+        eventually(|| {
+            assert_eq!(dev.exited(DEV), None, "shoal dev {flags}");
+            dev.printed().contains("\napi ")
+        });
+        let has_service = || text(&dev.output(&["services"]).stdout).contains("/web");
+        eventually(|| has_service() == flags.contains("--demo"));
+        assert!(dev.stop(DEV, Signal::INT).success());
+    }
+}
