@@ -197,7 +197,11 @@ fn a_new_cluster_starts_at_the_newest_level() {
 
 #[test]
 fn a_new_cluster_starts_at_its_founders_lowest_level_and_can_be_finalized() {
-    for (version, level) in [(OLD, FormatLevel::FIRST), ("0.2.0", FormatLevel(2))] {
+    for (version, level) in [
+        (OLD, FormatLevel::FIRST),
+        ("0.2.0", FormatLevel(2)),
+        ("0.3.0", FormatLevel(3)),
+    ] {
         let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
         cluster.run(Duration::from_secs(5));
         assert_eq!(cluster.levels(), [level; 3]);

@@ -100,8 +100,8 @@ impl Whole {
         if features.has(Feature::Upgrade) {
             // Sites need level 2.
             installed = match features.has(Feature::Sites) {
-                true => "0.2.0",
-                false => any(&mut dice, ["0.1.0", "0.2.0"]),
+                true => any(&mut dice, ["0.2.0", "0.3.0"]),
+                false => any(&mut dice, ["0.1.0", "0.2.0", "0.3.0"]),
             };
             let mut at = Instant::ZERO + between(&mut dice, faulty / 8, faulty);
             for host in (0..super::MASTERS).map(Host) {
