@@ -334,6 +334,8 @@ def main() -> None:
             record_secure(secure_cluster, release)
     except CheckError as error:
         sys.exit(f"recording failed: {error}")
+    containers = Path(__file__).with_name("containers.py")
+    subprocess.run([sys.executable, "-B", containers, "record", binary, release], check=True)
     step(f"recorded {release}")
 
 

@@ -6,6 +6,8 @@ Usage: rolling-upgrade OLD_BINARY NEW_BINARY
 import hashlib
 import itertools
 import json
+import os
+import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -238,12 +240,19 @@ def main() -> None:
     try:
         with running(Cluster, old) as cluster:
             Upgrade(cluster, new).run()
-            has_shared_section = cluster.shoal("--version").split()[1] == "0.2.0"
-        if has_shared_section:
+            version = cluster.shoal("--version").split()[1]
+        if version == "0.2.0":
             with running(SecureCluster, old) as secure_cluster:
                 Rescue(secure_cluster, new).run()
     except CheckError as error:
         sys.exit(f"the rolling upgrade failed: {error}")
+    if version in ("0.1.0", "0.2.0"):
+        return
+    if os.geteuid() != 0:
+        step("skipped the cluster with containers: needs root")
+        return
+    containers = Path(__file__).with_name("containers.py")
+    sys.exit(subprocess.call([sys.executable, "-B", containers, "upgrade", old, new]))
 
 
 if __name__ == "__main__":

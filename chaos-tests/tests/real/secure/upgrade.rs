@@ -1,4 +1,4 @@
-//! Opens the files of a secure cluster of release 0.2.0, in which a dark site has halted a master.
+//! Opens the files of released secure clusters: one in which a dark site has halted a master, and one with containers.
 
 use std::path::Path;
 
@@ -11,17 +11,46 @@ use crate::upgrade::recording;
 use crate::wait::{check, until};
 
 /// Unpacks the recorded cluster into the directory `old`.
-fn unpacked() -> SecureCluster {
+fn unpacked(version: &str, archive: &str) -> SecureCluster {
     let cluster = SecureCluster::empty();
     std::fs::create_dir(cluster.path("old")).unwrap();
-    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/releases/0.2.0");
-    recording::unpack(&release, "halted", &cluster.path("old"));
+    let release = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("compat/releases")
+        .join(version);
+    recording::unpack(&release, archive, &cluster.path("old"));
     cluster
+}
+
+/// Starts one master from the unpacked backup.
+fn restored(mut cluster: SecureCluster, recorded_level: u16) -> SecureCluster {
+    let mut restore = cluster.setup_command(FIRST, &["restore"]);
+    restore
+        .arg(cluster.path("old/backup"))
+        .arg("--recovery-key");
+    let output = restore
+        .arg(cluster.path("old/recovery.key"))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", said(&output));
+    cluster.restart(FIRST);
+
+    let level = until("the master leads", SOON, || {
+        cluster.json(&["upgrade", "status"])
+    });
+    assert_eq!(level["level"], recorded_level);
+    cluster
+}
+
+fn finalize(cluster: &SecureCluster) {
+    let backup = format!("--backup={}", cluster.path("old-level.backup").display());
+    until("the level rises", SOON, || {
+        cluster.json(&["upgrade", "finalize", &backup])
+    });
 }
 
 #[test]
 fn a_master_that_a_dark_site_halted_starts_without_manual_steps() {
-    let mut cluster = unpacked();
+    let mut cluster = unpacked("0.2.0", "halted");
     let (data, host) = (cluster.path("old/m1"), cluster.address(FIRST));
     assert!(data.join("halted").exists());
     let mut node = cluster.command(&["node", "--name=m1", "--roles=master", "--tls=true"]);
@@ -42,22 +71,7 @@ fn a_master_that_a_dark_site_halted_starts_without_manual_steps() {
 
 #[test]
 fn a_backup_with_a_dark_site_is_restored_with_its_secrets_and_tokens() {
-    let mut cluster = unpacked();
-    let mut restore = cluster.setup_command(FIRST, &["restore"]);
-    restore
-        .arg(cluster.path("old/backup"))
-        .arg("--recovery-key");
-    let output = restore
-        .arg(cluster.path("old/recovery.key"))
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", said(&output));
-    cluster.restart(FIRST);
-
-    let level = until("the master leads", SOON, || {
-        cluster.json(&["upgrade", "status"])
-    });
-    assert_eq!(level["level"], 2);
+    let cluster = restored(unpacked("0.2.0", "halted"), 2);
     for finalized in [false, true] {
         assert_eq!(cluster.run(&["secret", "get", "/db"]), "second");
         assert_eq!(cluster.run(&["kv", "get", "/shop/mode"]).trim(), "live");
@@ -70,10 +84,50 @@ fn a_backup_with_a_dark_site_is_restored_with_its_secrets_and_tokens() {
             assert_eq!(output.status.success(), is_valid, "{}", said(&output));
         }
         if !finalized {
-            let backup = format!("--backup={}", cluster.path("level-2.backup").display());
-            until("the level rises", SOON, || {
-                cluster.json(&["upgrade", "finalize", &backup])
-            });
+            finalize(&cluster);
+        }
+    }
+    cluster.end();
+}
+
+/// A change would create a version. `rolling-upgrade` checks the same files with running containers.
+#[test]
+fn unchanged_compose_projects_and_native_files_change_no_service() {
+    let cluster = restored(unpacked("0.3.0", "containers"), 3);
+    let observe = || {
+        let services = [
+            "shop/db",
+            "shop/migrate",
+            "shop/web",
+            "shop/file-store",
+            "shop/worker",
+            "stack/monitor",
+            "api",
+            "ledger",
+        ];
+        let versions = services.map(|name| cluster.json(&["history", name]).unwrap());
+        (
+            versions,
+            cluster.run(&["get"]),
+            cluster.json(&["secret", "list"]).unwrap()["secrets"].take(),
+        )
+    };
+    let before = observe();
+    for finalized in [false, true] {
+        for project in std::fs::read_dir(cluster.path("old/projects")).unwrap() {
+            cluster.run(&["apply", project.unwrap().path().to_str().unwrap()]);
+        }
+        assert_eq!(observe(), before, "finalized: {finalized}");
+        if !finalized {
+            let file = cluster.path("newer.toml");
+            std::fs::write(
+                &file,
+                "service.a = { image = 'app:1', init_process = false, sites.match = 'none' }",
+            )
+            .unwrap();
+            let refusal = said(&cluster.output(&["apply", file.to_str().unwrap()]));
+            assert!(refusal.contains("needs format level 4"), "{refusal}");
+            finalize(&cluster);
         }
     }
     cluster.end();

@@ -1,6 +1,7 @@
 //! Checks that the built `shoal` binary still has everything in `releases/*/interfaces/*.txt`.
 
 mod cli;
+mod keys;
 mod script;
 
 use std::collections::BTreeSet;
