@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::FormatLevel;
+use crate::image::BundleMount;
 use crate::isolation::CapabilitySet;
 use crate::layer::KeptLayer;
 use crate::task::{Command, Demand, Limited, ProcessLimit, TaskSpec};
@@ -99,6 +100,10 @@ pub enum Setting {
     HiddenVariables(Vec<Arc<str>>),
     /// For the task itself, the names of its service resolve to its own address first.
     OwnNames,
+    /// A read-only mount of files that agents store.
+    Bundle(BundleMount),
+    /// The user and group ids of the inline files at or below a path of the sandbox. The last match applies.
+    FileOwner(Arc<str>, (u32, u32)),
 }
 
 impl Setting {
@@ -126,6 +131,8 @@ impl Setting {
             | Setting::PidsLimit(_)
             | Setting::HostPid
             | Setting::PodPid
+            | Setting::Bundle(_)
+            | Setting::FileOwner(..)
             | Setting::NameServer(_)
             | Setting::DnsSearch(_)
             | Setting::DnsOption(_)
@@ -257,6 +264,10 @@ pub struct Settings<'a> {
     pub access: Vec<&'a Access>,
     /// See [`Setting::File`].
     pub files: Vec<&'a InlineFile>,
+    /// See [`Setting::FileOwner`].
+    pub file_owners: Vec<(&'a str, (u32, u32))>,
+    /// See [`Setting::Bundle`].
+    pub bundles: Vec<&'a BundleMount>,
     /// See [`Setting::ImageEnvironment`].
     pub image_environment: bool,
     /// See [`Setting::ImageUser`].
@@ -292,10 +303,9 @@ pub struct Settings<'a> {
     /// See [`Setting::OwnNames`].
     pub own_names: bool,
     /// See [`Setting::PostStart`].
-    pub post_start: Vec<&'a Command>,
+    pub post_start: Vec<&'a Hook>,
     /// See [`Setting::KeptLayer`].
     pub kept_layer: Option<&'a KeptLayer>,
-    pub post_start: Vec<&'a Hook>,
     /// See [`Setting::Platform`].
     pub platform: Option<&'a str>,
     /// Whether its `ulimits` let it take CPU time from the host's processes. The rlimits of a Mesos task do not count.
@@ -330,6 +340,8 @@ impl<'a> Settings<'a> {
             Setting::Device(device) => self.devices.push(device),
             Setting::Access(access) => self.access.push(access),
             Setting::File(file) => self.files.push(file),
+            Setting::FileOwner(path, ids) => self.file_owners.push((path, *ids)),
+            Setting::Bundle(it) => self.bundles.push(it),
             Setting::ImageEnvironment => self.image_environment = true,
             Setting::ImageUser(name) => self.image_user = Some(name),
             Setting::DockerRules => self.docker_rules = true,

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::container::Settings;
+use crate::task::{Demand, TaskSpec};
+
 /// An image whose files a task sees in place of those of its machine. Source: Mesos, `Image` and `DockerInfo`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
@@ -66,6 +69,49 @@ impl Image {
             login: None,
             daemon: DaemonOptions::default(),
         }
+    }
+}
+
+/// What precedes the id in the image name under which agents download a bundle.
+pub const BUNDLE_REPOSITORY: &str = "shoal.internal/shoal.bundle@";
+
+/// The mount of a bundle: an immutable directory or file that is stored and delivered like a loaded image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleMount {
+    /// The absolute path in the container.
+    pub at: Arc<str>,
+    /// The bundle's name, such as `/shop/dir-dist`. A token's prefix must cover it.
+    pub name: Arc<str>,
+    /// The digest of its manifest, which covers the name.
+    pub id: Arc<str>,
+}
+
+impl BundleMount {
+    /// The image that an agent pulls for it. Mesos' rules keep it away from a Docker daemon.
+    pub fn image(&self) -> Image {
+        Image {
+            rules: Rules::Mesos,
+            ..Image::named(&format!("{BUNDLE_REPOSITORY}{}", self.id))
+        }
+    }
+}
+
+/// The images of the bundles among the demands of a task.
+pub fn bundles(demands: &[Demand]) -> impl Iterator<Item = Image> {
+    Settings::among(demands)
+        .bundles
+        .into_iter()
+        .map(BundleMount::image)
+}
+
+impl TaskSpec {
+    /// The names of its image and of the images of its bundles. Only a task with an image has bundles.
+    pub fn image_names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.image().into_iter().flat_map(|own| {
+            bundles(&self.demands)
+                .map(|it| it.name)
+                .chain([Arc::clone(&own.name)])
+        })
     }
 }
 

@@ -236,9 +236,11 @@ impl Derived {
         }
         if key.task.is_executor() {
             self.executors.insert((assignment.agent, key.clone()), ());
-        } else if let Some(image) = assignment.spec.image().filter(|_| row.holds()) {
-            let count = self.images.get(&image.name).map_or(1, |count| count + 1);
-            self.images.insert(Arc::clone(&image.name), count);
+        } else if row.holds() {
+            for name in assignment.spec.image_names() {
+                let count = self.images.get(&name).map_or(1, |count| count + 1);
+                self.images.insert(name, count);
+            }
         }
         if !row.pending.is_empty() {
             self.waiting.insert(key.clone(), ());
@@ -269,12 +271,17 @@ impl Derived {
     /// A task no longer holds its resources.
     pub(crate) fn task_ended(&mut self, key: &TaskKey, assignment: &Assignment) {
         self.give(&key.framework, &assignment.role, &assignment.spec.resources);
-        if let Some(image) = assignment.spec.image().filter(|_| !key.task.is_executor())
-            && let Some(count) = self.images.get_mut(&image.name)
+        for name in assignment
+            .spec
+            .image_names()
+            .filter(|_| !key.task.is_executor())
         {
+            let Some(count) = self.images.get_mut(&name) else {
+                continue;
+            };
             *count -= 1;
             if *count == 0 {
-                self.images.remove(&image.name);
+                self.images.remove(&name);
             }
         }
     }

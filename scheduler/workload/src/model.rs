@@ -27,6 +27,10 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("private_network.numbered_aliases", 4),
     ("project", 4),
     ("volumes.anonymous", 4),
+    ("volumes.bundle", 4),
+    ("volumes.file.owner", 4),
+    ("volumes.files.*.owner", 4),
+    ("volumes.files_owner", 4),
     ("wait_for_start", 4),
 ];
 

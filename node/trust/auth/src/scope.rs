@@ -139,6 +139,10 @@ impl Caller {
             let action = format_args!("use the volume {}", mount.name);
             self.check_prefix(action, |prefix| prefix.covers(&mount.name))?;
         }
+        for bundle in shoal_api::container::Settings::among(workload.demands).bundles {
+            let action = format_args!("mount the bundle {}", bundle.name);
+            self.check_prefix(action, |prefix| prefix.covers(&bundle.name))?;
+        }
         let private = shoal_api::private_network::PrivateNetworks::among(workload.demands);
         for network in private.iter().flat_map(|it| &it.networks) {
             let action = format_args!("join the private network {}", network.name);

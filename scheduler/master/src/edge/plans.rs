@@ -91,6 +91,7 @@ impl State {
 
     fn plan_images(&self, site: &Site<'_>) -> Vec<String> {
         let mut tasks: Vec<_> = site.jobs.iter().map(|(_, row)| &row.spec.task).collect();
+        let mut names = BTreeSet::new();
         for (id, row) in &site.services {
             let versions = self.services.versions(id).map(|(_, one)| &one.spec);
             let previous = versions.filter(|spec| spec.config != row.spec.config);
@@ -99,10 +100,17 @@ impl State {
             for spec in specs {
                 tasks.push(&spec.task);
                 tasks.extend(spec.containers().iter().map(|one| &one.task));
+                let demands = spec
+                    .containers()
+                    .iter()
+                    .map(|one| &one.demands)
+                    .chain([&spec.demands]);
+                let bundles = demands.flat_map(|it| shoal_api::image::bundles(it));
+                names.extend(bundles.map(|it| it.name.to_string()));
             }
         }
         let images = tasks.iter().filter_map(|task| task.image.as_ref());
-        let names: BTreeSet<String> = images.map(|image| image.name.to_string()).collect();
+        names.extend(images.map(|image| image.name.to_string()));
         names.into_iter().collect()
     }
 }

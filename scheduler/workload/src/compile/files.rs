@@ -1,15 +1,17 @@
 //! Volumes whose files are part of the definition. The agent writes them into the sandbox, and mounts them from there.
+//! A bundle is only named in the definition.
 
 use shoal_api::container::{InlineFile, Setting};
+use shoal_api::image::BundleMount;
 
 use super::key::Key;
-use super::volumes::components;
+use super::volumes::{components, mount_point};
 use crate::defaults::FILE_MODE;
 use crate::limits::{FILE_BYTES, FILES};
 use crate::model::{Container, File, Volume};
 
 pub(super) fn has_files(volume: &Volume) -> bool {
-    volume.file.is_some() || !volume.files.is_empty()
+    volume.file.is_some() || !volume.files.is_empty() || volume.bundle.is_some()
 }
 
 /// The path in the sandbox of the volume with this index.
@@ -24,8 +26,11 @@ pub(super) fn settings(root: &Key, own: &Container) -> Vec<Setting> {
         let others = [&volume.host, &volume.secret, &volume.source, &volume.name];
         let is_mixed = others.iter().any(|it| it.is_some())
             || volume.size.is_some()
-            || volume.file.is_some() && !volume.files.is_empty();
-        let why = "set only one of `file`, `files`, `source`, `size`, `host`, `secret` and `name`";
+            || volume.file.iter().count()
+                + volume.bundle.iter().count()
+                + volume.files.len().min(1)
+                > 1;
+        let why = "set only one of `file`, `files`, `bundle`, `source`, `size`, `host`, `secret` and `name`";
         key.refuse_if(is_mixed, "", why);
         all.extend(
             volume
@@ -55,7 +60,82 @@ pub(super) fn settings(root: &Key, own: &Container) -> Vec<Setting> {
         "can hold at most {FILES} files, of {FILE_BYTES} bytes in all; use the image or `fetch` for more"
     );
     root.refuse_if(all.len() > FILES || bytes > FILE_BYTES, "volumes", &why);
-    all.into_iter().map(Setting::File).collect()
+    let mut all = Vec::from_iter(all.into_iter().map(Setting::File));
+    for (index, volume) in own.volumes.iter().enumerate() {
+        let key = root.at("volumes").item(index);
+        all.extend(owners(&key, &source(index), volume));
+        all.extend(bundle(&key, own, volume));
+    }
+    all
+}
+
+fn owners(key: &Key, source: &str, volume: &Volume) -> Vec<Setting> {
+    key.refuse_if(
+        volume.files_owner.is_some() && volume.files.is_empty(),
+        "files_owner",
+        "needs `files`",
+    );
+    let mut all = Vec::new();
+    let mut add = |key: Key, path: &str, owner: Option<&str>| {
+        let ids = owner.and_then(|it| {
+            key.accept(
+                "",
+                ids(it).ok_or("must be two numbers, such as \"1000:1000\""),
+            )
+        });
+        all.extend(ids.map(|it| Setting::FileOwner(path.into(), it)));
+    };
+    add(key.at("files_owner"), source, volume.files_owner.as_deref());
+    if let Some(file) = &volume.file {
+        add(key.at("file").at("owner"), source, file.owner.as_deref());
+    }
+    for (path, file) in volume.files.iter().take(FILES) {
+        add(
+            key.at("files").item(path).at("owner"),
+            &format!("{source}/{path}"),
+            file.owner.as_deref(),
+        );
+    }
+    all
+}
+
+/// To `chown`, the highest id means "unchanged".
+fn ids(owner: &str) -> Option<(u32, u32)> {
+    let id = |text: &str| text.parse().ok().filter(|it| *it != u32::MAX);
+    owner
+        .split_once(':')
+        .and_then(|(user, group)| id(user).zip(id(group)))
+}
+
+fn bundle(key: &Key, own: &Container, volume: &Volume) -> Option<Setting> {
+    let parts = volume
+        .bundle
+        .as_ref()?
+        .split_once('@')
+        .filter(|(name, id)| {
+            let digits = id.strip_prefix("sha256:").unwrap_or_default();
+            name.starts_with('/')
+                && super::named::is_path(name)
+                && digits.len() == 64
+                && digits
+                    .bytes()
+                    .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        });
+    let (name, id) = key.accept(
+        "bundle",
+        parts.ok_or("must have the form `/NAME@sha256:ID`"),
+    )?;
+    let is_usable = own.image.is_some() && volume.read_only && volume.path.starts_with('/');
+    key.refuse_if(
+        !is_usable,
+        "bundle",
+        "needs `image`, `read_only` and an absolute `path`",
+    );
+    Some(Setting::Bundle(BundleMount {
+        at: mount_point(&volume.path).ok()?.into(),
+        name: name.into(),
+        id: id.into(),
+    }))
 }
 
 fn compile(key: &Key, path: String, file: &File) -> InlineFile {

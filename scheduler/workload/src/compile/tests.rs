@@ -260,6 +260,14 @@ fn invalid_container_keys_are_refused_with_a_fix() {
         ("capabilities.add = ['NET']", "unknown capability"),
         ("devices = ['/dev/../etc']", "below /dev"),
         ("devices = ['/dev/a:/dev/b']", "to rename"),
+        (
+            "volumes = [{ path = 'a', file = { content = '', owner = 'app' } }]",
+            "must be two numbers",
+        ),
+        (
+            "volumes = [{ path = '/a', bundle = '/a/../b@sha256:0' }]",
+            "must have the form",
+        ),
         ("volumes = [{ path = 'a', owner = 1 }]", "needs `secret`"),
         (
             "sidecars.a = { command = 'a', read_only = true }",

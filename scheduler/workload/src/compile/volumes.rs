@@ -57,6 +57,8 @@ pub(super) fn mounts(
             continue;
         } else if let Some(host) = &volume.host {
             host_path(&key, host)
+        } else if volume.bundle.is_some() {
+            continue;
         } else if has_files(volume) {
             Mount::Sandbox(files::source(index).into())
         } else if scratch == Scratch::Shared {

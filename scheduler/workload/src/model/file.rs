@@ -14,6 +14,8 @@ table! {
         pub base64: Option<String>,
         /// The permissions. Default: `"0644"`.
         pub mode: Option<Mode>,
+        /// The owner, as `UID:GID`. Default: `files_owner`, or the task's user.
+        pub owner: Option<String>,
     }
 }
 
@@ -28,6 +30,7 @@ impl File {
             content: text.map(str::to_owned),
             base64: text.is_none().then(|| BASE64_STANDARD.encode(bytes)),
             mode: Some(Mode(mode & 0o777)).filter(|it| it.0 != FILE_MODE),
+            owner: None,
         }
     }
 

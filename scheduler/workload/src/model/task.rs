@@ -225,6 +225,11 @@ table! {
         /// Mounts a directory with these files, by relative path. Each task gets its own copy. A container has at
         /// most 1,000 such files, of 1 MiB in all.
         pub files: BTreeMap<String, File>,
+        /// The owner of `files` and their directories, as `UID:GID`. Default: the task's user.
+        pub files_owner: Option<String>,
+        /// Mounts files that `shoal apply` has uploaded for a Compose project, as `/NAME@sha256:ID`. It needs `image`
+        /// and `read_only`.
+        pub bundle: Option<String>,
         /// The permissions of a `secret` file. Default: `"0400"`.
         pub mode: Option<Mode>,
         /// The owner of a `secret` file, as `USER[:GROUP]`. Default: the task's user.

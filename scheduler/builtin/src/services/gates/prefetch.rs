@@ -87,6 +87,7 @@ pub fn downloads(spec: &ServiceSpec) -> Vec<Download> {
         let platform = Settings::among(demands).platform;
         let image = task.image.as_ref().map(|it| it.for_platform(platform));
         all.extend(image.map(|it| Download::Image(it, login)));
+        all.extend(shoal_api::image::bundles(demands).map(|it| Download::Image(it, None)));
         let urls = task.uris.iter().map(|it| Arc::clone(&it.value));
         for url in urls.filter(|it| it.starts_with("http://") || it.starts_with("https://")) {
             all.push(match url.contains("#sha256=") || cached.contains(&url) {
