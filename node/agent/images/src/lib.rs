@@ -1,6 +1,7 @@
 //! Container images: where they come from, where they are kept, and the files that a task has of one.
 //!
 //! ```text
+//! images/claims/…     one empty file for each bundle that a container mounts
 //! images/downloads/…  partial downloads, and complete ones for the site
 //! images/known/…      what is known of an image, by the digest of its name
 //! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
@@ -20,6 +21,7 @@
 mod allowance;
 mod attributes;
 pub mod blocking;
+pub mod bundle;
 mod copy;
 pub mod downloads;
 pub mod fetch;
@@ -206,6 +208,9 @@ impl Images {
         cancel: &Cancel,
     ) -> Result<Root, String> {
         let allowance = Allowance::new(&self.home, cancel.clone());
+        if bundle::is_bundle(&ImageName::parse(&wanted.name)?) {
+            return Err(failed(wanted, "it is a bundle, not an image"));
+        }
         let (record, _pinned) = self.find_or_pull(wanted, first, &allowance)?;
         let root = Root {
             layers: names_of(&record.layers, first),
@@ -328,6 +333,7 @@ impl Images {
             // Then it goes as all that was begun and never ended.
             let _later = remove_tree(&folder);
         }
+        self.sweep_claims(known);
         let gone = root::sweep(&self.home, &self.layers, known);
         if gone > 0 {
             tracing::debug!(gone, "removed the root file systems of ended tasks");
@@ -343,7 +349,8 @@ impl Images {
         let records = self.home.join("known");
         let is_kept = |key: &str| kept.contains(key.split(' ').next().unwrap_or(key));
         let gone = self.layers.remove(|all, pinned| {
-            let used = &root::used(&self.home) | pinned;
+            let mut used = &root::used(&self.home) | pinned;
+            used.extend(self.claimed_layers());
             let known: Vec<Known> = layers::names(&records)
                 .into_iter()
                 .filter_map(|file| known(&records.join(file), &all))

@@ -89,3 +89,10 @@ pub const SHARING_POLL: Duration = Duration::from_millis(250);
 pub const SHARING_SURVEY: Duration = Duration::from_secs(1);
 /// Downloads of neighbours that an agent copies at once without needing them. More: the request is ignored.
 pub const REPLICAS: usize = 4;
+
+/// Bytes in the files of one bundle. More: refused.
+pub const BUNDLE_BYTES: u64 = 1024 * 1024 * 1024;
+/// Files, links and directories in one bundle. More: refused.
+pub const BUNDLE_ENTRIES: u64 = 200_000;
+/// Bytes in the archive of one bundle, with its headers. More: refused.
+pub const BUNDLE_ARCHIVE_BYTES: u64 = BUNDLE_BYTES + BUNDLE_ENTRIES * 2048;

@@ -162,12 +162,7 @@ impl Images {
     }
 
     /// Blocks until a master or the site has supplied all blobs of an image.
-    pub(crate) fn await_loaded(
-        &self,
-        name: &ImageName,
-        id: &Digest,
-        allowance: &Allowance,
-    ) -> Result<(Layout, Draft<Part>), String> {
+    pub(crate) fn await_blobs(&self, id: &Digest, allowance: &Allowance) -> Result<(), String> {
         while let Some((digest, size)) = self.missing_blobs(id).pop_first() {
             let blob = Blob::delivered(&digest, size);
             if self.downloads.is_active(&blob) {
@@ -183,6 +178,17 @@ impl Images {
                 .map_err(|error| format!("no master has delivered this loaded image: {error}"))?;
             std::thread::sleep(limits::LOOK);
         }
+        Ok(())
+    }
+
+    /// Waits for the blobs of an image, and reads its manifest.
+    pub(crate) fn await_loaded(
+        &self,
+        name: &ImageName,
+        id: &Digest,
+        allowance: &Allowance,
+    ) -> Result<(Layout, Draft<Part>), String> {
+        self.await_blobs(id, allowance)?;
         let directory = File::open(self.home.join("loaded")).map_err(|error| error.to_string())?;
         let (layout, gone) = (Layout::Folder(directory.into()), "the image was removed");
         let draft = layout
@@ -206,7 +212,8 @@ impl Images {
         serde_json::from_reader(BufReader::new(file.take(limits::DOCUMENT_BYTES))).ok()
     }
 
-    fn blobs_of(&self, id: &Digest) -> Option<impl Iterator<Item = Descriptor>> {
+    /// The layers of an image, and then its configuration.
+    pub(crate) fn blobs_of(&self, id: &Digest) -> Option<impl Iterator<Item = Descriptor>> {
         match self.manifest(id)?.parts().ok()? {
             Parts::Image(config, layers) => Some(layers.into_iter().chain([config])),
             Parts::List(_) => None,

@@ -53,6 +53,9 @@ impl Images {
         allowance: &Allowance,
     ) -> Result<Pulled<'a>, String> {
         tracing::info!(image = %name, "pulling an image");
+        if let Some(id) = name.loaded_id().filter(|_| crate::bundle::is_bundle(name)) {
+            return self.pull_bundle(name, id, first, allowance);
+        }
         self.search(wanted, name, allowance, &|found| match found {
             Found::Local(layout, draft) => self.build_from(layout, draft, name, first, allowance),
             Found::Remote(place, resolved, registry) => {

@@ -1,5 +1,6 @@
 //! Images as strangers make them, from folders, archives, and a registry that is played here.
 
+mod bundles;
 mod kept;
 mod layering;
 mod loaded;

@@ -70,6 +70,9 @@ pub fn provide(
     let Some(image) = spec.image() else {
         return Ok(None);
     };
+    for mount in spec.settings().bundles {
+        (around.images).provide_bundle(mount, spawn.container, means.users(), cancel)?;
+    }
     let secret = spec.secrets().find(|secret| secret.is_pull_config());
     let login = match secret {
         Some(_) if docker::of(around, &spawn.assignment).is_some() => {
@@ -508,7 +511,7 @@ fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
     }
 }
 
-/// The persistent volumes of a task, and the folders that it shares: links would lead nowhere from its image.
+/// The persistent volumes and bundles of a task, and the folders that it shares: links would lead nowhere from its image.
 pub(super) fn volumes(
     workshop: &Workshop,
     spawn: &Spawn,
@@ -542,6 +545,15 @@ pub(super) fn volumes(
             source: text(&source)?,
             target,
             read_only: false,
+        });
+    }
+    for mount in task.spec.settings().bundles {
+        let first = workshop.around.isolation.means(&task.spec)?.users();
+        let source = workshop.around.images.bundle_path(mount, first);
+        add(Fixture::Bind {
+            source: text(&fs::canonicalize(source).map_err(failed)?)?,
+            target: mount.at.to_string(),
+            read_only: true,
         });
     }
     Ok(())

@@ -119,6 +119,9 @@ impl Workshop {
         let (logins, secrets): (Vec<&Secret>, Vec<&Secret>) =
             task.spec.secrets().partition(|it| it.is_pull_config());
         around.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
+        for mount in task.spec.settings().bundles {
+            (around.images).provide_bundle(mount, spawn.container, means.users(), cancel)?;
+        }
         if let Some(image) = task.spec.image() {
             pull::pull(
                 around,

@@ -68,10 +68,7 @@ impl Surroundings {
                 SecretPlace::KvValue => drop(kv.insert(&*secret.name, bytes)),
             }
         }
-        for file in spec.settings().files {
-            templates::write(file, sandbox, owner, None)
-                .map_err(|why| format!("cannot write the file '{}': {why}", file.path))?;
-        }
+        templates::write_inline(spec, &self.isolation, sandbox, owner)?;
         if let Some(lifecycle) = spec.lifecycle() {
             let host = sandbox.display().to_string();
             let seen = spec.image().map_or(host.as_str(), |_| image::SANDBOX);

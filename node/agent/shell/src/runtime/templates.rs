@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, unlinkat};
 use rustix::io::Errno;
+use shoal_api::TaskSpec;
 use shoal_api::container::InlineFile;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::lifecycle::Template;
@@ -19,6 +20,7 @@ use shoal_builtin::services::INDEX_VARIABLE;
 use shoal_keeper::protocol::Identity;
 
 use super::file_access::FileAccess;
+use super::isolation::Isolation;
 use super::volumes::inside;
 use super::{mounts, private};
 use crate::limits::RENDERED_BYTES;
@@ -148,8 +150,42 @@ fn store(
     Ok(mount)
 }
 
+/// Writes the files in the definition of a task. An owner that its user namespace lacks is replaced by the task's user.
+pub(super) fn write_inline(
+    spec: &TaskSpec,
+    isolation: &Isolation,
+    sandbox: &Path,
+    user: Option<&Identity>,
+) -> Result<(), String> {
+    let settings = spec.settings();
+    let owner = |path: &Path| {
+        let &(_, (uid, gid)) = settings
+            .file_owners
+            .iter()
+            .rfind(|it| path.starts_with(it.0))?;
+        let groups = Vec::new();
+        isolation
+            .means(spec)
+            .ok()?
+            .owner(Some(Identity { uid, gid, groups }))
+            .ok()?
+    };
+    for file in &settings.files {
+        let path = Path::new(&*file.path);
+        let of_directory = path.parent().and_then(owner);
+        write(
+            file,
+            sandbox,
+            of_directory.as_ref().or(user),
+            owner(path).as_ref(),
+        )
+        .map_err(|why| format!("cannot write the file '{}': {why}", file.path))?;
+    }
+    Ok(())
+}
+
 /// Writes a file into the sandbox of a task with this owner. `other` replaces that owner for the file itself.
-pub(super) fn write(
+fn write(
     InlineFile { path, bytes, mode }: &InlineFile,
     sandbox: &Path,
     owner: Option<&Identity>,

@@ -271,7 +271,11 @@ impl VolumeTrash {
         }
     }
 
-    fn directory(&self, volume: &OwnedVolume) -> io::Result<PathBuf> {
+    /// Where the data of a volume is.
+    ///
+    /// # Errors
+    /// The resource is not a persistent volume.
+    pub fn directory(&self, volume: &OwnedVolume) -> io::Result<PathBuf> {
         let directory = self.sandboxes.volume(&volume.terms);
         directory.ok_or_else(|| io::Error::other("the resource is not a persistent volume"))
     }
