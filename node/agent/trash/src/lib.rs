@@ -5,6 +5,7 @@ pub mod archive;
 pub mod copy;
 pub mod limits;
 mod store;
+pub mod sync;
 mod tree;
 
 pub use store::{Claim, Trash, TrashError};

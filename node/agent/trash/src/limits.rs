@@ -26,3 +26,5 @@ pub const COPY_LOCK: Duration = Duration::from_secs(40);
 pub const COPY_LOCK_POLL: Duration = Duration::from_millis(10);
 /// How long the deletion of a snapshot waits for its readers. Longer: it is refused.
 pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);
+/// Bytes in the header of one edited file. More: refused.
+pub const SYNC_HEADER_BYTES: u64 = 64 * 1024;

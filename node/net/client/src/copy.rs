@@ -131,6 +131,12 @@ pub enum Order {
     RetainImages,
     /// The body is an [`Inspection`]. The result is the image's digest, its user and its volumes.
     InspectImage,
+    /// The body is the layer of the bundle with this name. The result is as for `LoadImages`.
+    LoadBundle(String),
+    /// The body is a JSON list of paths in the volume. The result is [`crate::sync::Found`].
+    Fingerprints(OwnedVolume),
+    /// The body is a stream of files for the volume, which then has this generation.
+    WriteFiles(OwnedVolume, u64),
 }
 
 /// The image whose configuration an agent reads.
@@ -138,8 +144,6 @@ pub enum Order {
 pub struct Inspection {
     /// The image, with the credentials for its registry.
     pub image: shoal_api::Image,
-    /// Its variant. The default is that of the agent.
-    pub platform: Option<String>,
     /// Whether the agent must not contact any source.
     pub cached_only: bool,
 }

@@ -17,6 +17,7 @@ pub mod prometheus;
 pub mod resolve;
 pub mod secrets;
 pub mod stream;
+pub mod sync;
 pub mod target;
 mod transport;
 pub mod trash;

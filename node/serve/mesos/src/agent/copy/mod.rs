@@ -25,8 +25,8 @@ use shoal_client::trash::Installed;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_serve_core::blocking::{Outgoing, Received, view};
-use shoal_trash::archive;
 use shoal_trash::copy::{self, Quiesce};
+use shoal_trash::{archive, sync};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -65,6 +65,9 @@ pub(super) async fn answer(
         | Order::MissingBlobs(_)
         | Order::RetainImages
         | Order::InspectImage
+        | Order::LoadBundle(_)
+        | Order::Fingerprints(_)
+        | Order::WriteFiles(..)
         | Order::Import(_) => Format::Reports,
     };
     let (window, freezer) = (window.clone(), Arc::clone(freezer));
@@ -119,6 +122,15 @@ fn execute(
     });
     match order {
         Order::LoadImages => done(out, images.load(body)?),
+        Order::LoadBundle(name) => {
+            let (id, size) = images.load_bundle(&name, body)?;
+            done(out, [(name, id, size)])
+        }
+        Order::Fingerprints(it) => done(out, sync::find(&trash.directory(&it)?, body)?),
+        Order::WriteFiles(volume, generation) => {
+            sync::receive(&trash.directory(&volume)?, generation, body)?;
+            done(out, ())
+        }
         Order::MissingBlobs(id) => done(out, images.missing_blobs(&digest(&id)?)),
         Order::GetBlob(blob, range) => {
             let mut file = File::open(images.blob(&digest(&blob)?))?;
@@ -129,14 +141,7 @@ fn execute(
             out,
             images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,
         ),
-        Order::InspectImage => {
-            let found = window.inspect_image(&serde_json::from_reader(body)?);
-            // A missing image is an answer, and no fault of this agent.
-            report(
-                out,
-                &Report::Ended(found.map_err(|why| io::Error::other(why).into())),
-            )
-        }
+        Order::InspectImage => inspect_image(window, body, out),
         Order::Describe(target) => copies.describe(&trash.target(target)?, out),
         Order::Send {
             source,
@@ -172,6 +177,15 @@ fn execute(
             done(out, Installed { replaced })
         }
     }
+}
+
+fn inspect_image(window: &Window, body: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
+    let found = window.inspect_image(&serde_json::from_reader(body)?);
+    // A missing image is an answer, and no fault of this agent.
+    report(
+        out,
+        &Report::Ended(found.map_err(|why| io::Error::other(why).into())),
+    )
 }
 
 /// The response, with a heartbeat whenever the worker is silent.
