@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_client::sync::Listing;
 
 /// The prefix of the routes.
 pub const PATH: &str = "/shoal/v1/volumes";
@@ -152,4 +153,42 @@ pub struct VolumeImport {
     pub agent: String,
     /// The trash entry that holds the volume's previous contents, unless it was empty.
     pub replaced: Option<String>,
+}
+
+/// Compares a local directory with the named volume that was filled from it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CompareFiles {
+    /// The named volume.
+    pub name: String,
+    /// The entries of the directory.
+    pub files: Listing,
+    /// At and below these paths, the directory wins a conflict, and its deletions apply. An empty path is the root.
+    pub overwrite: Vec<String>,
+    /// Whether to record `files` as the next generation, unless there is a conflict.
+    pub record: bool,
+    /// Whether the volume is new, so that its comparisons begin here. It need not exist yet.
+    pub start: bool,
+}
+
+/// The differences between a local directory and its volume.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct FileComparison {
+    /// Why nothing was compared.
+    pub skipped: Option<String>,
+    /// The paths to send, each with its fingerprint in the volume.
+    pub send: Listing,
+    /// The paths that have changed on both sides.
+    pub conflicts: Vec<String>,
+    /// The files that have left the directory, and stay in the volume.
+    pub kept: Vec<String>,
+    /// The generation for `PUT volumes/files`. Absent if the volume is up to date.
+    pub generation: Option<u64>,
+}
+
+/// The result of writing local edits.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FilesWritten {
+    /// The generation that the volume has now.
+    pub generation: u64,
 }

@@ -10,6 +10,7 @@ import { REPORT, workloads } from "./harness/workloads.js";
 
 /** The operations that this file does not call, by the reason. */
 const UNCALLED = {
+  "needs the stream of `shoal apply`; see chaos-tests/tests/real/images.rs": ["PUT volumes/files"],
   "needs a signed binary; see chaos-tests/edge/upgrade.py": ["PUT upgrade/binary", "POST upgrade/apply", "POST upgrade/cancel"],
   "upgrades the connection to another protocol": [
     "GET tasks/{task}/terminal",
@@ -134,6 +135,7 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
 
   await settled(await apply("api-named", { ...SLEEPER, volumes: [{ path: "data", source: "api-data" }] }));
   await cluster.get("named-volumes");
+  await cluster.post("volumes/compare", { name: "api-data", files: {} });
   await settled(await cluster.post("services/api-named/stop"));
   await cluster.post("named-volumes/api-data/remove");
 });

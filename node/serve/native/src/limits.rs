@@ -212,6 +212,18 @@ pub const IMAGE_DELIVERIES: usize = 32;
 pub const IMAGE_TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed delivery of an image.
 pub const IMAGE_RETRY: Duration = Duration::from_secs(5);
+/// How long after its upload a bundle is kept without a user. Longer: it is removed.
+pub const BUNDLE_GRACE: Duration = Duration::from_secs(3600);
+/// Bytes in the name of a bundle, or of a volume with a baseline. More: refused.
+pub const FILES_NAME_BYTES: usize = 1024;
+/// Values of `shoal apply --overwrite` in one volume. More: refused.
+pub const OVERWRITE_PATHS: usize = 100;
+/// Versions of one file in a baseline. After a restore of an older one, the file is a conflict.
+pub const BASELINE_VERSIONS: usize = 8;
+/// Bytes in all baselines of a cluster. More: a baseline cannot grow.
+pub const BASELINE_BYTES: usize = 64 * 1024 * 1024;
+/// How long a baseline outlives its volume, which may return from the trash. Longer: it is removed.
+pub const BASELINE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 /// How often agents delete the blobs of loaded images that they no longer need.
 pub const IMAGE_SWEEP: Duration = Duration::from_secs(3600);
 

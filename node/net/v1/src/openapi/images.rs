@@ -12,6 +12,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "dry_run",
                 "Only check that an agent can store images, and ignore the body.",
             )
+            .query::<String>("bundle", "Store the body as the bundle with this name.")
             .takes_raw("application/x-tar")
             .returns::<SlowResult<ImageList>>(),
         Operation::post("images/remove", "Remove a loaded image")

@@ -3,8 +3,8 @@
 use super::Operation;
 use crate::responses::{Empty, SlowResult};
 use crate::volumes::{
-    MoveVolumes, RestoreVolumes, VolumeImport, VolumeRestore, VolumeSelector, VolumeSnapshotList,
-    VolumeTransfer, VolumeTransferList,
+    CompareFiles, FileComparison, FilesWritten, MoveVolumes, RestoreVolumes, VolumeImport,
+    VolumeRestore, VolumeSelector, VolumeSnapshotList, VolumeTransfer, VolumeTransferList,
 };
 
 const NAME: &str = "A service or a named volume.";
@@ -60,5 +60,20 @@ pub(super) fn operations() -> Vec<Operation> {
         .query::<bool>("dry_run", "Only check the volume, and ignore the body.")
         .takes_raw(TAR)
         .returns::<SlowResult<VolumeImport>>(),
+        Operation::post(
+            "volumes/compare",
+            "Compare a local directory with its named volume",
+        )
+        .takes::<CompareFiles>()
+        .returns::<SlowResult<FileComparison>>(),
+        Operation::new(
+            "PUT",
+            "volumes/files",
+            "Write local edits into a named volume",
+        )
+        .requires::<String>("name", "The named volume.")
+        .requires::<u64>("generation", "From the comparison.")
+        .takes_raw("application/octet-stream")
+        .returns::<SlowResult<FilesWritten>>(),
     ]
 }

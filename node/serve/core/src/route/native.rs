@@ -224,6 +224,8 @@ pub(super) const NATIVE: &[Route] = routes! {
         DELETE "volumes/snapshots/{snapshot}" DEPLOY some(RunTasks)        Method Writes Node All "volumes" id => VolumeRoute::DeleteSnapshot(id);
         GET    "volumes/export"               DEPLOY some(AccessSandboxes) Write  Always Node All "volumes" => VolumeRoute::Export;
         PUT    "volumes/import"               DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Import;
+        POST   "volumes/compare"              DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Compare;
+        PUT    "volumes/files"                DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::WriteFiles;
     }
     |it| Endpoint::Ours(Ours::Trash(it)) => {
         GET  "trash"                 VIEW   READ                  Method Writes Node All "trash" => TrashRoute::List;

@@ -152,6 +152,10 @@ pub enum VolumeRoute {
     Export,
     /// Fill a volume from a tar archive.
     Import,
+    /// Compare a local directory with its volume.
+    Compare,
+    /// Write local edits into a volume.
+    WriteFiles,
 }
 
 /// A request about loaded images.

@@ -110,8 +110,8 @@ pub async fn answer(
         let stored = upgrade_rollout::upload(api, request.into_body());
         return stored.await.unwrap_or_else(|it| *it);
     }
-    if let Ours::Volumes(VolumeRoute::Import) = &ours {
-        return volume_data::import(api, caller, master, request).await;
+    if let Ours::Volumes(route @ (VolumeRoute::Import | VolumeRoute::WriteFiles)) = &ours {
+        return volume_data::upload(api, caller, master, route, request).await;
     }
     let (parts, incoming) = request.into_parts();
     let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {

@@ -20,7 +20,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::super::copy::Copier;
-use super::records::{ImageRecord, Need, id_in};
+use super::super::volume_data::baseline;
+use super::super::volume_data::records::now;
+use super::bundles;
+use super::records::{ImageRecord, Need, id_in, ids_of};
 use crate::limits::{IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_RETRY, IMAGE_SWEEP, IMAGE_TICK};
 
 /// The first level with loaded images.
@@ -33,7 +36,7 @@ pub fn needs(state: &State) -> impl Iterator<Item = Need> {
         .tasks()
         .filter(|it| it.row.holds())
         .map(|it| &it.row.assignment);
-    tasks.filter_map(|it| Some((it.agent, id_in(&it.spec.image()?.name)?.to_owned())))
+    tasks.flat_map(|it| ids_of(&it.spec).map(|id| (it.agent, id)))
 }
 
 /// The loaded images that rollouts wait for.
@@ -206,6 +209,22 @@ async fn add_holder(master: &Mailbox, state: &State, key: &str, agent: AgentId) 
     .await;
 }
 
+/// Removes the records of unused bundles and baselines. If the write fails, the next round repeats it.
+async fn collect(master: &Mailbox) {
+    let Ok(state) = read(master).await else {
+        return;
+    };
+    let users = super::users(&state);
+    let _repeated = update(master, |records, writes| {
+        for key in bundles::unused(&ImageRecord::all(records), &users, now()) {
+            writes.delete::<ImageRecord>(key);
+        }
+        baseline::collect(&state, now(), records, writes);
+        Ok::<(), ()>(())
+    })
+    .await;
+}
+
 /// Periodically sends each agent the images that it must keep, until no agent has a blob left.
 async fn sweep(api: &Api, copier: &Copier) {
     // An earlier leader may have left blobs behind.
@@ -213,6 +232,9 @@ async fn sweep(api: &Api, copier: &Copier) {
     loop {
         sleep(IMAGE_SWEEP).await;
         let state = state_if_leading(api, &copier.master).await;
+        if state.is_some() {
+            collect(&copier.master).await;
+        }
         let Some(state) = state.filter(|it| has_blobs || has_images(it)) else {
             continue;
         };
@@ -229,13 +251,9 @@ async fn sweep(api: &Api, copier: &Copier) {
             let used = state
                 .offers
                 .held_on(agent)
-                .filter_map(|it| id_in(&it.row.assignment.spec.image()?.name));
+                .flat_map(|it| ids_of(&it.row.assignment.spec));
             let requested = prefetches(api).filter(|it| it.0 == agent).map(|it| it.1);
-            let ids = BTreeSet::from_iter(
-                held.map(|it| it.id)
-                    .chain(used.map(str::to_owned))
-                    .chain(requested),
-            );
+            let ids = BTreeSet::from_iter(held.map(|it| it.id).chain(used).chain(requested));
             let body = Full::new(Bytes::from(
                 serde_json::to_vec(&ids).expect("ids are strings"),
             ));

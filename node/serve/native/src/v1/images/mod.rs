@@ -1,5 +1,6 @@
 //! `/shoal/v1/images`: loads, lists and removes images. An image is recorded after agents have stored it.
 
+mod bundles;
 pub mod leader;
 pub mod records;
 
@@ -8,10 +9,10 @@ use std::sync::Arc;
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use shoal_agent::image::LOADED_HOST;
-use shoal_api::AgentId;
+use shoal_api::{AgentId, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_client::copy::Order;
+use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Refused, State};
@@ -42,14 +43,25 @@ pub(super) async fn load(
     request: Request<Incoming>,
 ) -> Outcome {
     let state = read(master).await.map_err(|it| refusal(&it))?;
-    if state.level() < LEVEL {
-        return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+    let bundle = shoal_http::query::query(request.uri().query(), "bundle");
+    bundle
+        .iter()
+        .try_for_each(|it| bundles::check(caller, it))?;
+    let level = bundle.as_ref().map_or(LEVEL, |_| bundles::LEVEL);
+    if state.level() < level {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
     }
-    let agents = leader::candidates(&state);
+    let mut agents = leader::candidates(&state);
+    agents.retain(|it| {
+        state
+            .offers
+            .agent(*it)
+            .is_some_and(|it| FormatLevel::of_agent(&it.info.version) >= level)
+    });
     let why = || {
         conflict(
             "no agent can store the image".to_owned(),
-            "connect an agent of release 0.3 or later",
+            "connect an agent, or upgrade one",
         )
     };
     let first = *agents.first().ok_or_else(why)?;
@@ -65,7 +77,13 @@ pub(super) async fn load(
         caller.prefix().map(ToString::to_string),
     );
     patiently(async move {
-        let storing = store(&copier, (first, &agents[1..]), prefix, request.into_body());
+        let storing = store(
+            &copier,
+            (first, &agents[1..]),
+            prefix,
+            bundle,
+            request.into_body(),
+        );
         let new = lease.during(storing).await.ok_or_else(lapsed)??;
         let state = read(&copier.master).await.map_err(|it| refusal(&it))?;
         let users = users(&state);
@@ -84,10 +102,12 @@ async fn store(
     copier: &Copier,
     (first, others): (AgentId, &[AgentId]),
     prefix: Option<String>,
+    bundle: Option<String>,
     archive: Incoming,
 ) -> Result<Vec<ImageRecord>, Box<Reply>> {
+    let order = bundle.clone().map_or(Order::LoadImages, Order::LoadBundle);
     let stored = copier
-        .send::<Vec<(String, String, u64)>>(first, Order::LoadImages, archive)
+        .send::<Vec<(String, String, u64)>>(first, order, archive)
         .await;
     let mut new = Vec::new();
     for (name, id, size_bytes) in stored.map_err(|error| error.reply())? {
@@ -99,7 +119,8 @@ async fn store(
         new.push(ImageRecord {
             name,
             id,
-            prefix: prefix.clone(),
+            prefix: bundle.clone().or(prefix.clone()),
+            is_bundle: bundle.is_some(),
             size_bytes,
             loaded: now(),
             holders,
@@ -145,18 +166,25 @@ fn users(state: &State) -> Users {
     let mut users = Users::from_iter(leader::needs(state).map(|(_, id)| (id, "a task".to_owned())));
     let services = state.services.services().flat_map(|(id, row)| {
         let specs = row.goal.former.iter().map(|it| &it.spec).chain([&row.spec]);
-        specs.map(move |it| (id.as_str(), &it.definition))
+        specs.map(move |it| (id.as_str(), &it.definition[..]))
     });
     let jobs = state
         .jobs
         .jobs()
-        .map(|(name, row)| (name.as_str(), &row.spec.definition));
-    for (name, definition) in services.chain(jobs) {
+        .map(|(name, row)| (name.as_str(), &row.spec.definition[..]));
+    let rollouts = Vec::from_iter(state.records.list::<Rollout>());
+    let rollouts = rollouts
+        .iter()
+        .map(|(name, it)| (*name, it.target.definition.as_bytes()));
+    for (name, definition) in services.chain(jobs).chain(rollouts) {
         // All formats store JSON, and searching is much faster than parsing.
         let text = str::from_utf8(definition)
             .ok()
-            .filter(|it| it.contains(LOADED_HOST));
-        let ids = text.unwrap_or_default().split('"').filter_map(id_in);
+            .filter(|it| it.contains("@sha256:"));
+        let ids = text
+            .unwrap_or_default()
+            .split('"')
+            .filter_map(|it| id_in(it).or_else(|| Some(it.strip_prefix('/')?.split_once('@')?.1)));
         users.extend(ids.map(|id| (id.to_owned(), name.to_owned())));
     }
     users
@@ -186,6 +214,7 @@ impl Call<'_> {
             let is_allowed =
                 own.is_none_or(|own| it.prefix.as_ref().is_some_and(|it| own.covers(it)));
             (it.is_named(&name) && it.prefix == own.map(ToString::to_string))
+                || (is_allowed && it.is_bundle && it.name == name)
                 || (is_allowed && id.len() >= "sha256:".len() + 12 && it.id.starts_with(&id))
         };
         let users = users(state);

@@ -1,7 +1,7 @@
 //! The ledger's list of loaded images. Agents store their contents.
 
 use shoal_agent::image::{ImageName, LOADED_HOST};
-use shoal_api::AgentId;
+use shoal_api::{AgentId, TaskSpec};
 use shoal_auth::prefix::Prefix;
 use shoal_ledger::records::{Record, Records};
 use shoal_master::State;
@@ -28,6 +28,9 @@ pub struct ImageRecord {
     /// The ids of the agents that keep it even without a task.
     #[prost(string, repeated, tag = "6")]
     pub holders: Vec<String>,
+    /// Whether it is a bundle. Its name is then a path, which is also its prefix.
+    #[prost(bool, tag = "45")]
+    pub is_bundle: bool,
 }
 
 impl Record for ImageRecord {
@@ -50,23 +53,35 @@ impl ImageRecord {
 
     /// Whether `name` is a spelling of its name.
     pub fn is_named(&self, name: &str) -> bool {
-        ImageName::parse(name).is_ok_and(|it| it.is_named(&self.name))
+        self.name == name || ImageName::parse(name).is_ok_and(|it| it.is_named(&self.name))
     }
 
-    /// The image as the API shows it.
-    pub fn describe(self, state: &State) -> Option<LoadedImage> {
+    /// Its reference, and the names that resolve to it.
+    fn names(&self) -> Option<(String, Vec<String>)> {
+        if self.is_bundle {
+            return Some((format!("{}@{}", self.name, self.id), Vec::new()));
+        }
         let name = ImageName::parse(&self.name).ok()?;
         let tag = name.reference();
         let mut aliases = Vec::from_iter(name.spellings().iter().map(|it| format!("{it}:{tag}")));
         if tag == "latest" {
             aliases.extend(name.spellings());
         }
+        Some((
+            format!("{LOADED_HOST}/{}:{tag}@{}", name.repository, self.id),
+            aliases,
+        ))
+    }
+
+    /// The image as the API shows it.
+    pub fn describe(self, state: &State) -> Option<LoadedImage> {
+        let (reference, aliases) = self.names()?;
         let connected = self.agents().filter(|it| state.has_session(*it));
         let agents = connected
             .filter_map(|it| Some(state.offers.agent(it)?.info.name.to_string()))
             .collect();
         Some(LoadedImage {
-            reference: format!("{LOADED_HOST}/{}:{tag}@{}", name.repository, self.id),
+            reference,
             name: self.name,
             aliases,
             id: self.id,
@@ -100,6 +115,12 @@ pub fn id_in(reference: &str) -> Option<&str> {
             .split_once('@')?
             .1,
     )
+}
+
+/// The ids of a task's loaded image and bundles.
+pub fn ids_of(task: &TaskSpec) -> impl Iterator<Item = String> {
+    task.image_names()
+        .filter_map(|it| id_in(&it).map(str::to_owned))
 }
 
 /// An agent, and the id of an image that it needs.

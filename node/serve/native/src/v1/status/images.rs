@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use shoal_api::image::BUNDLE_REPOSITORY;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_serve_core::state::Api;
 use shoal_v1::status::{Problem, Severity};
@@ -35,14 +36,14 @@ impl Inspector<'_> {
         let used = state
             .offers
             .images()
-            .filter_map(id_in)
             .filter(|_| self.sight.covers("/"))
-            .map(|id| (id.to_owned(), id.to_owned()));
+            .filter_map(|name| Some((id_in(name)?, name.starts_with(BUNDLE_REPOSITORY))))
+            .map(|(id, is_bundle)| (id.to_owned(), (id.to_owned(), is_bundle)));
         let visible = records
             .iter()
             .filter(|(_, it)| it.prefix.as_ref().is_none_or(|it| self.sight.covers(it)));
         let mut names = BTreeMap::from_iter(
-            used.chain(visible.map(|(_, it)| (it.id.clone(), it.name.clone()))),
+            used.chain(visible.map(|(_, it)| (it.id.clone(), (it.name.clone(), it.is_bundle)))),
         );
         for (_, record) in records
             .iter()
@@ -50,15 +51,19 @@ impl Inspector<'_> {
         {
             names.remove(&record.id);
         }
-        let describe = |name: String| {
+        let describe = |(name, is_bundle): (String, bool)| {
+            let (kind, fix) = match is_bundle {
+                true => ("bundle", "shoal apply FILE"),
+                false => ("loaded image", "shoal image load FILE"),
+            };
             let message = format!(
-                "no connected agent stores the loaded image {name}, so new tasks may wait for it"
+                "no connected agent stores the {kind} {name}, so new tasks may wait for it"
             );
             problem(
                 Severity::Warning,
                 conditions::IMAGE_UNAVAILABLE,
                 message,
-                "shoal image load FILE".to_owned(),
+                fix.to_owned(),
             )
             .about(&name)
         };

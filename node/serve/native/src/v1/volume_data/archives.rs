@@ -15,6 +15,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::read;
 use shoal_serve_core::lease::{Lease, lapsed};
 use shoal_serve_core::route::Door;
+use shoal_serve_core::route::orders::VolumeRoute;
 use shoal_serve_core::state::Api;
 use shoal_v1::volumes::VolumeImport;
 use shoal_workload::defaults::volume_name;
@@ -27,11 +28,12 @@ use super::records::Part;
 use super::select::{self, full_name};
 use super::{conflict, invalid, not_found};
 
-/// Answers an import, whose body is too large to be read first.
-pub async fn import(
+/// Answers a request whose body is too large to be read first.
+pub async fn upload(
     api: &Arc<Api>,
     caller: &Caller,
     master: &Mailbox,
+    route: &VolumeRoute,
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, archive) = request.into_parts();
@@ -43,7 +45,11 @@ pub async fn import(
         headers: &parts.headers,
         body: &[],
     };
-    call.import_volume(archive).await.unwrap_or_else(|it| *it)
+    let outcome = match *route == VolumeRoute::Import {
+        true => call.import_volume(archive).await,
+        false => call.write_files(archive).await,
+    };
+    outcome.unwrap_or_else(|it| *it)
 }
 
 impl Call<'_> {
@@ -138,7 +144,7 @@ impl Call<'_> {
         .await
     }
 
-    fn archive_name(&self) -> Result<String, Box<Reply>> {
+    pub(super) fn archive_name(&self) -> Result<String, Box<Reply>> {
         let name = self.parameter("name").as_deref().map(full_name);
         let name = name.ok_or_else(|| invalid("the parameter `name` is missing".to_owned(), ""))?;
         shoal_auth::audit::request::name_object(&name);

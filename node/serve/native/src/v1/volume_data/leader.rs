@@ -24,7 +24,7 @@ use crate::limits::{VOLUME_PREFETCH, VOLUME_PROGRESS};
 
 /// Runs on every master until it stops. While that master leads, it performs transfers and scheduled snapshots.
 pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
-    for kind in ["transfer", "snapshot", "import"] {
+    for kind in ["transfer", "snapshot", "import", "edit"] {
         for result in ["ok", "failed"] {
             counter(&catalogue::VOLUME_COPIES, &[kind, result]).increment(0);
         }

@@ -3,11 +3,13 @@
 //! The ledger decides which copy of a volume is authoritative, and agents copy the data. This module connects the two.
 
 mod archives;
+pub(super) mod baseline;
 pub mod leader;
 pub(super) mod records;
 pub(super) mod schedule;
 pub(super) mod select;
 mod snapshots;
+mod sync;
 mod transfers;
 
 use http::StatusCode;
@@ -16,7 +18,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Refused, View};
 use shoal_serve_core::route::orders::VolumeRoute;
 
-pub(super) use self::archives::import;
+pub(super) use self::archives::upload;
 use super::copy::Copier;
 use super::{Call, Outcome, refusal};
 
@@ -34,7 +36,8 @@ impl Call<'_> {
             VolumeRoute::Snapshots => self.list_snapshots().await,
             VolumeRoute::DeleteSnapshot(id) => self.delete_snapshot(&id).await,
             VolumeRoute::Export => self.export_volume().await,
-            VolumeRoute::Import => unreachable!("its body is streamed"),
+            VolumeRoute::Compare => self.compare_files().await,
+            VolumeRoute::Import | VolumeRoute::WriteFiles => unreachable!("its body is streamed"),
         }
     }
 

@@ -163,7 +163,11 @@ impl Call<'_> {
         Ok(all.remove(0))
     }
 
-    fn may_manage_volumes(&self, state: &State, subject: &Subject) -> Result<(), Box<Reply>> {
+    pub(super) fn may_manage_volumes(
+        &self,
+        state: &State,
+        subject: &Subject,
+    ) -> Result<(), Box<Reply>> {
         for id in services_of(state, subject) {
             if let Some(row) = state.services.service(&id) {
                 allowed(authorization::serve(

@@ -1,4 +1,4 @@
-// The images that `shoal image load` has stored on agents.
+// The images that `shoal image load` has stored on agents, and the bundles of Compose projects.
 import { bytes, dateTime } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";

@@ -1,0 +1,206 @@
+//! The ledger's record of what a local directory contained at each `shoal apply`, for a three-way comparison.
+//!
+//! A volume stores the generation that it has received. After a restore or an interrupted upload, the comparison therefore
+//! starts from the older generation.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use shoal_client::limits::{SYNC_ENTRIES, SYNC_PATH_BYTES};
+use shoal_client::sync::{Fingerprint, Listing};
+use shoal_ledger::records::{Record, Records, Transaction};
+use shoal_master::State;
+use shoal_v1::volumes::{CompareFiles, FileComparison};
+
+use crate::limits::{BASELINE_RETENTION, BASELINE_VERSIONS};
+
+/// The record has the name of its volume.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Baseline {
+    /// The newest generation.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    #[prost(btree_map = "string, message", tag = "2")]
+    files: BTreeMap<String, History>,
+    /// Since when the volume does not exist, in seconds since 1970.
+    #[prost(uint64, optional, tag = "3")]
+    orphaned: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct History {
+    /// Fingerprints, by the generation that introduced them.
+    #[prost(btree_map = "uint64, fixed64", tag = "1")]
+    versions: BTreeMap<u64, u64>,
+}
+
+impl Record for Baseline {
+    const KIND: u32 = 55;
+}
+
+/// Whether this many paths are within the limits.
+pub fn fits<'a>(paths: impl ExactSizeIterator<Item = &'a String>) -> bool {
+    paths.len() <= SYNC_ENTRIES && paths.map(String::len).sum::<usize>() <= SYNC_PATH_BYTES
+}
+
+fn overwrites(request: &CompareFiles, path: &str) -> bool {
+    request
+        .overwrite
+        .iter()
+        .any(|it| Path::new(path).starts_with(it))
+}
+
+impl Baseline {
+    fn at(&self, path: &str, generation: u64) -> Fingerprint {
+        let version = self
+            .files
+            .get(path)
+            .and_then(|it| it.versions.range(..=generation).next_back());
+        version.map_or(Fingerprint::MISSING, |it| Fingerprint(*it.1))
+    }
+
+    /// The local paths that are new or edited since a generation, or are to be overwritten.
+    pub fn edited<'a>(
+        &self,
+        request: &'a CompareFiles,
+        since: u64,
+    ) -> impl Iterator<Item = &'a String> {
+        let all = request.files.iter();
+        all.filter(move |(path, it)| self.at(path, since) != **it || overwrites(request, path))
+            .map(|it| it.0)
+    }
+
+    /// The recorded paths that the local directory lacks.
+    pub fn removed<'a>(&'a self, local: &Listing) -> impl Iterator<Item = &'a String> {
+        self.files.keys().filter(|it| !local.contains_key(*it))
+    }
+
+    /// Decides about the edited and the removed paths, given their state in a volume of generation `since`. Then it
+    /// records the local directory.
+    ///
+    /// A deletion needs `overwrite`, because a fresh checkout lacks the data that another machine has imported.
+    pub fn merge(&mut self, request: &CompareFiles, since: u64, volume: Listing) -> FileComparison {
+        let mut result = FileComparison::default();
+        for (path, found) in volume {
+            let (base, wins) = (self.at(&path, since), overwrites(request, &path));
+            match request.files.get(&path).copied() {
+                None if [
+                    Fingerprint::MISSING,
+                    Fingerprint::DIRECTORY,
+                    Fingerprint::OTHER,
+                ]
+                .contains(&found) =>
+                {
+                    _ = self.files.remove(&path)
+                }
+                None if wins => _ = result.send.insert(path, found),
+                None => result.kept.push(path),
+                Some(local) if local == found => {}
+                Some(local)
+                    if found != Fingerprint::DIRECTORY
+                        && (wins
+                            || found.has_contents_of(base)
+                            || found.has_contents_of(local)) =>
+                {
+                    _ = result.send.insert(path, found)
+                }
+                Some(_) => result.conflicts.push(path),
+            }
+        }
+        self.record(&request.files);
+        result.generation =
+            (since != self.generation || !result.send.is_empty()).then_some(self.generation);
+        result
+    }
+
+    /// Adds a generation, if a file differs from the newest one.
+    pub fn record(&mut self, local: &Listing) {
+        let next = self.generation + 1;
+        for (path, Fingerprint(new)) in local {
+            let versions = &mut self.files.entry(path.clone()).or_default().versions;
+            if versions.values().next_back() != Some(new) {
+                versions.insert(next, *new);
+                self.generation = next;
+            }
+            if versions.len() > BASELINE_VERSIONS {
+                versions.pop_first();
+            }
+        }
+        if !fits(self.files.keys()) {
+            self.files.retain(|path, _| local.contains_key(path));
+        }
+    }
+}
+
+/// Removes the baselines whose volumes have been gone for long.
+pub fn collect(state: &State, now: u64, records: &Records, writes: &mut Transaction) {
+    for (name, mut record) in records.list::<Baseline>() {
+        let is_orphan = state.services.named.get(name).is_none();
+        if is_orphan != record.orphaned.is_some() {
+            record.orphaned = is_orphan.then_some(now);
+            // One large record in each round keeps the transaction small.
+            if prost::Message::encoded_len(writes) < SYNC_PATH_BYTES {
+                writes.put(name, &record);
+            }
+        } else if record
+            .orphaned
+            .is_some_and(|it| it + BASELINE_RETENTION.as_secs() < now)
+        {
+            writes.delete::<Baseline>(name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fate of a file that was 10 in generation 1, and 20 in generation 2. A missing file is 0.
+    fn fate(since: u64, local: u64, volume: u64, overwrite: &str) -> &'static str {
+        let listing =
+            |it| Listing::from_iter((it != 0).then(|| ("d/f".to_owned(), Fingerprint(it))));
+        let mut baseline = Baseline::default();
+        baseline.record(&listing(10));
+        baseline.record(&listing(20));
+        let request = CompareFiles {
+            files: listing(local),
+            overwrite: vec![overwrite.to_owned()],
+            ..CompareFiles::default()
+        };
+        let paths = baseline
+            .edited(&request, since)
+            .chain(baseline.removed(&request.files));
+        let found = paths.map(|it| (it.clone(), Fingerprint(volume))).collect();
+        let result = baseline.merge(&request, since, found);
+        match (result.send.len(), result.conflicts.len(), result.kept.len()) {
+            (0, 0, 0) => "nothing",
+            (1, 0, 0) => "sent",
+            (0, 1, 0) => "conflict",
+            (0, 0, 1) => "kept",
+            _ => panic!("{result:?}"),
+        }
+    }
+
+    #[test]
+    fn an_edit_replaces_only_what_the_volume_has_received() {
+        for (case, since, local, volume, expected) in [
+            ("local edit", 2, 30, 20, "sent"),
+            ("local edit, chmod in the volume", 2, 30, 21, "sent"),
+            ("local chmod", 2, 21, 20, "sent"),
+            ("edit in the volume", 2, 20, 40, "nothing"),
+            ("deletion in the volume", 2, 20, 0, "nothing"),
+            ("the same edit", 2, 30, 30, "nothing"),
+            ("two edits", 2, 30, 40, "conflict"),
+            ("edit of a deleted file", 2, 30, 0, "conflict"),
+            ("local deletion", 2, 0, 20, "kept"),
+            ("restored volume", 1, 20, 10, "sent"),
+            ("empty volume", 0, 20, 0, "sent"),
+            ("foreign data", 0, 20, 40, "conflict"),
+        ] {
+            assert_eq!(fate(since, local, volume, "other"), expected, "{case}");
+        }
+        for local in [0, 20, 30] {
+            assert_eq!(fate(2, local, 40, "d"), "sent");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Compares a local directory with its named volume, and relays its edits to the volume's agent.
+
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use prost::Message as _;
+use shoal_api::trash::OwnedVolume;
+use shoal_api::{AgentId, FormatLevel};
+use shoal_auth::authorize::{List, Object};
+use shoal_builtin::services::transfers::Subject;
+use shoal_client::copy::Order;
+use shoal_client::sync::Found;
+use shoal_http::reply::{self, Reply};
+use shoal_master::State;
+use shoal_master_shell::records::{read, update};
+use shoal_serve_core::lease::{Lease, lapsed};
+use shoal_serve_core::route::Door;
+use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten};
+
+use super::super::copy::Copier;
+use super::super::trash::patiently;
+use super::super::{Call, Outcome, allowed, refusal};
+use super::baseline::{Baseline, fits};
+use super::leader::count;
+use super::{conflict, invalid, select};
+use crate::limits::{BASELINE_BYTES, FILES_NAME_BYTES, OVERWRITE_PATHS};
+
+/// The first level with baselines.
+const LEVEL: FormatLevel = FormatLevel(4);
+
+impl Call<'_> {
+    pub(super) async fn compare_files(&self) -> Outcome {
+        let mut request: CompareFiles = self.json()?;
+        request.name = select::full_name(&request.name);
+        if request.name.len() > FILES_NAME_BYTES
+            || !fits(request.files.keys())
+            || request.overwrite.len() > OVERWRITE_PATHS
+        {
+            return Err(invalid(
+                "the name is too long, or there are too many paths".to_owned(),
+                "",
+            ));
+        }
+        let (state, copier) = (self.volume_view().await?.state, self.copier());
+        self.may_edit(&state, &request.name)?;
+        patiently(async move {
+            Ok(reply::json(
+                StatusCode::OK,
+                &compare(&copier, &state, &request).await?,
+            ))
+        })
+        .await
+    }
+
+    pub(super) async fn write_files(&self, files: Incoming) -> Outcome {
+        let (name, state) = (self.archive_name()?, self.volume_view().await?.state);
+        self.may_edit(&state, &name)?;
+        let generation = self.typed_parameter("generation")?;
+        let baseline = state.records.get::<Baseline>(&name);
+        let generation = generation.filter(|own| baseline.is_some_and(|it| it.generation == *own));
+        let generation = generation.ok_or_else(|| changed(&name))?;
+        let (agent, volume) = locate(&state, &name).map_err(|why| conflict(why, ""))?;
+        let (copier, lease) = (self.copier(), Lease::of(self.api, Door::Node, self.caller));
+        patiently(async move {
+            let writing =
+                copier.send::<()>(agent, Order::WriteFiles(volume.clone(), generation), files);
+            let written = lease.during(writing).await.ok_or_else(lapsed)?;
+            count("edit", &written);
+            written.map_err(|error| error.reply())?;
+            let state = read(&copier.master).await.map_err(|it| refusal(&it))?;
+            match locate(&state, &name) == Ok((agent, volume)) {
+                true => Ok(reply::json(StatusCode::OK, &FilesWritten { generation })),
+                false => Err(changed(&name)),
+            }
+        })
+        .await
+    }
+
+    /// A comparison reveals contents, so it needs the permissions of an export too.
+    fn may_edit(&self, state: &State, name: &str) -> Result<(), Box<Reply>> {
+        allowed(self.caller.may_change(name))?;
+        let Some(volume) = state.services.named.owned(name) else {
+            return Ok(());
+        };
+        self.may_manage_volumes(state, &Subject::Named(name.to_owned()))?;
+        (volume.owner.users.iter())
+            .try_for_each(|it| self.may(List::AccessSandboxes, Object::Named(it)))
+    }
+}
+
+fn changed(name: &str) -> Box<Reply> {
+    conflict(
+        format!("another request has changed or moved the volume {name}"),
+        "apply the project again",
+    )
+}
+
+/// A volume whose files can be edited now, with its agent.
+fn locate(state: &State, name: &str) -> Result<(AgentId, OwnedVolume), String> {
+    let volume = state
+        .services
+        .named
+        .owned(name)
+        .ok_or("the volume does not exist")?;
+    let agent = select::settled_agent(state, &Subject::Named(name.to_owned()))?;
+    match state
+        .offers
+        .agent(agent)
+        .is_some_and(|it| FormatLevel::of_agent(&it.info.version) >= LEVEL)
+    {
+        true => Ok((agent, volume)),
+        false => Err(format!(
+            "the volume's agent {} needs an upgrade",
+            select::agent_name(state, agent)
+        )),
+    }
+}
+
+async fn compare(
+    copier: &Copier,
+    state: &State,
+    request: &CompareFiles,
+) -> Result<FileComparison, Box<Reply>> {
+    let skipped = |why: &str| FileComparison {
+        skipped: Some(why.to_owned()),
+        ..FileComparison::default()
+    };
+    let stored = state.records.get::<Baseline>(&request.name);
+    if state.level() < LEVEL || stored.is_none() && !request.start {
+        return Ok(skipped(
+            "the cluster has no record of the files that the volume started with",
+        ));
+    }
+    let mut baseline = stored.clone().unwrap_or_default();
+    let result = match locate(state, &request.name) {
+        Ok((agent, volume)) => {
+            let find = |paths: &[String]| {
+                let body = Bytes::from(serde_json::to_vec(paths).expect("paths are strings"));
+                copier.send::<Found>(agent, Order::Fingerprints(volume.clone()), Full::new(body))
+            };
+            let own = find(&[]).await.map_err(|it| it.reply())?.generation;
+            // A higher generation is from another baseline, such as one that a restore of the cluster has discarded.
+            let since = Some(own.unwrap_or(baseline.generation))
+                .filter(|it| *it <= baseline.generation)
+                .unwrap_or(0);
+            let paths = Vec::from_iter(
+                baseline
+                    .edited(request, since)
+                    .chain(baseline.removed(&request.files))
+                    .cloned(),
+            );
+            let found = find(&paths).await.map_err(|it| it.reply())?.files;
+            baseline.merge(request, since, paths.into_iter().zip(found).collect())
+        }
+        Err(why) => {
+            if let Some(path) = baseline
+                .edited(request, baseline.generation)
+                .next()
+                .filter(|_| !request.start)
+            {
+                return Err(conflict(
+                    format!("{path} has changed, but {why}"),
+                    "`shoal volumes` shows the volume's state",
+                ));
+            }
+            baseline.record(&request.files);
+            skipped(&why)
+        }
+    };
+    if request.record && result.conflicts.is_empty() && stored.as_ref() != Some(&baseline) {
+        store(copier, &request.name, stored.as_ref(), &baseline).await?;
+    }
+    Ok(result)
+}
+
+async fn store(
+    copier: &Copier,
+    name: &str,
+    old: Option<&Baseline>,
+    new: &Baseline,
+) -> Result<(), Box<Reply>> {
+    let stored = update(&copier.master, |records, writes| {
+        if records.get::<Baseline>(name).as_ref() != old {
+            return Err(changed(name));
+        }
+        let others = records.list::<Baseline>().filter(|it| it.0 != name);
+        let bytes: usize = others
+            .map(|(_, it)| FILES_NAME_BYTES + it.encoded_len())
+            .sum();
+        if bytes + new.encoded_len() > BASELINE_BYTES {
+            let why = format!(
+                "the cluster's lists of mounted files exceed {} MiB",
+                BASELINE_BYTES >> 20
+            );
+            return Err(conflict(
+                why,
+                "set the directory to `empty` in `x-shoal.mounts`",
+            ));
+        }
+        writes.put(name, new);
+        Ok(())
+    });
+    stored.await.map_err(|it| refusal(&it))?
+}
