@@ -165,7 +165,7 @@ fn is_confined(cluster: &Cluster, service: &str) {
 /// Each run of `seed` appends to a file that exists in `./data` before the first apply.
 const COMPOSE: &str = r#"
 name: shop
-x-app: &app { image: app, network_mode: none, volumes: ["./data:/data"] }
+x-app: &app { image: app, network_mode: none, volumes: ["./data:/data", "./www:/www:ro"] }
 services:
   seed:
     <<: *app
@@ -188,10 +188,14 @@ fn a_compose_project_brings_its_data_and_runs_a_one_shot_service_once() {
     let project = cluster.scratch("shop");
     cluster.run(&["image", "load", &save(&project, "1")]);
     fs::create_dir(project.join("data")).unwrap();
+    // The empty directory makes it a bundle.
+    fs::create_dir_all(project.join("www/empty")).unwrap();
     for (name, text) in [
         ("compose.yaml", COMPOSE),
         (".env", "WORD=seeded"),
         ("data/log", "local"),
+        ("data/conf", "1"),
+        ("www/page", "a"),
     ] {
         fs::write(project.join(name), text).unwrap();
     }
@@ -204,12 +208,19 @@ fn a_compose_project_brings_its_data_and_runs_a_one_shot_service_once() {
             "--",
             "/bin/sh",
             "-c",
-            "read line < /data/log; printf $line",
+            "for f in /data/log /data/conf /www/page; do read line < $f; printf $line/; done",
         ])
     };
-    assert_eq!([apply(), apply()], ["local,seeded"; 2]);
+    assert_eq!([apply(), apply()], ["local,seeded/1/a/"; 2]);
     is_confined(&cluster, "shop/web");
+    for (name, text) in [("data/log", "edit"), ("data/conf", "2"), ("www/page", "b")] {
+        fs::write(project.join(name), text).unwrap();
+    }
+    let refused = cluster.output(&["apply", &file]);
+    assert!(!refused.status.success());
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("data/log"));
+    fs::write(project.join("data/log"), "local").unwrap();
     cluster.run(&["stop", "--wait", "shop"]);
-    assert_eq!(apply(), "local,seeded,seeded");
+    assert_eq!(apply(), "local,seeded,seeded/2/b/");
     cluster.end();
 }

@@ -104,7 +104,7 @@ fn open(file: &Path) -> Result<Box<dyn Read + Send>, Failure> {
 }
 
 /// The loaded images. A master of release 0.2 has none.
-fn loaded(client: &Client) -> Result<ImageList, Failure> {
+pub(crate) fn loaded(client: &Client) -> Result<ImageList, Failure> {
     match client.get(PATH) {
         Err(failure) if failure.exit == Exit::NotFound => Ok(ImageList::default()),
         answer => parse(answer?),

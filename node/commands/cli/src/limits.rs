@@ -74,3 +74,5 @@ pub const UPGRADE_POLL: Duration = Duration::from_secs(1);
 pub const UPGRADE_SIGNATURE_BYTES: u64 = 4096;
 /// How often `--wait` asks an agent about a local action. The agent may first have to hear of it from a neighbour.
 pub const LOCAL_POLL: Duration = Duration::from_secs(1);
+/// Files that one message names. More: it counts the others.
+pub const NAMED_FILES: usize = 20;

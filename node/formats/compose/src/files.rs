@@ -16,6 +16,30 @@ pub trait Files {
     /// # Errors
     /// The operating system's reason.
     fn read(&self, path: &Path) -> Result<Vec<u8>, String>;
+
+    /// The attributes of a path, if the file system has any.
+    fn attributes(&self, _path: &Path) -> Option<Attributes> {
+        None
+    }
+
+    /// The id that a directory or a file has as the bundle with this name. The caller uploads the bundle.
+    ///
+    /// # Errors
+    /// It is too large or unreadable.
+    fn bundle(&self, _path: &Path, _name: &str) -> Result<String, String> {
+        Err("only `shoal apply` can upload it".to_owned())
+    }
+}
+
+/// What a mount shows of a path besides its contents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Attributes {
+    /// `UID:GID`.
+    pub owner: String,
+    /// The permission bits.
+    pub mode: u32,
+    /// Whether the path is a symbolic link. The other fields describe its target.
+    pub is_link: bool,
 }
 
 /// What is at a path.

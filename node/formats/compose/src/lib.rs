@@ -14,7 +14,7 @@ mod translate;
 mod tree;
 
 pub use context::{Context, Outline, Rules};
-pub use files::{Entry, Files};
+pub use files::{Attributes, Entry, Files};
 pub use load::{FILE_NAMES, Project, Request, is_compose, load};
 pub use report::Report;
 pub use translate::{LocalData, Translation, translate};

@@ -22,5 +22,9 @@ pub const RANGE_PORTS: usize = 1_024;
 pub const COPY_BYTES: usize = 1024 * 1024;
 /// Entries of a directory that is copied into a definition. A larger directory becomes a volume.
 pub const COPY_ENTRIES: usize = 1_000;
+/// Bytes of a read-only directory that is copied into a definition. A larger one becomes a bundle.
+pub const INLINE_BYTES: u64 = 64 * 1024;
+/// Entries of such a directory.
+pub const INLINE_ENTRIES: usize = 100;
 /// Errors, and warnings, that are reported. One more says that the rest are omitted.
 pub const DIAGNOSTICS: usize = 500;

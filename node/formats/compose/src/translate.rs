@@ -36,6 +36,10 @@ pub struct Translation {
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// The local data that the caller must import, or report.
     pub data: Vec<LocalData>,
+    /// The named volumes of local directories that have no contents yet.
+    pub empty_volumes: BTreeSet<String>,
+    /// The local paths that the caller must upload, by the value of their key `bundle`.
+    pub bundles: BTreeMap<String, PathBuf>,
     /// The native names of the services that no enabled profile selects.
     pub disabled: Vec<String>,
     /// The ids of its services.
@@ -72,9 +76,11 @@ pub fn translate(
         document: table(project.root.position),
         secrets: BTreeMap::new(),
         data: Vec::new(),
+        empty_volumes: BTreeSet::new(),
+        bundles: BTreeMap::new(),
     };
     names::check(project, report)?;
-    let local = local::survey(project, files, &mut result, report)?;
+    let local = local::survey(project, files, context, &mut result, report)?;
     let (is_stack, mut services) = (deploy::is_stack(project), BTreeMap::new());
     for (name, written) in project.root.entries("services") {
         let is_sidecar = names::main(project, name) != name;

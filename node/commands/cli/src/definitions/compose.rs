@@ -41,6 +41,10 @@ pub(crate) struct Project {
     pub secrets: BTreeMap<String, SecretValue>,
     /// The local directories with content that became named volumes, by the volume's full name.
     pub data: BTreeMap<String, PathBuf>,
+    /// The named volumes of local directories without content.
+    pub empty_volumes: Vec<String>,
+    /// The local paths that became bundles, by reference.
+    pub bundles: BTreeMap<String, PathBuf>,
 }
 
 impl Project {
@@ -164,6 +168,8 @@ impl Input {
                 .collect(),
             name: own.name,
             disabled: own.disabled,
+            empty_volumes: Vec::from_iter(own.empty_volumes),
+            bundles: own.bundles,
         });
         let definitions = objects.into_iter().map(|object| Definition {
             project: Some(Arc::clone(&project)),
@@ -206,6 +212,18 @@ impl Files for Input {
         entry.map_err(|error| error.to_string())
     }
 
+    fn attributes(&self, path: &Path) -> Option<shoal_compose::Attributes> {
+        fs::metadata(path).ok().map(|it| shoal_compose::Attributes {
+            owner: format!("{}:{}", it.uid(), it.gid()),
+            mode: it.mode() & 0o777,
+            is_link: path.is_symlink(),
+        })
+    }
+
+    fn bundle(&self, path: &Path, name: &str) -> Result<String, String> {
+        super::bundles::identify(path, name)
+    }
+
     fn read(&self, path: &Path) -> Result<Vec<u8>, String> {
         match self.text(path) {
             Some(text) => Ok(text.into()),
@@ -235,7 +253,7 @@ fn origin(found: &shoal_compose::Report, position: Position) -> String {
 }
 
 /// Like Compose, it resolves `..` without following links.
-fn absolute(path: &Path) -> PathBuf {
+pub(crate) fn absolute(path: &Path) -> PathBuf {
     let mut whole = env::current_dir().unwrap_or_default();
     for part in path.components().filter(|it| *it != Component::CurDir) {
         match part == Component::ParentDir {

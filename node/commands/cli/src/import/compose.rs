@@ -64,6 +64,12 @@ pub(super) fn import(form: OutputForm, flags: &ProjectFlags) -> Result<(), Failu
             "warning: the output omits the data in {path}; to copy it into the volume {volume}, apply the Compose file first"
         ));
     }
+    for path in project.iter().flat_map(|it| it.bundles.values()) {
+        say(format!(
+            "warning: the output omits the files of {}; to upload them, apply the Compose file first",
+            path.display()
+        ));
+    }
     print_text(&match form {
         OutputForm::Table => specs.to_toml(),
         OutputForm::Json => specs.to_json(),

@@ -9,6 +9,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 
+use super::local_edits::Edits;
 use super::project::Preparation;
 use super::{
     ApplyFlags, ChangeFlags, Lines, await_deployment, change, check_indexes, many_sites, native,
@@ -27,6 +28,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;
+    let edits = Edits::review(client, project.as_deref(), &definitions, &flags.overwrite)?;
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;
@@ -44,6 +46,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         site_rollouts::plan(client, one, flags.change.force, &planned.removed)?;
     }
     preparation.run(client, &definitions, &planned, flags.change)?;
+    edits.send(client, &definitions, &planned, flags.change)?;
     planned.remove_orphans(client, form, flags.change)?;
     let mut run = Run {
         client,

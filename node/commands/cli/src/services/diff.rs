@@ -89,6 +89,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             &definitions,
             &planned,
         )?;
+        super::local_edits::preview(client, &definitions);
         let (native, foreign): (Vec<_>, Vec<_>) =
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {

@@ -10,6 +10,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{Applied, Apply, PATH};
 use shoal_spec::model::{Command, Service, Volume};
+use shoal_v1::named_volumes::NamedVolume;
 use shoal_workload::defaults;
 
 use super::stored::found;
@@ -27,7 +28,7 @@ pub(super) struct Upload<'a> {
     path: &'a Path,
 }
 
-/// Reports what happens to each data directory, and returns those that must be copied.
+/// Reports and returns the data directories that must be copied.
 pub(super) fn pending<'a>(
     client: &Client,
     project: &'a Project,
@@ -55,14 +56,10 @@ pub(super) fn pending<'a>(
             let hint = "in `x-shoal.mounts`, set it to `empty` to start without the data, or to `files` to give each task a copy";
             return Err(Failure::new(Exit::Usage, why, hint));
         }
-        if named_volumes::list(client)?
+        if !named_volumes::list(client)?
             .iter()
-            .any(|it| it.name == *volume && it.used_by != [upload.placeholder()])
+            .any(|it| it.name == *volume && is_filled(project, it))
         {
-            say(format!(
-                "note: the volume {volume} exists and keeps its data; {path} is not copied"
-            ));
-        } else {
             say(format!(
                 "note: the new volume {volume} starts with a copy of {path}"
             ));
@@ -72,14 +69,19 @@ pub(super) fn pending<'a>(
     Ok(all)
 }
 
+/// Whether a volume has no unfinished copy.
+pub(super) fn is_filled(project: &Project, volume: &NamedVolume) -> bool {
+    volume.used_by != [placeholder(project, &volume.name)]
+}
+
+fn placeholder(project: &Project, volume: &str) -> String {
+    format!("/{}/import-{}", project.name, defaults::volume_name(volume))
+}
+
 impl Upload<'_> {
     /// The id of the service that creates the volume.
     pub fn placeholder(&self) -> String {
-        format!(
-            "/{}/import-{}",
-            self.project.name,
-            defaults::volume_name(self.volume)
-        )
+        placeholder(self.project, self.volume)
     }
 
     fn mounts(&self, service: &Service) -> BTreeSet<String> {
@@ -149,7 +151,8 @@ impl Upload<'_> {
                 &applied.deployment.unwrap_or_default(),
                 flags.timeout,
             ))?;
-            volumes::import_directory(client, volume, self.path)
+            let done = volumes::import_directory(client, volume, self.path)?;
+            super::local_edits::start(client, volume, self.path).map(|()| done)
         };
         let done = copy().map_err(|it: Failure| Failure {
             error: format!(
@@ -181,10 +184,13 @@ mod tests {
     #[test]
     fn the_placeholder_goes_where_all_users_of_the_volume_can() {
         let project = &Project {
+            outline: Default::default(),
             name: "shop".to_owned(),
             disabled: Vec::new(),
             secrets: [].into(),
             data: [].into(),
+            empty_volumes: Vec::new(),
+            bundles: [].into(),
         };
         let user = |constraint: &str, sources: &[&str]| -> Service {
             let volumes = Vec::from_iter(sources.iter().map(|it| json!({ "source": it })));

@@ -11,6 +11,7 @@ pub mod diff;
 mod fit;
 mod history;
 mod local_data;
+mod local_edits;
 mod many_sites;
 mod native;
 mod plan;
@@ -139,6 +140,9 @@ pub struct ApplyFlags {
     /// The options for a Compose project.
     #[command(flatten)]
     pub project: ProjectUpdateFlags,
+    /// Let this mounted file or directory of a Compose project replace changes in its volume, and apply its deletions. Can be repeated.
+    #[arg(long, value_name = "PATH")]
+    pub overwrite: Vec<std::path::PathBuf>,
     /// What to apply.
     #[command(flatten)]
     pub input: FileFlags,

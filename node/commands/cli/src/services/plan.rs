@@ -172,6 +172,7 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Resu
         &definitions,
         &planned,
     )?;
+    super::local_edits::preview(client, &definitions);
     let (many, lines) =
         super::many_sites::plan(client, &mut definitions, flags.force, &planned.removed)?;
     check_together(client, &definitions)?;

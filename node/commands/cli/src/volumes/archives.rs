@@ -153,6 +153,21 @@ pub(crate) fn import_directory(
     volume: &str,
     directory: &Path,
 ) -> Result<VolumeImport, Failure> {
+    upload(
+        client,
+        &route("import", &[("name", Some(volume))]),
+        directory,
+        archive::pack,
+    )
+}
+
+/// Streams what `pack` makes of a local directory to a route.
+pub(crate) fn upload<T: serde::de::DeserializeOwned>(
+    client: &Client,
+    route: &str,
+    directory: &Path,
+    pack: impl FnOnce(&Path, io::PipeWriter) -> io::Result<()> + Send + 'static,
+) -> Result<T, Failure> {
     let unreadable = |error: io::Error| {
         let why = format!("cannot read the files in {}: {error}", directory.display());
         Failure::new(
@@ -163,10 +178,8 @@ pub(crate) fn import_directory(
     };
     let (reader, writer) = io::pipe().map_err(unreadable)?;
     let root = directory.to_owned();
-    let packer = std::thread::spawn(move || archive::pack(&root, writer));
-    let sent = client
-        .put_archive(&route("import", &[("name", Some(volume))]), reader)
-        .and_then(parse_slow);
+    let packer = std::thread::spawn(move || pack(&root, writer));
+    let sent = client.put_archive(route, reader).and_then(parse_slow);
     // After a refusal, nothing reads the pipe.
     let packed = (sent.is_ok() || packer.is_finished())
         .then(|| packer.join().expect("packing does not panic"));

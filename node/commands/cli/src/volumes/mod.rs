@@ -11,7 +11,7 @@ use shoal_http::query::encode;
 use shoal_v1::volumes::{PATH, VolumeSelector};
 
 use crate::output::OutputForm;
-pub(crate) use archives::import_directory;
+pub(crate) use archives::{import_directory, upload};
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]

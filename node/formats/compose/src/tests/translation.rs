@@ -120,7 +120,7 @@ fn local_paths_become_copies_or_volumes_and_data_is_reported() {
         ("[./s:/etc/app]", "source: dir-s", 1),
         ("[/shop/d:/t]", "source: dir-d, no_copy: true", 1),
         ("[./d:/t:ro, ./d:/usr/local/etc/app]", "source: dir-d", 1),
-        ("[./large:/t:ro]", "source: dir-large", 1),
+        ("[./large:/etc/app]", "source: dir-large", 1),
         ("[../new/x:/t]", "source: dir-up.new.x", 0),
         (
             "[./d:/t]\nx-shoal: {mounts: {./d: empty}}",

@@ -1,8 +1,8 @@
-//! Decides what a mounted path beside the Compose file becomes: a copy in the definition, or a named volume.
+//! Decides what a mounted path beside the Compose file becomes: a copy in the definition, a bundle, or a named volume.
 //!
 //! Writes to a copy are lost, so a writable directory is a volume unless it is evidently configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 use shoal_document::{Node, Position};
 
 use super::{LocalData, Translation, names};
+use crate::context::{Context, Rules};
 use crate::files::{self, Entry, Files, join};
-use crate::limits::{COPY_BYTES, COPY_ENTRIES, NESTING};
+use crate::limits::{COPY_BYTES, COPY_ENTRIES, INLINE_BYTES, INLINE_ENTRIES, NESTING};
 use crate::load::Project;
 use crate::report::Report;
 use crate::tree::{Tree, placed};
@@ -29,8 +30,10 @@ const DATA_EXTENSIONS: &str = "aof db mdb rdb sqlite sqlite3";
 const FILE_EXTENSIONS: &str =
     "cfg cnf conf crt db env ini js json key pem php properties py sh sql toml txt xml yaml yml";
 
-/// The keys of the native volume for each local path.
-pub(super) type Local = BTreeMap<PathBuf, Node>;
+/// The keys of the native volume for each local path, under the rules of each of its users.
+pub(super) type Local = BTreeMap<(PathBuf, Rules), Node>;
+/// The mounts of each local path, and the rules of its users.
+type Uses<'a> = BTreeMap<PathBuf, (Vec<&'a Node>, BTreeSet<Rules>)>;
 
 /// The path that a mount binds, also through a volume with `o: bind`.
 pub(super) fn bound(project: &Project, mount: &Node) -> Option<PathBuf> {
@@ -75,13 +78,14 @@ pub(super) fn file(bytes: &[u8], mode: u32) -> Value {
 /// The mounts of each local path. Also checks `choices`, the entries of `x-shoal.mounts`.
 fn uses<'a>(
     project: &'a Project,
+    context: &Context,
     choices: &BTreeMap<PathBuf, &Node>,
     report: &mut Report,
-) -> BTreeMap<PathBuf, Vec<&'a Node>> {
-    let mut uses = BTreeMap::<PathBuf, Vec<&Node>>::new();
+) -> Uses<'a> {
+    let (mut uses, rules) = (Uses::new(), mount_rules(project, context));
     let is_inside =
         |it: &Path| project.directory.parent().is_some() && it.starts_with(&project.directory);
-    for (_, service) in project.root.entries("services") {
+    for (name, service) in project.root.entries("services") {
         for mount in service
             .list("volumes")
             .iter()
@@ -90,7 +94,9 @@ fn uses<'a>(
             if let Some(path) = bound(project, mount).filter(|it| {
                 project.relative.contains(it) || is_inside(it) || choices.contains_key(it)
             }) {
-                uses.entry(path).or_default().push(mount);
+                let found = uses.entry(path).or_default();
+                found.0.push(mount);
+                found.1.extend(&rules[name.as_str()]);
             }
         }
     }
@@ -126,6 +132,7 @@ fn uses<'a>(
 pub(super) fn survey(
     project: &Project,
     files: &dyn Files,
+    context: &Context,
     result: &mut Translation,
     report: &mut Report,
 ) -> Option<Local> {
@@ -135,57 +142,92 @@ pub(super) fn survey(
             .entries("x-shoal.mounts")
             .map(|(path, it)| (join(&project.directory, path), it)),
     );
-    let uses = uses(project, &choices, report);
+    let uses = uses(project, context, &choices, report);
     let (mut local, mut volumes) = (Local::new(), BTreeMap::<String, &Path>::new());
-    for (path, mounts) in &uses {
-        let (at, choice) = (
-            mounts[0].position,
+    for (path, (mounts, all_rules)) in &uses {
+        let (at, shown) = (mounts[0].position, &relative(&project.directory, path));
+        let (choice, name) = (
             choices.get(path).map_or("", |it| it.str("")),
+            names::directory(shown),
         );
-        let shown = relative(&project.directory, path);
-        let mut source = Source {
-            path,
-            shown: &shown,
-            mounts,
-            choice,
-            at,
-            files,
-            report,
-        };
-        let (keys, has_data) = match source.classify() {
-            Some(Kind::Copy(keys)) => (keys, false),
-            Some(Kind::Volume { has_data }) => (
-                json!({ "source": names::directory(&shown), "no_copy": true }),
-                has_data,
-            ),
-            None => continue,
-        };
-        if let Some(name) = keys["source"].as_str() {
-            if let Some(outer) = volumes.values().find(|it| path.starts_with(it)) {
-                let outer = relative(&project.directory, outer);
-                report.warn(at, &shown, &format!("becomes a volume of its own, whose files do not appear in {outer}; to share them, mount the same directory"));
-            }
-            if volumes.insert(name.to_owned(), path).is_some()
-                || project.find("volumes", name).is_some()
-            {
-                report.error(
-                    at,
-                    &shown,
-                    &format!(
-                        "becomes the volume `{name}`, as another mount does; rename the directory"
-                    ),
-                );
-            }
-            let volume = format!("{}/{name}", result.name);
-            result.data.extend(has_data.then(|| LocalData {
+        let (volume, mut is_filled) = (format!("{}/{name}", result.name), None);
+        for &rules in all_rules {
+            let mut source = Source {
+                path,
+                shown,
+                name: &volume,
+                mounts,
+                rules,
+                choice,
+                at,
+                files,
+                report,
+            };
+            let keys = match source.classify() {
+                Some(Kind::Copy(keys)) => keys,
+                Some(Kind::Bundle(reference)) => {
+                    result.bundles.insert(reference.clone(), path.clone());
+                    json!({ "bundle": reference })
+                }
+                Some(Kind::Volume { has_data }) => {
+                    is_filled = Some(has_data);
+                    json!({ "source": name, "no_copy": true })
+                }
+                None => continue,
+            };
+            local.insert((path.clone(), rules), report.copy(&placed(keys, at))?);
+        }
+        match is_filled {
+            Some(true) => result.data.push(LocalData {
                 path: path.clone(),
                 volume,
                 position: at,
-            }));
+            }),
+            Some(false) => result
+                .empty_volumes
+                .extend((choice != "empty").then(|| format!("/{volume}"))),
+            None => continue,
         }
-        local.insert(path.clone(), report.copy(&placed(keys, at))?);
+        add_volume(project, &mut volumes, path, at, report);
     }
     report.check().map(|()| local)
+}
+
+/// Reports a volume that overlaps an earlier one, or has its name.
+fn add_volume<'a>(
+    project: &Project,
+    volumes: &mut BTreeMap<String, &'a Path>,
+    path: &'a Path,
+    at: Position,
+    report: &mut Report,
+) {
+    let shown = relative(&project.directory, path);
+    let name = names::directory(&shown);
+    if let Some(outer) = volumes.values().find(|it| path.starts_with(it)) {
+        let outer = relative(&project.directory, outer);
+        report.warn(at, &shown, &format!("becomes a volume of its own, whose files do not appear in {outer}; to share them, mount the same directory"));
+    }
+    if volumes.insert(name.clone(), path).is_some() || project.find("volumes", &name).is_some() {
+        let why =
+            format!("becomes the volume `{name}`, as another mount does; rename the directory");
+        report.error(at, &shown, &why);
+    }
+}
+
+/// For each service, the rules under which its mounts are translated: its own, and those that `volumes_from` adds.
+fn mount_rules<'a>(project: &'a Project, context: &Context) -> BTreeMap<&'a str, BTreeSet<Rules>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    let names = project.root.entries("services").map(|it| it.0.as_str());
+    let mut next = Vec::from_iter(names.map(|it| (it, context.rules(it))));
+    while let Some((name, rules)) = next.pop() {
+        if all.entry(name).or_default().insert(rules)
+            && let Some(service) = project.find("services", name)
+        {
+            let sources = service.list("volumes_from").iter();
+            next.extend(sources.filter_map(|it| Some((it.str("").split(':').next()?, rules))));
+        }
+    }
+    all
 }
 
 /// A path as `./a` or `../a`.
@@ -208,6 +250,7 @@ fn has_extension(path: &str, extensions: &str) -> bool {
 
 enum Kind {
     Copy(Value),
+    Bundle(String),
     Volume { has_data: bool },
 }
 
@@ -215,7 +258,10 @@ enum Kind {
 struct Source<'a> {
     path: &'a Path,
     shown: &'a str,
+    /// The name of its volume or bundle, without the first slash.
+    name: &'a str,
     mounts: &'a [&'a Node],
+    rules: Rules,
     /// Its value in `x-shoal.mounts`.
     choice: &'a str,
     at: Position,
@@ -245,6 +291,7 @@ impl Source<'_> {
         let empty = Some(Kind::Volume { has_data: false });
         match self.files.entry(self.path) {
             _ if self.choice == "host" => None,
+            Ok(Entry::File { bytes, .. }) if bytes > INLINE_BYTES && self.can_bundle() => self.bundle(),
             Ok(Entry::File { mode, .. }) => self.file(mode),
             _ if self.choice == "empty" => empty,
             Ok(Entry::Special) => self.fail("a socket or a device cannot be sent to an agent; share its directory as a named volume"),
@@ -256,8 +303,62 @@ impl Source<'_> {
                 empty
             }
             Ok(Entry::Directory(names)) if names.iter().all(is_marker) => empty,
+            Ok(Entry::Directory(_)) if self.can_bundle() && !self.fits_inline() => self.bundle(),
             // A database's directory often belongs to another user, and cannot be listed.
             Ok(Entry::Directory(_)) | Err(_) => self.directory(),
+        }
+    }
+
+    fn owner(&self, path: &Path) -> Option<String> {
+        match self.rules {
+            Rules::Level3 => None,
+            Rules::Docker => Some(self.files.attributes(path)?.owner),
+        }
+    }
+
+    fn can_bundle(&self) -> bool {
+        self.rules == Rules::Docker
+            && matches!(self.choice, "" | "files")
+            && self.mounts.iter().all(|it| it.is("read_only"))
+    }
+
+    /// Whether a directory is small, and `files` can describe it. That key has no links and no entries for directories.
+    fn fits_inline(&self) -> bool {
+        let (mut next, owner) = (vec![self.path.to_owned()], self.owner(self.path));
+        let (mut entries, mut total) = (0, 0);
+        while let Some(path) = next.pop() {
+            let about = self.files.attributes(&path);
+            let is_plain = about
+                .iter()
+                .all(|it| it.mode & 0o555 == 0o555 && Some(&it.owner) == owner.as_ref());
+            match self.files.entry(&path) {
+                _ if about.is_some_and(|it| it.is_link) => return false,
+                Ok(Entry::File { bytes, .. }) => total = bytes.saturating_add(total),
+                Ok(Entry::Directory(names)) if is_plain && !names.is_empty() => {
+                    entries += names.len();
+                    next.extend(
+                        names
+                            .iter()
+                            .filter(|it| *it != ".git")
+                            .map(|it| path.join(it)),
+                    );
+                }
+                Ok(Entry::Directory(_) | Entry::Missing | Entry::Special) | Err(_) => return false,
+            }
+            if entries > INLINE_ENTRIES || total > INLINE_BYTES {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn bundle(&mut self) -> Option<Kind> {
+        let name = format!("/{}", self.name);
+        match self.files.bundle(self.path, &name) {
+            Ok(id) => Some(Kind::Bundle(format!("{name}@{id}"))),
+            Err(why) => self.fail(&format!(
+                "{why}; put the files into the image, or choose `volume` in `x-shoal.mounts`"
+            )),
         }
     }
 
@@ -270,7 +371,11 @@ impl Source<'_> {
             );
         }
         match files::read(self.files, self.path, COPY_BYTES) {
-            Ok(bytes) => Some(self.copy(json!({ "file": file(&bytes, mode) }))),
+            Ok(bytes) => {
+                let mut file = file(&bytes, mode);
+                file["owner"] = json!(self.owner(self.path));
+                Some(self.copy(json!({ "file": file })))
+            }
             Err(why) => self.fail(&format!(
                 "{why}; put it into the image, or mount its directory"
             )),
@@ -311,10 +416,13 @@ impl Source<'_> {
             {
                 data
             }
-            Ok(all) => Some(self.copy(json!({ "files": all }))),
+            Ok(all) => {
+                Some(self.copy(json!({ "files": all, "files_owner": self.owner(self.path) })))
+            }
             Err(why) if self.choice == "files" => self.fail(&format!(
                 "{why}; put the files into the image, or choose `volume`"
             )),
+            Err(_) if self.rules == Rules::Docker => data,
             Err(why) => {
                 self.report.warn(self.at, self.shown, &format!("{why}, so it becomes a volume that is filled once; later changes are not sent"));
                 data
@@ -324,7 +432,7 @@ impl Source<'_> {
 
     fn walk(&self) -> Result<BTreeMap<String, Value>, String> {
         let (mut all, mut next) = (BTreeMap::new(), vec![String::new()]);
-        let (mut entries, mut total) = (0, 0);
+        let (mut entries, mut total, owner) = (0, 0, self.owner(self.path));
         while let Some(name) = next.pop() {
             let path = join(self.path, &name);
             let unreadable = |why| format!("cannot read {}: {why}", path.display());
@@ -348,10 +456,10 @@ impl Source<'_> {
                     if total > COPY_BYTES as u64 {
                         return Err(format!("is larger than {} KiB", COPY_BYTES / 1024));
                     }
-                    all.insert(
-                        name,
-                        file(&self.files.read(&path).map_err(unreadable)?, mode),
-                    );
+                    let mut file = file(&self.files.read(&path).map_err(unreadable)?, mode);
+                    file["owner"] =
+                        json!(self.owner(&path).filter(|it| Some(it) != owner.as_ref()));
+                    all.insert(name, file);
                 }
                 Entry::Missing | Entry::Special => {
                     return Err(format!("contains {name}, which is not a regular file"));
@@ -371,3 +479,6 @@ impl Source<'_> {
         Kind::Copy(keys)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -125,7 +125,7 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
 fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -> Option<Node> {
     let (project, target) = (service.project, mount.str("target"));
     if let Some(path) = local::bound(project, mount) {
-        return match local.get(&path) {
+        return match local.get(&(path.clone(), service.rules)) {
             Some(keys) => service.report.copy(keys),
             None => host(service, mount, &path.to_string_lossy()),
         };
@@ -301,7 +301,13 @@ pub(super) fn grants(
                 service.report.warn(declared.position, &key, &format!("an external config is read from the secret `{name}`; create it with `shoal secret`"));
             }
             let (path, owner) = (grant.str("target"), owner(&grant));
-            if !file.is_null() && owner.is_some() {
+            if !file.is_null() && service.rules == crate::Rules::Docker {
+                file["owner"] = json!(
+                    owner
+                        .clone()
+                        .or_else(|| config_owner(declared, &grant, files))
+                );
+            } else if !file.is_null() && owner.is_some() {
                 service.warn(&grant, kind, "`uid` and `gid` are ignored; use a `mode` that lets the service read the file, or a secret");
             }
             let native = match file {
@@ -316,6 +322,15 @@ pub(super) fn grants(
         }
     }
     Some(())
+}
+
+/// The default owner of a config. Compose ignores the `mode` of a `file`, so such a config belongs to the task's user.
+fn config_owner(declared: &Node, grant: &Node, files: &dyn Files) -> Option<String> {
+    match declared.str("file") {
+        "" => Some("0:0".to_owned()),
+        _ if grant.has("mode") => None,
+        path => Some(files.attributes(Path::new(path))?.owner),
+    }
 }
 
 /// The bytes and the default mode of a config or a secret.

@@ -1,0 +1,288 @@
+//! Sends the mounted files of a Compose project that are not in its definitions: bundles, and edits to filled volumes.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_trash::sync::{self, Scan};
+use shoal_v1::images::{self, ImageList};
+use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
+
+use super::project_plan::Planned;
+use super::{ChangeFlags, local_data};
+use crate::definitions::Definition;
+use crate::definitions::compose::{Project, absolute};
+use crate::limits::NAMED_FILES;
+use crate::named_volumes;
+use crate::output::say;
+use crate::response::{parse_slow, to_json};
+use crate::volumes::upload;
+
+/// What the cluster lacks.
+#[derive(Default)]
+pub(super) struct Edits<'a> {
+    bundles: Vec<(&'a str, &'a Path)>,
+    directories: Vec<Directory<'a>>,
+    /// The volumes that will start empty.
+    new_volumes: Vec<&'a String>,
+}
+
+/// Prints what `shoal apply` would send, or why it would fail.
+pub(super) fn preview(client: &Client, definitions: &[Definition]) {
+    if let Err(failure) = Edits::review(
+        client,
+        Project::of(definitions).as_deref(),
+        definitions,
+        &[],
+    ) {
+        say(format!(
+            "warning: `shoal apply` would fail: {}",
+            failure.error
+        ));
+    }
+}
+
+/// Records what a volume has just been filled with.
+pub(super) fn start(client: &Client, volume: &str, path: &Path) -> Result<(), Failure> {
+    let mut directory = Directory::scan(volume, path, &[]);
+    directory.request.start = true;
+    directory.send(client)
+}
+
+impl<'a> Edits<'a> {
+    /// Compares a project's files with the cluster, and prints the differences. It fails on a conflict.
+    pub fn review(
+        client: &Client,
+        project: Option<&'a Project>,
+        definitions: &[Definition],
+        overwrite: &[PathBuf],
+    ) -> Result<Self, Failure> {
+        let (mut edits, overwrite) = (
+            Edits::default(),
+            Vec::from_iter(overwrite.iter().map(|it| absolute(it))),
+        );
+        let is_mounted = |path: &Path| {
+            project.is_some_and(|own| own.data.values().any(|it| path.starts_with(it)))
+        };
+        if let Some(path) = overwrite.iter().find(|it| !is_mounted(it)) {
+            let why = format!(
+                "--overwrite {}: it is not in a directory with contents that becomes a volume",
+                path.display()
+            );
+            return Err(Failure::new(Exit::Usage, why, "name a local path"));
+        }
+        let Some(project) = project else {
+            return Ok(edits);
+        };
+        for (reference, path) in &project.bundles {
+            let loaded = crate::images::loaded(client)?.images;
+            if !loaded
+                .iter()
+                .any(|it| it.reference == *reference && !it.agents.is_empty())
+            {
+                say(format!(
+                    "note: the cluster gets a new copy of {}",
+                    path.display()
+                ));
+                edits.bundles.push((reference, path));
+            }
+        }
+        if project.data.is_empty() && project.empty_volumes.is_empty() {
+            return Ok(edits);
+        }
+        let (volumes, mut conflicts) = (named_volumes::list(client)?, Vec::new());
+        for volume in volumes
+            .iter()
+            .filter(|it| local_data::is_filled(project, it))
+        {
+            if let Some(path) = project.data.get(&volume.name) {
+                let directory = Directory::scan(&volume.name, path, &overwrite);
+                let found = directory.compare(client)?;
+                directory.report(&found);
+                conflicts.extend(found.conflicts.iter().map(|it| path.join(it)));
+                edits
+                    .directories
+                    .extend(found.generation.map(|_| directory));
+            }
+        }
+        if definitions.iter().any(|it| it.sites.is_none()) {
+            let empty = project.empty_volumes.iter();
+            edits.new_volumes = empty
+                .filter(|name| volumes.iter().all(|it| it.name != **name))
+                .collect();
+        }
+        refuse(Path::new(""), &conflicts).map(|()| edits)
+    }
+
+    /// Sends the files, unless the master would refuse the definitions.
+    pub fn send(
+        self,
+        client: &Client,
+        definitions: &[Definition],
+        planned: &Planned,
+        flags: ChangeFlags,
+    ) -> Result<(), Failure> {
+        if !self.directories.is_empty() || !self.bundles.is_empty() {
+            planned.try_out(client, definitions, flags)?;
+        }
+        for (reference, path) in self.bundles {
+            send_bundle(client, reference, path)?;
+        }
+        for name in self.new_volumes.into_iter().cloned() {
+            compare(
+                client,
+                &CompareFiles {
+                    name,
+                    record: true,
+                    start: true,
+                    ..CompareFiles::default()
+                },
+            )?;
+        }
+        self.directories
+            .into_iter()
+            .try_for_each(|it| it.send(client))
+    }
+}
+
+fn send_bundle(client: &Client, reference: &str, path: &Path) -> Result<(), Failure> {
+    let name = reference.split('@').next().unwrap_or_default();
+    let route = format!("{}/load?bundle={}", images::PATH, encode(name));
+    // A refusal during the upload could be lost with the connection.
+    client.send("PUT", &format!("{route}&dry_run=true"), None)?;
+    let stored: ImageList = upload(client, &route, path, shoal_images::bundle::pack)?;
+    if stored.images.iter().all(|it| it.reference != reference) {
+        let why = format!(
+            "{} changed during its upload, so nothing was deployed",
+            path.display()
+        );
+        return Err(Failure::new(Exit::Failed, why, "apply the project again"));
+    }
+    Ok(())
+}
+
+fn compare(client: &Client, request: &CompareFiles) -> Result<FileComparison, Failure> {
+    match client
+        .post(&format!("{PATH}/compare"), &to_json(request))
+        .and_then(parse_slow)
+    {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(FileComparison {
+            skipped: Some("the master needs an upgrade".to_owned()),
+            ..FileComparison::default()
+        }),
+        answer => answer.map_err(|it| Failure {
+            error: format!(
+                "cannot compare the files of the volume {}: {}",
+                request.name, it.error
+            ),
+            ..it
+        }),
+    }
+}
+
+fn refuse(root: &Path, conflicts: &[impl AsRef<Path>]) -> Result<(), Failure> {
+    list(root, conflicts.iter()).map_or(Ok(()), |names| {
+        let why = format!("changed both here and in the cluster: {names}");
+        let hint = "merge the cluster's version, which `shoal exec` and `shoal volumes export` can read; then apply with `--overwrite PATH`";
+        Err(Failure::new(Exit::Failed, why, hint))
+    })
+}
+
+/// The first of some paths, if there are any.
+fn list(root: &Path, paths: impl ExactSizeIterator<Item = impl AsRef<Path>>) -> Option<String> {
+    let more = paths.len().saturating_sub(NAMED_FILES);
+    let mut names = Vec::from_iter(
+        paths
+            .take(NAMED_FILES)
+            .map(|it| root.join(it).display().to_string()),
+    );
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// A local directory whose volume exists.
+struct Directory<'a> {
+    path: &'a Path,
+    /// Its files have moved to `request`.
+    scan: Scan,
+    request: CompareFiles,
+}
+
+impl<'a> Directory<'a> {
+    fn scan(volume: &str, path: &'a Path, overwrite: &[PathBuf]) -> Self {
+        let mut scan = Scan::of(path);
+        let inside = overwrite.iter().filter_map(|it| it.strip_prefix(path).ok());
+        let request = CompareFiles {
+            name: volume.to_owned(),
+            files: std::mem::take(&mut scan.files),
+            overwrite: inside.map(|it| it.display().to_string()).collect(),
+            ..CompareFiles::default()
+        };
+        Directory {
+            path,
+            scan,
+            request,
+        }
+    }
+
+    fn compare(&self, client: &Client) -> Result<FileComparison, Failure> {
+        if self.scan.skips("") {
+            return Ok(FileComparison::default());
+        }
+        let mut found = compare(client, &self.request)?;
+        // To the master, a skipped file looks like a deleted one.
+        found.send.retain(|it, _| !self.scan.skips(it));
+        found.kept.retain(|it| !self.scan.skips(it));
+        Ok(found)
+    }
+
+    fn report(&self, found: &FileComparison) {
+        let volume = &self.request.name;
+        let mut skipped = BTreeMap::from_iter(found.skipped.iter().map(|why| (why, vec![""])));
+        for (path, why) in self.scan.skipped.iter().filter(|_| found.skipped.is_none()) {
+            skipped.entry(why).or_default().push(path);
+        }
+        for (why, paths) in skipped {
+            let names = list(self.path, paths.iter()).unwrap_or_default();
+            say(format!(
+                "warning: the volume {volume} keeps its data, and gets no edits of {names} ({why})"
+            ));
+        }
+        if let Some(names) = list(self.path, found.kept.iter()) {
+            say(format!(
+                "warning: the volume {volume} keeps files that are missing here: {names}; `shoal apply --overwrite PATH` deletes them"
+            ));
+        }
+        if let Some(names) = list(self.path, found.send.keys()) {
+            say(format!(
+                "note: to update in the volume {volume}, without a restart: {names}"
+            ));
+        }
+    }
+
+    fn send(mut self, client: &Client) -> Result<(), Failure> {
+        self.request.record = true;
+        let found = self.compare(client)?;
+        refuse(self.path, &found.conflicts)?;
+        let Some(generation) = found.generation else {
+            return Ok(());
+        };
+        let CompareFiles { name, files, .. } = self.request;
+        let route = format!(
+            "{PATH}/files?name={}&generation={generation}",
+            encode(&name)
+        );
+        let count = found.send.len();
+        let pack = move |root: &Path, out| sync::send(root, &found.send, &files, out);
+        upload::<FilesWritten>(client, &route, self.path, pack)?;
+        if count > 0 {
+            say(format!(
+                "updated the volume {name} from {}",
+                self.path.display()
+            ));
+        }
+        Ok(())
+    }
+}
