@@ -20,6 +20,7 @@ fn save(folder: &Path, capable: Option<&str>) {
         "/bin/grep",
         "/bin/sleep",
         "/bin/stat",
+        "/bin/sync",
     ];
     let needed = std::process::Command::new("ldd").args(programs).output();
     let needed = String::from_utf8(needed.unwrap().stdout).unwrap();

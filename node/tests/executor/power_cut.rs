@@ -1,6 +1,8 @@
 //! Power cuts. The agent's directory is ext4 on a loop device, and a copy of the backing file lacks all unsynced writes.
 
 use shoal_agent_shell::settings::isolation::Isolator;
+use shoal_api::container::Setting;
+use shoal_api::layer::KeptLayer;
 use shoal_api::service::Backoff;
 use shoal_api::site::SiteTask;
 use shoal_api::standing::{Offline, RestartPolicy, Restarts};
@@ -62,6 +64,10 @@ impl Machine {
 
     /// Launches a service that prints the file `0` of an archive of `files` files, and waits for `updates` updates.
     fn deploy(&self, files: usize, more: &[Demand], updates: usize) -> Life {
+        self.deploy_with("echo read $(cat $MESOS_SANDBOX/d/0)", files, more, updates)
+    }
+
+    fn deploy_with(&self, line: &str, files: usize, more: &[Demand], updates: usize) -> Life {
         self.script(&format!(
             "cd {}; mkdir d; for n in $(seq 0 {}); do echo whole > d/$n; done; tar cf d.tar d; chmod a+rX . d.tar", self.1.path().display(),
             files - 1
@@ -90,7 +96,7 @@ impl Machine {
         .concat();
         let mut life = Life::start(&self.0, 1);
         let mut session = life.session();
-        let line = shell("echo read $(cat $MESOS_SANDBOX/d/0); exec sleep 1000");
+        let line = shell(&format!("{line}; exec sleep 1000"));
         launch(&life, &mut session, &key("t", 1), line, &demands);
         let updates = life.updates(&mut session, updates);
         assert!(
@@ -129,6 +135,31 @@ fn a_service_restarts_with_its_image_and_its_fetched_files() {
     let life = machine.deploy(1, &[Demand::Image(Image::named("shop:1"))], 2);
     fs::remove_file(machine.1.path().join("d.tar")).unwrap();
     machine.cut(life).assert_restarts_whole();
+}
+
+#[test]
+fn a_kept_layer_has_what_its_container_synced() {
+    let Some(machine) = Machine::new() else {
+        return;
+    };
+    let layer = KeptLayer {
+        index: 0,
+        config: 1,
+        predecessor: None,
+        carry: None,
+    };
+    let demands = [
+        Demand::Image(Image::named("shop:1")),
+        Demand::Container(vec![Setting::KeptLayer(Box::new(layer))]),
+    ];
+    let line = "[ -e $MESOS_SANDBOX/second ] || { echo whole > /tmp/f; sync /tmp/f /tmp; }; echo read $(cat /tmp/f)";
+    let life = machine.deploy_with(line, 1, &demands, 2);
+    until("the file is synced", || {
+        fs::read(machine.sandbox_file("stdout")).is_ok_and(|it| !it.is_empty())
+    });
+    let next = machine.cut(life);
+    fs::write(next.sandbox_file("second"), "").unwrap();
+    next.assert_restarts_whole();
 }
 
 #[test]
