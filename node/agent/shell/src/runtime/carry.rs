@@ -22,6 +22,8 @@ use shoal_images::{KeptRoot, Label, Role, remove_tree};
 use super::prepare::{Surroundings, Workshop};
 use super::{layer, named};
 
+/// Precedes the claim in a [`marker`] if the container had not written to the directory.
+const UNCHANGED: &str = "unchanged";
 const DISCARD: &str = "to discard the data, run `shoal stop` for the service and apply again";
 
 /// The link that marks a volume as filled.
@@ -127,7 +129,7 @@ impl Workshop {
             return Ok(());
         };
         let (owner, mounts) = (layer::owner(task), task.spec.named_volumes());
-        let (mounted, others): (Vec<_>, Vec<_>) = (carry.volumes.iter()).partition(|it| {
+        let (mounted, mut others): (Vec<_>, Vec<_>) = (carry.volumes.iter()).partition(|it| {
             mounts
                 .iter()
                 .any(|own| (&own.name, &own.at, own.created) == (&it.name, &it.at, it.created))
@@ -144,6 +146,8 @@ impl Workshop {
                 "cannot carry data over, because the previous container still runs".to_owned(),
             );
         }
+        // A directory replaces everything below it.
+        others.sort_by_key(|it| &it.at);
         for mount @ NamedMount { name, at, .. } in others {
             // If another volume replaces this one, it is filled from the source below.
             let target = source
@@ -189,6 +193,10 @@ impl Workshop {
             .iter()
             .any(|it| it.at == mount.at && it.no_copy);
         match fs::read_link(marker(&volume)) {
+            // The image's own files give way to the data of another container.
+            Ok(other) if other.starts_with(UNCHANGED) && directory.is_changed() => {
+                fs::remove_file(marker(&volume))?;
+            }
             Ok(other) if other != claim && directory.is_changed() => {
                 return Err(io::Error::other(
                     "it already has the data of another directory; give each its own volume",
@@ -219,10 +227,12 @@ impl Workshop {
         }
         named::move_entries(&partial, &volume)?;
         remove_tree(&partial)?;
-        // The image's own files give way to the data of another container.
-        if directory.is_changed() {
-            symlink(claim, marker(&volume))?;
-        }
+        let prefix = if directory.is_changed() {
+            ""
+        } else {
+            UNCHANGED
+        };
+        symlink(Path::new(prefix).join(claim), marker(&volume))?;
         tracing::info!(
             volume = &*mount.name,
             path = &*mount.at,
@@ -238,7 +248,11 @@ impl Workshop {
             return Ok(());
         }
         let lock = named::create(&self.sandboxes, &volume, None)?;
-        if fs::read_link(marker(&volume)).ok() != Some(claim(target, mount)) {
+        let found = match fs::read_link(marker(&volume)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => found?,
+        };
+        if found.strip_prefix(UNCHANGED).unwrap_or(&found) != claim(target, mount) {
             return Ok(());
         }
         self.around
