@@ -45,6 +45,8 @@ pub enum Role {
     Source,
     /// Its data is also in volumes.
     Copied,
+    /// It is kept briefly, in case a carry-over has begun whose request has not arrived. Its index and definition are unknown.
+    Unclaimed,
 }
 
 /// A root with a label.
@@ -100,8 +102,9 @@ fn write(directory: &Path, label: &Label) -> io::Result<()> {
 impl Label {
     /// Whether this root is that of the instance in `earlier`, or was passed on from it.
     pub fn continues(&self, earlier: &Label) -> bool {
-        (&self.owner, self.index, self.config) == (&earlier.owner, earlier.index, earlier.config)
-            && self.instance >= earlier.instance
+        let is_alike = (self.index, self.config) == (earlier.index, earlier.config);
+        self.owner == earlier.owner
+            && (self.instance == earlier.instance || (is_alike && self.instance > earlier.instance))
     }
 }
 
@@ -203,6 +206,32 @@ impl Images {
         write(&self.folder(container), label)
     }
 
+    /// Keeps the root of an ended container as [`Role::Unclaimed`], if it has data in a `VOLUME` and no label.
+    pub fn keep_unclaimed(&self, container: ContainerId, owner: String, instance: u64) {
+        let directory = self.folder(container);
+        let Some(root) = about(&directory).filter(|_| !is_kept(&directory)) else {
+            return;
+        };
+        let label = Label {
+            owner,
+            index: 0,
+            config: 0,
+            instance,
+            role: Role::Unclaimed,
+        };
+        let kept = KeptRoot {
+            label,
+            root,
+            directory,
+        };
+        let has_data = kept.root.process.volume_paths().any(
+            |path| matches!(self.volume_directory(&kept, path), Ok(Some(it)) if it.is_changed()),
+        );
+        if has_data && let Err(error) = kept.set_role(Role::Unclaimed) {
+            tracing::warn!(%container, %error, "cannot keep a writable layer");
+        }
+    }
+
     /// Makes an unused root that of `container`, in place of any that it has.
     ///
     /// # Errors
@@ -218,6 +247,9 @@ impl Images {
             self.folder(container),
             self.layers.pin(kept.root.layers.clone()),
         );
+        if kept.label.role == Role::Unclaimed {
+            kept.sync()?;
+        }
         if kept.directory != own {
             remove_tree(&set_aside(&own, &self.layers))?;
             let _renaming = lock(&self.kept.idle);
@@ -258,7 +290,8 @@ impl Images {
                 *count > limits::KEPT_ROOTS_PER_INDEX || idle.len() >= limits::KEPT_ROOTS;
             let limit = match kept.label.role {
                 Role::Source => limits::CARRY_SOURCE_KEPT,
-                Role::None | Role::Copied if is_surplus => limits::ROOT_YOUNG,
+                Role::None | Role::Copied | Role::Unclaimed if is_surplus => limits::ROOT_YOUNG,
+                Role::Unclaimed => limits::KEPT_ROOT_LEAST,
                 Role::None | Role::Copied => age.max(limits::KEPT_ROOT_LEAST),
             };
             if now - since < limit {

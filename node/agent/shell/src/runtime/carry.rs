@@ -110,6 +110,9 @@ pub(super) fn hold(
             })?;
         }
     }
+    if source.label.role == Role::Unclaimed {
+        source.sync().map_err(failed)?;
+    }
     source.set_role(Role::Source).map_err(failed)
 }
 
@@ -135,7 +138,9 @@ impl Workshop {
                 .any(|own| (&own.name, &own.at, own.created) == (&it.name, &it.at, it.created))
         });
         let source = images.find_kept(|it| {
-            it.owner == owner && it.role != Role::None && it.instance >= carry.source.number
+            it.owner == owner
+                && matches!(it.role, Role::Source | Role::Copied)
+                && it.instance >= carry.source.number
         });
         let source = source.filter(|_| !mounted.is_empty());
         if source

@@ -336,7 +336,19 @@ impl Driver {
     fn leave_image(&self, task: &TaskKey) {
         if let Some(container) = self.agent.find_with_image(task) {
             let (workshop, task, life) = (self.preparer.workshop.clone(), task.clone(), self.life);
-            tokio::task::spawn_blocking(move || workshop.leave_image(task, container, life));
+            let source = self
+                .agent
+                .find_task(&task)
+                .and_then(|it| super::layer::possible_source(it.0));
+            tokio::task::spawn_blocking(move || {
+                if let Some((owner, instance)) = source {
+                    workshop
+                        .around
+                        .images
+                        .keep_unclaimed(container, owner, instance);
+                }
+                workshop.leave_image(task, container, life);
+            });
         }
     }
 

@@ -33,6 +33,15 @@ pub(super) fn owner(task: &Assignment) -> String {
     }
 }
 
+/// The owner and the instance of a Compose container without a kept layer. An update can make it crash before its gate
+/// asks for its data, for example by restarting its database.
+pub(super) fn possible_source(task: &Assignment) -> Option<(String, u64)> {
+    let settings = task.spec.settings();
+    let id =
+        instance(task).filter(|_| settings.image_environment && settings.kept_layer.is_none())?;
+    Some((owner(task), id.number))
+}
+
 fn label(task: &Assignment, layer: &KeptLayer) -> Label {
     let is_source = layer
         .carry
