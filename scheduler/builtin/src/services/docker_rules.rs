@@ -117,6 +117,7 @@ mod tests {
             configured: time,
             index: Some(index),
             delegation: None,
+            ledger: None,
         };
         let (agent, info) = World::new(1).agents.list.remove(0);
         let (instance, resources) = (
