@@ -25,7 +25,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
     (
         "",
-        "restart: {on_success: false, on_apply: false, max_failures: 1}, update: {surge: 0%, min_healthy: 0%}",
+        "restart: {on_success: false, on_apply: true, max_failures: 1}, update: {surge: 0%, min_healthy: 0%}",
     ),
     (
         "restart: always\n  expose: [1]",

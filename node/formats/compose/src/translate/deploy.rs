@@ -166,7 +166,7 @@ fn restart(service: &mut Service<'_>, is_server: bool) {
             "a global or autoscaled service also restarts after it exits with 0",
         );
     } else if finishes {
-        let on_apply = is_server && service.rules == Rules::Docker;
+        let on_apply = service.rules == Rules::Docker;
         service.native.put(
             "restart",
             json!({ "on_success": false, "on_apply": on_apply }),
