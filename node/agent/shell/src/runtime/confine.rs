@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use rustix::fs::{FileType, major, minor};
-use rustix::mount::MountAttrFlags;
 use shoal_api::container::CapabilityChange;
 use shoal_api::isolation::{CapabilitySet, SystemCalls};
 use shoal_api::task::Assignment;
@@ -205,21 +204,10 @@ impl Container<'_> {
         let parts = &mut seclusion.root.as_mut().expect("it has an image").parts;
         let is_dev = |it: &Part| matches!(it, Part::System { target, .. } if target == "dev");
         let at = parts.iter().position(is_dev).expect("it has /dev") + 1;
-        let flags = MountAttrFlags::MOUNT_ATTR_NOSUID
-            | MountAttrFlags::MOUNT_ATTR_NODEV
-            | MountAttrFlags::MOUNT_ATTR_NOEXEC;
-        let has_queues =
-            self.task.spec.settings().docker_rules && Path::new("/proc/sys/fs/mqueue").exists();
-        let queues = has_queues.then(|| Part::System {
-            kind: "mqueue".to_owned(),
-            target: "dev/mqueue".to_owned(),
-            options: Vec::new(),
-            flags: flags.bits(),
-        });
         let masked = MASKED.map(|path| Part::Hidden {
             path: path.to_owned(),
         });
-        parts.splice(at..at, masked.into_iter().chain(queues));
+        parts.splice(at..at, masked);
         parts.insert(0, Part::Confined { cgroup, devices });
         Ok(())
     }

@@ -272,6 +272,15 @@ pub fn enter(
         }
     }
     finish(task, root, &mut parts, before_mounts, uid == 0);
+    if task.settings().docker_rules {
+        super::docker_mounts::adjust(task, &mut parts);
+        if (has_network || seclusion.no_network) && !assignment.is_sidecar() {
+            // The task's own sysctls follow, and override it.
+            seclusion
+                .fixtures
+                .splice(..0, super::docker_mounts::unprivileged_ping());
+        }
+    }
     seclusion.root = Some(Root {
         folder: text(&around.images.folder(spawn.container))?,
         layers: root.stacked,

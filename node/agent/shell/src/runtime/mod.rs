@@ -17,6 +17,7 @@ pub mod confine;
 mod controllers;
 mod devices;
 mod docker;
+mod docker_mounts;
 mod drive;
 mod durability;
 mod entry;

@@ -41,7 +41,7 @@ pub(super) fn configure(
         return Ok(());
     };
     limit(&settings, &mut confinement.groups)?;
-    if settings.init || settings.docker_rules {
+    if settings.init {
         // Only the first process receives a signal that is named.
         runtime.stop_signal.get_or_insert(libc::SIGTERM as u8);
     }
