@@ -4,6 +4,8 @@
 pub const EXPANSION_BYTES: usize = 64 * 1024 * 1024;
 /// The same for a file that is sent to a master, as the console does. It equals the size of the largest change.
 pub const REQUEST_EXPANSION_BYTES: usize = 6 * 1024 * 1024;
+/// Bytes of a name or a key, which every error below it repeats. A longer one is refused.
+pub const KEY_BYTES: usize = 4_096;
 /// Invalid keys that are reported for one service or job. The rest appear once these are corrected.
 pub const ERRORS_PER_OBJECT: usize = 20;
 /// Bytes of a definition with `sites`, as JSON. A larger one is refused.

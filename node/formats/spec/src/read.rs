@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use shoal_document::{Content, Diagnostic, Node, Position};
 use shoal_workload::{KeyError, Workload};
 
+use crate::limits::KEY_BYTES;
 use crate::model::Template;
 use path::Step;
 pub use sites::{Kind, MultiSite, Rendered};
@@ -90,6 +91,13 @@ pub fn table<T: serde::de::DeserializeOwned>(
         references,
     }
     .read(document, errors)
+}
+
+fn longest_key(node: &Node) -> usize {
+    let members = node.members().into_iter().flatten();
+    let members = members.map(|(key, it)| key.len().max(longest_key(it)));
+    let elements = node.elements().into_iter().flatten().map(longest_key);
+    members.chain(elements).max().unwrap_or(0)
 }
 
 /// The table that an object is in.
@@ -185,6 +193,11 @@ impl File<'_> {
                 .extend(env_file::inline(&mut node, self.source).err());
         }
         let name = name.ok().filter(|_| self.errors.len() == before)?;
+        if name.len().max(longest_key(&node)) > KEY_BYTES {
+            let message = format!("a name or a key is longer than {KEY_BYTES} bytes");
+            self.errors.push(Diagnostic::new(position, message));
+            return None;
+        }
         let kind = [Kind::Service, Kind::Job]
             .into_iter()
             .find(|kind| kind.table() == table.key());

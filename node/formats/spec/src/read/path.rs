@@ -58,8 +58,8 @@ pub(super) fn of_keys(root: &Node, keys: Vec<String>) -> Vec<Step> {
 pub(super) fn display(root: &[Step], path: &[Step]) -> String {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
     let steps = root.iter().chain(path).map(|step| match step {
-        Step::Key(key) if !key.is_empty() && key.chars().all(is_bare) => format!(".{key}"),
-        Step::Key(key) => format!(".{key:?}"),
+        Step::Key(key) if !key.is_empty() && key.chars().all(is_bare) => format!(".{key:.200}"),
+        Step::Key(key) => format!(".{:?}", String::from_iter(key.chars().take(200))),
         Step::Index(index) => format!("[{index}]"),
     });
     let text: String = steps.collect();

@@ -226,3 +226,16 @@ fn a_service_inherits_the_services_that_its_jobs_depend_on() {
     assert_eq!(all[2]["seed"]["depends_on"], json!(["shop_migrate"]));
     assert_eq!(all[3]["web"]["depends_on"], json!(["seed", "shop/db"]));
 }
+
+#[test]
+fn errors_do_not_repeat_a_long_name() {
+    for (length, count) in [(KEY_BYTES, 2), (KEY_BYTES + 1, 1)] {
+        let name = "a".repeat(length);
+        let (_, errors) = outcome(
+            &format!("[service.a.sidecars.{name}]\ncpu = 1\nusr = 1"),
+            &[],
+        );
+        assert_eq!(errors.len(), count);
+        assert!(errors.iter().all(|it| it.len() < 1_000), "{errors:?}");
+    }
+}
