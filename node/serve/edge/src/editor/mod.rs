@@ -7,6 +7,7 @@ mod export;
 mod file;
 mod plan;
 mod project;
+mod slot;
 
 use std::sync::Arc;
 
@@ -19,7 +20,6 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_serve_core::limits::LISTING_WAIT;
 use shoal_serve_core::route::services::EditorRoute;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{listing, page};
@@ -71,15 +71,19 @@ async fn plan(
         let (error, detail) = ("the request body is invalid", reply::excerpt(&error));
         reply::problem(StatusCode::BAD_REQUEST, error, detail, "")
     })?;
-    let slot =
-        tokio::time::timeout(LISTING_WAIT, Arc::clone(&api.file_plans).acquire_owned()).await;
-    let slot =
-        slot.map_err(|_| reply::unchanged("other files are being planned", "retry in a moment"))?;
+    let slot = slot::Slot::take(api).await;
+    let slot = slot.map_err(|why| reply::unchanged(why, "retry in a moment"))?;
     let (view, own, caller) = (view(master, false).await?, Arc::clone(api), caller.clone());
     let master = master.clone();
     let work = move || {
-        let _slot = slot;
-        Ok(plan::plan(&own, &caller, &master, &view, &request.toml))
+        Ok(plan::plan(
+            &own,
+            &caller,
+            &master,
+            &view,
+            &request.toml,
+            slot,
+        ))
     };
     aside(api, work).await
 }

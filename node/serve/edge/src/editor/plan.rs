@@ -14,6 +14,7 @@ use shoal_spec::read::{MultiSite, Object};
 use shoal_v1::services::{FilePlan, PlannedChange, SpecError, TomlPlan};
 
 use super::file;
+use super::slot::Slot;
 use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
 
@@ -24,9 +25,10 @@ pub(super) fn plan(
     master: &Mailbox,
     view: &View,
     text: &str,
+    mut slot: Slot,
 ) -> FilePlan {
     let mut warnings = Vec::new();
-    let planned = super::project::read(api, caller, master, view, text, &mut warnings)
+    let planned = super::project::read(api, caller, master, view, text, &mut slot, &mut warnings)
         .and_then(|objects| plan_objects(api, caller, view, &objects).map_err(|it| vec![it]));
     FilePlan {
         plan: planned.unwrap_or_else(|errors| TomlPlan {

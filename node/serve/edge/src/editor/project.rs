@@ -8,9 +8,11 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1::projects::{Freshness, plan};
 use shoal_spec::read::Object;
-use shoal_v1::projects::{Keys, ProjectRequest, has_docker_rules, keys};
+use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, has_docker_rules, keys};
 
 use super::file;
+use super::slot::Slot;
+use crate::limits::EDITOR_SMALL_PROJECT_BYTES;
 
 /// The definitions of a file. It blocks while agents inspect the images.
 pub(super) fn read(
@@ -19,6 +21,7 @@ pub(super) fn read(
     master: &Mailbox,
     view: &View,
     text: &str,
+    slot: &mut Slot,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Vec<Object>, Vec<Diagnostic>> {
     let read = |context: &Context, warnings: &mut Vec<Diagnostic>| {
@@ -55,15 +58,8 @@ pub(super) fn read(
             message.clone(),
         )
     };
-    let mut plan = plan(
-        api,
-        caller,
-        master,
-        &view.state,
-        &request,
-        Freshness::Recent,
-    )
-    .map_err(|why| vec![locate(&why)])?;
+    let mut plan =
+        inspect(api, caller, master, view, &request, slot).map_err(|why| vec![locate(&why)])?;
     for orphan in &plan.orphans {
         match &orphan.conflict {
             Some(why) => plan.refusals.push(format!("{why}; stop it first")),
@@ -86,6 +82,24 @@ pub(super) fn read(
         completed.map_err(|error| vec![Diagnostic::new(one.position, error.to_string())])?;
     }
     Ok(objects)
+}
+
+/// A small project frees its slot meanwhile, so that a slow registry delays no other editor.
+fn inspect(
+    api: &Api,
+    caller: &Caller,
+    master: &Mailbox,
+    view: &View,
+    request: &ProjectRequest,
+    slot: &mut Slot,
+) -> Result<ProjectPlan, String> {
+    let wait = || plan(api, caller, master, &view.state, request, Freshness::Recent);
+    let is_small =
+        serde_json::to_vec(request).is_ok_and(|it| it.len() <= EDITOR_SMALL_PROJECT_BYTES);
+    match is_small && request.project.is_some() {
+        true => slot.released(api, wait)?,
+        false => wait(),
+    }
 }
 
 fn services(objects: &[Object]) -> impl Iterator<Item = (String, Keys)> {
