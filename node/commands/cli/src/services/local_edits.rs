@@ -68,7 +68,7 @@ impl<'a> Edits<'a> {
         };
         if let Some(path) = overwrite.iter().find(|it| !is_mounted(it)) {
             let why = format!(
-                "--overwrite {}: it is not in a directory with contents that becomes a volume",
+                "--overwrite {}: it is not in a directory that becomes a volume",
                 path.display()
             );
             return Err(Failure::new(Exit::Usage, why, "name a local path"));

@@ -69,7 +69,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
     (
         "secrets: [s]\nsecrets: {s: {environment: GIVEN}}",
-        "volumes: [{path: /run/secrets/s, secret: shop/s, mode: '0444'}]",
+        "volumes: [{path: /run/secrets/s, secret: shop/s, mode: '0444', owner: '0:0'}]",
     ),
 ];
 

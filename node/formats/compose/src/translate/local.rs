@@ -144,6 +144,7 @@ pub(super) fn survey(
     );
     let uses = uses(project, context, &choices, report);
     let (mut local, mut volumes) = (Local::new(), BTreeMap::<String, &Path>::new());
+    let is_central = is_central(project);
     for (path, (mounts, all_rules)) in &uses {
         let (at, shown) = (mounts[0].position, &relative(&project.directory, path));
         let (choice, name) = (
@@ -158,6 +159,7 @@ pub(super) fn survey(
                 name: &volume,
                 mounts,
                 rules,
+                is_central,
                 choice,
                 at,
                 files,
@@ -191,6 +193,15 @@ pub(super) fn survey(
         add_volume(project, &mut volumes, path, at, report);
     }
     report.check().map(|()| local)
+}
+
+fn is_central(project: &Project) -> bool {
+    let mut all = project
+        .root
+        .entries("services")
+        .map(|it| it.1)
+        .chain([&project.root]);
+    !all.any(|it| it.has("x-shoal.sites") || it.str("deploy.mode") == "global")
 }
 
 /// Reports a volume that overlaps an earlier one, or has its name.
@@ -262,6 +273,8 @@ struct Source<'a> {
     name: &'a str,
     mounts: &'a [&'a Node],
     rules: Rules,
+    /// Whether the project has one volume for each directory: it has no sites and no global service.
+    is_central: bool,
     /// Its value in `x-shoal.mounts`.
     choice: &'a str,
     at: Position,
@@ -302,7 +315,7 @@ impl Source<'_> {
                 }
                 empty
             }
-            Ok(Entry::Directory(names)) if names.iter().all(is_marker) => empty,
+            Ok(Entry::Directory(names)) if names.iter().all(is_marker) => Some(Kind::Volume { has_data: self.imports_owner() }),
             Ok(Entry::Directory(_)) if self.can_bundle() && !self.fits_inline() => self.bundle(),
             // A database's directory often belongs to another user, and cannot be listed.
             Ok(Entry::Directory(_)) | Err(_) => self.directory(),
@@ -314,6 +327,11 @@ impl Source<'_> {
             Rules::Level3 => None,
             Rules::Docker => Some(self.files.attributes(path)?.owner),
         }
+    }
+
+    /// Whether a directory without contents is imported for the sake of its owner and its mode.
+    fn imports_owner(&self) -> bool {
+        self.is_central && self.is_writable() && self.owner(self.path).is_some()
     }
 
     fn can_bundle(&self) -> bool {

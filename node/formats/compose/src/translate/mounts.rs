@@ -301,21 +301,18 @@ pub(super) fn grants(
                 service.report.warn(declared.position, &key, &format!("an external config is read from the secret `{name}`; create it with `shoal secret`"));
             }
             let (path, owner) = (grant.str("target"), owner(&grant));
-            if !file.is_null() && service.rules == crate::Rules::Docker {
-                file["owner"] = json!(
-                    owner
-                        .clone()
-                        .or_else(|| config_owner(declared, &grant, files))
-                );
-            } else if !file.is_null() && owner.is_some() {
+            if !file.is_null() && owner.is_some() && service.rules == crate::Rules::Level3 {
                 service.warn(&grant, kind, "`uid` and `gid` are ignored; use a `mode` that lets the service read the file, or a secret");
             }
-            let native = match file {
+            let mut native = match file {
                 Value::Null => {
                     json!({ "path": path, "secret": name, "mode": grant.get("mode").map_or("0444", |it| it.str("")), "owner": owner })
                 }
                 file => json!({ "path": path, "file": file }),
             };
+            if service.rules == crate::Rules::Docker {
+                set_access(&mut native, (declared, &grant), service, files);
+            }
             service
                 .native
                 .push("volumes", placed(native, grant.position));
@@ -324,12 +321,31 @@ pub(super) fn grants(
     Some(())
 }
 
-/// The default owner of a config. Compose ignores the `mode` of a `file`, so such a config belongs to the task's user.
-fn config_owner(declared: &Node, grant: &Node, files: &dyn Files) -> Option<String> {
-    match declared.str("file") {
-        "" => Some("0:0".to_owned()),
-        _ if grant.has("mode") => None,
-        path => Some(files.attributes(Path::new(path))?.owner),
+/// Gives a config or a secret the owner and the mode that it has under Docker.
+fn set_access(
+    native: &mut Value,
+    (declared, grant): (&Node, &Node),
+    service: &Service<'_>,
+    files: &dyn Files,
+) {
+    // Compose binds a `file`. Swarm copies it.
+    let is_bound = declared.has("file") && !service.is_stack;
+    let mut keys = native;
+    if keys.get("file").is_some() {
+        keys["read_only"] = json!((is_bound || service.is_stack).then_some(true));
+        keys = &mut keys["file"];
+    }
+    match owner(grant) {
+        Some(owner) => keys["owner"] = json!(owner),
+        None if !is_bound => keys["owner"] = json!("0:0"),
+        // Compose ignores this `mode`, so it must not lock the task's user out.
+        None if grant.has("mode") => {}
+        None => {
+            if let Some(local) = files.attributes(Path::new(declared.str("file"))) {
+                keys["owner"] = json!(local.owner);
+                keys["mode"] = json!(format!("{:04o}", local.mode));
+            }
+        }
     }
 }
 

@@ -31,15 +31,16 @@ impl Files for Checkout {
 #[test]
 fn only_dockers_rules_give_bundles_and_owners() {
     let text = "services:
-  old: {image: i, volumes: [./large:/0:ro, ./linked:/1:ro, ./small:/2:ro, ./none:/3], configs: &c [{source: c, uid: '5'}]}
+  old: {image: i, volumes: [./large:/0:ro, ./linked:/1:ro, ./small:/2:ro, ./none:/3, ./bare:/4], configs: &c [{source: c, uid: '5'}, d]}
   new: {image: i, volumes_from: [old], configs: *c}
-configs: {c: {content: x}}";
+configs: {c: {content: x}, d: {file: small/key}}";
     let large = "x".repeat(COPY_BYTES + 1);
     let files = [
         ("compose.yaml", text),
         ("large/f", &large),
         ("linked/link", ""),
         ("small/key", ""),
+        ("bare/.keep", ""),
     ];
     let files = Checkout(
         files
@@ -62,7 +63,12 @@ configs: {c: {content: x}}";
     assert_eq!(new[1]["bundle"], "/shop/dir-linked@id");
     assert_eq!(new[2]["files_owner"], "1:2");
     assert_eq!(new[2]["files"]["key"]["owner"], "3:4");
-    assert_eq!(new[4]["file"]["owner"], "5:0");
-    assert_eq!((result.data.len(), result.bundles.len()), (1, 2));
+    assert_eq!(new[5]["file"]["owner"], "5:0");
+    assert_eq!(
+        new[6]["file"],
+        json!({ "content": "", "mode": "0755", "owner": "3:4" })
+    );
+    assert_eq!(new[6]["read_only"], true);
+    assert_eq!((result.data.len(), result.bundles.len()), (2, 2));
     assert_eq!(Vec::from_iter(result.empty_volumes), ["/shop/dir-none"]);
 }
