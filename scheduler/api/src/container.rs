@@ -104,6 +104,8 @@ pub enum Setting {
     Bundle(BundleMount),
     /// The user and group ids of the inline files at or below a path of the sandbox. The last match applies.
     FileOwner(Arc<str>, (u32, u32)),
+    /// The tmpfs at this path runs no programs.
+    NoExec(Arc<str>),
 }
 
 impl Setting {
@@ -137,6 +139,7 @@ impl Setting {
             | Setting::DnsSearch(_)
             | Setting::DnsOption(_)
             | Setting::OwnNames
+            | Setting::NoExec(_)
             | Setting::HiddenVariables(_)
             | Setting::PostStart(_)
             | Setting::KeptLayer(_)
@@ -300,6 +303,8 @@ pub struct Settings<'a> {
     pub dns_options: Vec<&'a str>,
     /// See [`Setting::HiddenVariables`].
     pub hidden_variables: &'a [Arc<str>],
+    /// See [`Setting::NoExec`].
+    pub no_exec: Vec<&'a str>,
     /// See [`Setting::OwnNames`].
     pub own_names: bool,
     /// See [`Setting::PostStart`].
@@ -358,6 +363,7 @@ impl<'a> Settings<'a> {
             Setting::DnsSearch(it) => self.dns_search.push(it),
             Setting::DnsOption(it) => self.dns_options.push(it),
             Setting::HiddenVariables(it) => self.hidden_variables = it,
+            Setting::NoExec(path) => self.no_exec.push(path),
             Setting::OwnNames => self.own_names = true,
             Setting::PostStart(it) => self.post_start.push(it),
             Setting::KeptLayer(it) => self.kept_layer = Some(it),

@@ -392,7 +392,9 @@ impl Ready {
                 flags,
             } => {
                 let mount = system(kind, options, *flags)?;
-                attach(&mount, &self.target.make(root, true, owner)?)
+                let target = self.target.make(root, true, owner)?;
+                inherit_mode(kind, options, &mount, &target)?;
+                attach(&mount, &target)
             }
             What::Cgroup(source) => {
                 spawn::unshare_cgroups()?;
@@ -468,6 +470,20 @@ fn make_read_only(root: &OwnedFd, except: &[Target]) -> Result<(), Errno> {
         }
     }
     remount(root, READ_ONLY)
+}
+
+/// Gives a tmpfs without the option `mode` the mode of its mount point.
+fn inherit_mode(
+    kind: &CStr,
+    options: &[(CString, CString)],
+    mount: &OwnedFd,
+    target: &OwnedFd,
+) -> Result<(), Errno> {
+    if kind != c"tmpfs" || options.iter().any(|(name, _)| name.as_c_str() == c"mode") {
+        return Ok(());
+    }
+    let mode = Mode::from_raw_mode(rustix::fs::fstat(target)?.st_mode);
+    rustix::fs::chmodat(mount, c".", mode, AtFlags::empty())
 }
 
 fn system(

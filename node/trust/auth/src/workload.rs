@@ -216,6 +216,7 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         dns_search: _,
         dns_options: _,
         own_names: _,
+        no_exec: _,
         hidden_variables: _,
         post_start: _,
         platform: _,

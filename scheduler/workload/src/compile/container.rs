@@ -254,12 +254,12 @@ fn tmpfs(key: &Key, own: &Container, demands: &mut Vec<Demand>) -> Vec<Setting> 
         );
         let bytes = it.size.map(|size| (size.0 * 1024.0 * 1024.0) as u64);
         key.refuse_if(bytes == Some(0), "size", "must be more than 0");
-        settings.push(access(
-            &key,
-            &at,
-            it.mode.or(Some(Mode(0o1777))),
-            it.owner.as_ref(),
-        ));
+        let is_docker = is_in_image && own.image.as_ref().is_some_and(|it| it.0.docker_rules);
+        let why = "needs `image.docker_rules` and an absolute path";
+        key.refuse_if(it.noexec && !is_docker, "noexec", why);
+        settings.extend(it.noexec.then(|| Setting::NoExec(at.as_str().into())));
+        let mode = it.mode.or((!is_docker).then_some(Mode(0o1777)));
+        settings.push(access(&key, &at, mode, it.owner.as_ref()));
         mounts.push(Mounted {
             at: at.into(),
             read_only: false,

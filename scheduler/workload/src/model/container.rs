@@ -36,10 +36,12 @@ table! {
         pub path: String,
         /// Its capacity. Its contents count as the task's memory. Default: `memory`.
         pub size: Option<Size>,
-        /// Its permissions. Default: `"1777"`.
+        /// Its permissions. Default: `"1777"`, or with `image.docker_rules` those of the directory that it covers.
         pub mode: Option<Mode>,
         /// Its owner, as `USER[:GROUP]`. Default: the task's user.
         pub owner: Option<Word>,
+        /// Whether programs in it cannot be executed. It needs `image.docker_rules`. Default: false.
+        pub noexec: bool,
     }
 }
 

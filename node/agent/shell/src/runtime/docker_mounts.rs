@@ -51,6 +51,34 @@ pub(super) fn adjust(task: &TaskSpec, parts: &mut Vec<Part>) {
         to: "pts/0".to_owned(),
     });
     parts.splice(after_dev..after_dev, queues.into_iter().chain(console));
+    adjust_tmpfs(task, parts);
+}
+
+fn adjust_tmpfs(task: &TaskSpec, parts: &mut Vec<Part>) {
+    let settings = task.settings();
+    for mut part in std::mem::take(parts) {
+        if let Part::System {
+            target,
+            options,
+            flags,
+            ..
+        } = &mut part
+        {
+            if settings.no_exec.contains(&target.as_str()) {
+                *flags |= NO_EXEC;
+            }
+            let mut access = settings.access.iter().filter(|it| it.path.starts_with('/'));
+            if access.any(|it| &*it.path == target.as_str() && it.mode.is_none()) {
+                // The keeper then copies the mode of the mount point.
+                options.retain(|(name, _)| name != "mode");
+                parts.push(Part::Folder {
+                    path: target.clone(),
+                    mode: 0o1777,
+                });
+            }
+        }
+        parts.push(part);
+    }
 }
 
 /// Lets every user send ICMP echo requests. Only for a container that has its own network namespace.

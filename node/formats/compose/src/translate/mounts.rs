@@ -236,7 +236,9 @@ fn short_tmpfs(service: &mut Service<'_>, item: &Node) {
         let value = match key {
             "size" => short::bytes(text).ok(),
             "mode" | "uid" | "gid" => Some(json!(text)),
-            "rw" | "exec" | "nosuid" | "nodev" => continue,
+            "exec" => Some(json!(true)),
+            "noexec" if service.rules == crate::Rules::Docker => continue,
+            "rw" | "nosuid" | "nodev" => continue,
             _ => None,
         };
         match value {
@@ -253,7 +255,11 @@ fn tmpfs(service: &mut Service<'_>, options: Node) {
         .get("size")
         .filter(|it| it.str("") != "0")
         .map_or(json!("4GiB"), |it| size(it).to_value());
-    let native = json!({ "path": options.str("path"), "size": size, "mode": options.value("mode"), "owner": owner(&options) });
+    let mut native = json!({ "path": options.str("path"), "size": size, "mode": options.value("mode"), "owner": owner(&options) });
+    if service.rules == crate::Rules::Docker {
+        native["owner"] = json!(owner(&options).as_deref().unwrap_or("0:0"));
+        native["noexec"] = json!(!options.has("exec"));
+    }
     match options.str("path") {
         "/dev/shm" => service.native.put("shm_size", size),
         _ => service
