@@ -37,10 +37,7 @@ pub(super) fn preview(client: &Client, definitions: &[Definition]) {
         definitions,
         &[],
     ) {
-        say(format!(
-            "warning: `shoal apply` would fail: {}",
-            failure.error
-        ));
+        say(format!("warning: {}", failure.error));
     }
 }
 
@@ -184,7 +181,7 @@ fn compare(client: &Client, request: &CompareFiles) -> Result<FileComparison, Fa
 
 fn refuse(root: &Path, conflicts: &[impl AsRef<Path>]) -> Result<(), Failure> {
     list(root, conflicts.iter()).map_or(Ok(()), |names| {
-        let why = format!("changed both here and in the cluster: {names}");
+        let why = format!("cannot apply files that have changed both here and in the cluster: {names}");
         let hint = "merge the cluster's version, which `shoal exec` and `shoal volumes export` can read; then apply with `--overwrite PATH`";
         Err(Failure::new(Exit::Failed, why, hint))
     })
