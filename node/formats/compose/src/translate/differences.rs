@@ -10,8 +10,8 @@ use crate::tree::Tree;
 /// Keys, separated by spaces, and what happens instead. A key matches at any depth.
 const DIFFERENCES: &[(&str, &str)] = &[
     (
-        "init",
-        "the command is PID 1; it stops even without a handler for SIGTERM, but must reap its own orphans",
+        "init platform pids_limit pids group_add dns dns_opt dns_search post_start",
+        "it needs Docker's rules, which `shoal apply --docker-rules` gives to this service",
     ),
     (
         "build",
@@ -28,10 +28,6 @@ const DIFFERENCES: &[(&str, &str)] = &[
     (
         "attach stdin_open",
         "tasks run detached; use `shoal logs` and `shoal exec`",
-    ),
-    (
-        "platform",
-        "each agent pulls the image for its own architecture; add a constraint if agents differ",
     ),
     (
         "pull_policy pull_refresh_after",
@@ -59,10 +55,6 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "only `mem_limit` and `mem_reservation` control memory",
     ),
     (
-        "pids_limit pids",
-        "the agent's limit applies; `ulimits.nproc` sets one for the task's user",
-    ),
-    (
         "blkio_config storage_opt",
         "disk use is not limited; `x-shoal.disk` reserves space",
     ),
@@ -71,19 +63,11 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "a task gets only GPUs and the paths in `devices`",
     ),
     (
-        "group_add",
-        "the task has only its user's groups; set `user: USER:GROUP`",
-    ),
-    (
         "security_opt",
         "the agent's `isolation` applies; `x-shoal.seccomp` selects one of its profiles",
     ),
     ("cap_drop", "a privileged container has all capabilities"),
     ("shm_size", "the task uses the host's /dev/shm"),
-    (
-        "dns dns_opt dns_search",
-        "outside names are resolved with the agent's DNS settings",
-    ),
     ("domainname", "write the full name in `hostname`"),
     (
         "hostname template_driver",
@@ -123,10 +107,6 @@ const DIFFERENCES: &[(&str, &str)] = &[
     (
         "preferences",
         "instances can be spread only by `node.labels.NAME`",
-    ),
-    (
-        "post_start",
-        "nothing runs after the start; use `pre_start`, or a service that depends on this one",
     ),
     (
         "user privileged working_dir environment per_replica",

@@ -216,7 +216,9 @@ impl Change<'_> {
     }
 
     fn explain(&self, volumes: &[Volume], obstacle: Option<&str>, plan: &mut ProjectPlan) {
-        let (id, old) = (self.id, self.old.map_or(&[][..], |it| &it.volumes));
+        let sidecar = self.sidecar.as_ref().map(|it| format!(" (sidecar {it})"));
+        let id = format!("{}{}", self.id, sidecar.unwrap_or_default());
+        let old = self.old.map_or(&[][..], |it| &it.volumes);
         let new = volumes
             .iter()
             .filter(|it| obstacle.is_some() || old.iter().all(|old| old.source != it.source));
