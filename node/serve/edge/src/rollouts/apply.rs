@@ -127,7 +127,9 @@ fn compare(
         })?;
         permit.define(state, std::slice::from_ref(&member))?;
         if let Member::Service(app) = member {
-            changes.push(change_to(view, *app));
+            let change = change_to(view, *app);
+            shoal_serve_native::v1::apply::check_anonymous(&state.services, &change)?;
+            changes.push(change);
         }
         let (known, name) = (rollout.sites.get(site), wanted.member(site));
         let list = match object(state, wanted.kind, &name, site) {

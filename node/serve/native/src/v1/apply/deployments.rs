@@ -7,9 +7,9 @@ use http::StatusCode;
 use shoal_api::container::Settings;
 use shoal_api::service::DeploymentId;
 use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
-use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted, job_named};
+use shoal_builtin::{Services, ServicesCommand};
 use shoal_marathon::{App, Subscription, parse_indexes};
 use shoal_master::Refused;
 use shoal_master::batch::Step;
@@ -100,17 +100,7 @@ impl Planner {
         }
         let is_pod = spec.is_pod();
         let change = self.authorized(App { id, spec })?;
-        if old
-            .zip(change.wanted.spec())
-            .is_some_and(|(old, new)| drops_anonymous(&old.spec, new))
-        {
-            let error = format!(
-                "this definition of {} lacks `image.docker_rules`, and would drop its anonymous volumes",
-                change.service
-            );
-            let hint = "apply the Compose file with the current release of `shoal`";
-            return Err(Refusal::new(StatusCode::CONFLICT, &error, hint));
-        }
+        check_anonymous(services, &change)?;
         if let Some(old) = old.filter(|_| self.view.state.level() < FormatLevel(3)) {
             check_sidecars(change.service.as_str(), old.spec.is_pod(), is_pod)
                 .map_err(|(error, hint)| Refusal::new(StatusCode::CONFLICT, &error, &hint))?;
@@ -233,6 +223,23 @@ impl Draft {
     fn is_changed(&self, change: &ServiceChange) -> bool {
         self.outcomes.services[change.service.as_str()] != Outcome::Unchanged
     }
+}
+
+/// Refuses a change that would detach a service from its anonymous volumes, because the client is too old to know them.
+///
+/// # Errors
+/// 409.
+pub fn check_anonymous(services: &Services, change: &ServiceChange) -> Result<(), Refusal> {
+    let both = services.service(&change.service).zip(change.wanted.spec());
+    if both.is_some_and(|(old, new)| drops_anonymous(&old.spec, new)) {
+        let error = format!(
+            "this definition of {} lacks `image.docker_rules`, and would drop its anonymous volumes",
+            change.service
+        );
+        let hint = "apply the Compose file with the current release of `shoal`";
+        return Err(Refusal::new(StatusCode::CONFLICT, &error, hint));
+    }
+    Ok(())
 }
 
 /// Whether `new` is a Compose service from the command line of release 0.3.0, which would start without the data of `old`.

@@ -27,6 +27,7 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page};
 use shoal_spec::apply::{Applied, Apply};
 
+pub use deployments::check_anonymous;
 pub use draft::Planner;
 pub(super) use draft::may_deploy;
 pub use plan::{Foreign, aside, describe};
