@@ -165,7 +165,7 @@ fn is_confined(cluster: &Cluster, service: &str) {
 /// Each run of `seed` appends to a file that exists in `./data` before the first apply.
 const COMPOSE: &str = r#"
 name: shop
-x-app: &app { image: app, network_mode: none, volumes: ["./data:/data", "./www:/www:ro"] }
+x-app: &app { image: app, network_mode: none, volumes: ["./data:/data", "./www:/www:ro", /cache] }
 services:
   seed:
     <<: *app
@@ -220,6 +220,13 @@ fn a_compose_project_brings_its_data_and_runs_a_one_shot_service_once() {
     assert!(!refused.status.success());
     assert!(String::from_utf8_lossy(&refused.stderr).contains("data/log"));
     fs::write(project.join("data/log"), "local").unwrap();
+    let refused = cluster.output(&["scale", "shop/web", "2"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("cannot share an anonymous volume"));
+    fs::write(&file, COMPOSE.replace("  web:", "  front:")).unwrap();
+    let refused = cluster.output(&["apply", &file]);
+    assert!(!refused.status.success());
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("add --remove-orphans"));
+    fs::write(&file, COMPOSE).unwrap();
     cluster.run(&["stop", "--wait", "shop"]);
     assert_eq!(apply(), "local,seeded,seeded/2/b/");
     cluster.end();
