@@ -105,7 +105,7 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
         .then(|| Box::new(pod(root, id, service, &containers)));
     let (mut task, demands) = match &pod {
         Some(pod) => (together(&pod.containers, None, &pod.overhead), Vec::new()),
-        None => Task::compile(root, &main, Scratch::Own).into_parts(),
+        None => single_task(root, service, &main),
     };
     task.constraints = service
         .constraints
@@ -159,6 +159,17 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
         restarts: policy::restarts(&root.at("restart"), &service.restart, &kind),
         kind,
     }
+}
+
+fn single_task(root: &Key, service: &Service, main: &Container) -> (TaskTemplate, Vec<Demand>) {
+    let (task, mut demands) = Task::compile(root, main, Scratch::Own).into_parts();
+    // Authorization reads demands, and not the variable that disables the network of other services.
+    if NetworkMode::of(&service.network.0) == NetworkMode::None
+        && shoal_api::container::Settings::among(&demands).confined
+    {
+        demands.push(Demand::NoNetwork);
+    }
+    (task, demands)
 }
 
 /// A hash of everything whose change replaces the instances. The count, the routing, the standbys and the policies

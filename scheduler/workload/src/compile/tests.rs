@@ -297,6 +297,18 @@ fn a_user_that_the_image_resolves_is_authorized_as_root() {
 }
 
 #[test]
+fn only_a_confined_service_has_a_demand_for_no_network() {
+    for confined in [false, true] {
+        let keys = format!("image = {{ name = 'a', confined = {confined} }}\nnetwork = 'none'");
+        let demands = of_service(&keys).unwrap().demands;
+        assert_eq!(
+            demands.contains(&shoal_api::task::Demand::NoNetwork),
+            confined
+        );
+    }
+}
+
+#[test]
 fn a_non_root_image_is_confined_and_names_no_user_of_the_host() {
     for (written, of_image) in [("", ""), ("user = 'db'", "db"), ("user = '7:8'", "7:8")] {
         let spec = of_service(&format!(
