@@ -71,6 +71,9 @@ pub struct Entry {
     /// Whether an OOM kill in the task takes only one process.
     #[serde(default)]
     pub survives_oom_kill: bool,
+    /// Whether the processes that the command leaves behind run until the task ends.
+    #[serde(default)]
+    pub keeps_children: bool,
 }
 
 impl Entry {
@@ -126,7 +129,8 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     if Stat::of(entry.task).is_none_or(|stat| !stat.lives) {
         return Err(ENDED.to_owned());
     }
-    let group = OwnGroup::below(&entry.groups);
+    let group = (!entry.keeps_children).then(|| OwnGroup::below(&entry.groups));
+    let group = group.flatten();
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
     // What the command leaves behind becomes this one's child, and so is found.
     let own = rustix::process::getpid();
@@ -173,7 +177,9 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     if is_terminating(term.as_ref()) {
         rest::wait(child.id(), group.as_ref());
     }
-    rest::end(child.id(), group.as_ref());
+    if !entry.keeps_children {
+        rest::end(child.id(), group.as_ref());
+    }
     let status = child.wait().map_err(|error| error.to_string())?;
     let outcome = outcome(status);
     if let Some(file) = &entry.leaves {

@@ -144,7 +144,11 @@ pub(super) async fn run(
 ) -> Result<Report, AgentFault> {
     let (mut identity, mut way) = (None, None);
     let (mut probe, mut lacking, output) = (probe.clone(), None, CheckOutput::default());
-    if let Probe::Command { environment, .. } = &mut probe {
+    if let Probe::Command {
+        command,
+        environment,
+    } = &mut probe
+    {
         match secrets(workshop, assignment).await {
             Ok(given) => {
                 let variables = given.variables.iter();
@@ -162,6 +166,15 @@ pub(super) async fn run(
             Ok((identity, way.transpose()?.flatten()))
         });
         (identity, way) = prepared.await?;
+        if let Some((_, entry)) = &mut way {
+            // A post-start hook may start a daemon.
+            entry.keeps_children = assignment
+                .spec
+                .settings()
+                .post_start
+                .iter()
+                .any(|it| it.command == *command);
+        }
         // The command of a container must never run on the host.
         if way.is_none() && assignment.spec.image().is_some() {
             return Err(AgentFault("the container has no process".to_owned()));

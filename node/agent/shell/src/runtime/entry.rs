@@ -71,6 +71,7 @@ pub fn entry(
             sandboxing::as_held(seclusion, &status)
         },
         is_confined,
+        keeps_children: false,
         survives_oom_kill: task.spec.settings().docker_rules,
         has_terminal: wanted.terminal.is_some(),
         is_announced: false,

@@ -49,6 +49,7 @@ pub fn entry(
         seclusion: sandboxing::as_held(Seclusion::default(), &status),
         has_terminal: wanted.terminal.is_some(),
         is_confined: false,
+        keeps_children: false,
         survives_oom_kill: true,
         is_announced: false,
         ends_with: None,
