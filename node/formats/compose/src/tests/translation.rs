@@ -203,3 +203,8 @@ fn every_key_changes_the_result_or_is_reported() {
     ];
     assert_eq!(silent, expected);
 }
+
+#[test]
+fn a_post_start_hook_is_not_reported_as_ignored() {
+    assert_eq!(read("post_start: [{command: a}]", &[]).warnings, "");
+}

@@ -318,7 +318,16 @@ fn post_start(service: &mut Service<'_>) {
             );
         }
         service.native.push("post_start", native);
-        service.rest.push("post_start", hook);
+        for key in ["privileged", "per_replica"]
+            .into_iter()
+            .filter(|it| hook.is(it))
+        {
+            service.warn(
+                &hook,
+                &format!("post_start.{key}"),
+                "ignored; the hook runs in each instance, with its privileges",
+            );
+        }
     }
 }
 
