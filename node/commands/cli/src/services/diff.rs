@@ -183,7 +183,10 @@ fn native_only(extension: Option<Value>) -> Result<Value, Failure> {
 
 /// What is deployed under the name of a native definition, and that definition. Both are exported, so spelling and
 /// written-out defaults do not count.
-fn native_pair(client: &Client, one: &Definition) -> Result<(Option<Value>, Value), Failure> {
+pub(super) fn native_pair(
+    client: &Client,
+    one: &Definition,
+) -> Result<(Option<Value>, Value), Failure> {
     if let Some(new) = &one.sites {
         let old = crate::site_rollouts::find_exact(client, new.kind, &new.name)?;
         let old = old.map(|it| json!(it.wanted.definition));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -73,6 +74,7 @@ impl<'a> Edits<'a> {
         let Some(project) = project else {
             return Ok(edits);
         };
+        note_replacements(client, definitions);
         for (reference, path) in &project.bundles {
             let loaded = crate::images::loaded(client)?.images;
             if !loaded
@@ -142,6 +144,42 @@ impl<'a> Edits<'a> {
             .into_iter()
             .try_for_each(|it| it.send(client))
     }
+}
+
+/// Under Docker, an edit to a mounted file leaves the container as it is.
+fn note_replacements(client: &Client, definitions: &[Definition]) {
+    for one in definitions {
+        if one
+            .service()
+            .is_some_and(|it| !copies(&to_json(it)).is_empty())
+            && let Ok((Some(old), new)) = super::diff::native_pair(client, one)
+            && copies(&old) != copies(&new)
+        {
+            say(format!(
+                "note: the mounted files of {} have changed, so it gets new containers, each with an empty writable layer",
+                one.name
+            ));
+        }
+    }
+}
+
+/// The inline files and the bundles of a service and its sidecars.
+fn copies(service: &Value) -> Vec<&Value> {
+    let sidecars = service["sidecars"]
+        .as_object()
+        .into_iter()
+        .flat_map(|it| it.values());
+    let volumes = sidecars
+        .chain([service])
+        .filter_map(|it| it["volumes"].as_array())
+        .flatten();
+    volumes
+        .filter(|it| {
+            ["file", "files", "bundle"]
+                .iter()
+                .any(|key| it.get(*key).is_some())
+        })
+        .collect()
 }
 
 fn send_bundle(client: &Client, reference: &str, path: &Path) -> Result<(), Failure> {
