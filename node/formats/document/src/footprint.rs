@@ -84,13 +84,13 @@ fn toml(text: &str) -> impl Iterator<Item = usize> {
 fn yaml_fits(text: &str, limit: usize) -> bool {
     let (buffered, is_cut) = (Cell::new(0), Cell::new(false));
     let input = text.chars().take_while(|it| {
-        if matches!(
-            it,
-            ',' | ':' | '?' | '[' | ']' | '{' | '}' | '"' | '\'' | '&' | '*' | '!' | '#'
-        ) {
-            buffered.set(buffered.get() + VALUE_BYTES);
-            is_cut.set(buffered.get() > limit);
-        }
+        let cost = match it {
+            ',' | ':' | '?' | '[' | '{' | '&' | '*' | '!' => 2 * VALUE_BYTES,
+            '"' | '\'' | ']' | '}' | '#' => VALUE_BYTES / 2,
+            _ => return true,
+        };
+        buffered.set(buffered.get() + cost);
+        is_cut.set(buffered.get() > limit);
         !is_cut.get()
     });
     let events = Parser::new_from_iter(input).map_while(Result::ok);
@@ -124,7 +124,7 @@ mod tests {
             (Toml, "a = [", "1,", "]", 11_000),
             (Toml, "", "[[a]]\nb.c.d = 1\n", "", 300),
             (Yaml, "a: [", "1,", "]", 11_000),
-            (Yaml, "[[", "1,", "]]", 11_000),
+            (Yaml, "[[", "1,", "]]", 6_000),
             (Yaml, "", "- a: 1\n", "", 1_000),
             (Yaml, "- &a {a: {a: 1}}\n", "- *a\n", "", 500),
         ] {

@@ -8,6 +8,8 @@ pub const EDITOR_DEFINITIONS: usize = 200;
 pub const EDITOR_TREE_BYTES: usize = 12 * 1024 * 1024;
 /// Bytes of a Compose project, as JSON, up to which other files are planned while its images are inspected.
 pub const EDITOR_SMALL_PROJECT_BYTES: usize = 128 * 1024;
+/// Entries of all lists in the definitions of such a file. A plan needs up to 4 KiB for each. More: refused.
+pub const EDITOR_LIST_ENTRIES: usize = 20_000;
 /// Errors that `plan-toml` reports. The rest appear once these are corrected.
 pub const EDITOR_ERRORS: usize = 50;
 /// How long a batch waits for the first agent to announce its lane. Longer: it is refused. Ours.

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use shoal_compose::{Context, Outline};
 use shoal_document::{Diagnostic, Format, Position};
 use shoal_marathon::absolute;
 use shoal_spec::read::{self, Object, Variables};
 use shoal_workload::Workload;
 
-use crate::limits::{EDITOR_DEFINITIONS, EDITOR_TREE_BYTES};
+use crate::limits::{EDITOR_DEFINITIONS, EDITOR_LIST_ENTRIES, EDITOR_TREE_BYTES};
 
 /// What a Compose file has besides its definitions.
 pub(super) struct Project {
@@ -64,6 +65,7 @@ pub(super) fn read(
             format!("the file has more than {EDITOR_DEFINITIONS} definitions; use `shoal apply`");
         errors.push(Diagnostic::new(extra.position, message));
     }
+    errors.extend(check_lists(&objects));
     if objects.is_empty() && errors.is_empty() {
         let message =
             "the file defines nothing; add `[service.NAME]`, `[job.NAME]` or `[lane.NAME]`";
@@ -73,6 +75,25 @@ pub(super) fn read(
         .is_empty()
         .then_some((objects, project))
         .ok_or(errors)
+}
+
+fn check_lists(objects: &[Object]) -> Option<Diagnostic> {
+    let mut total = 0;
+    let extra = objects.iter().find(|it| {
+        total += list_entries(&serde_json::to_value(&it.spec).unwrap_or_default());
+        total > EDITOR_LIST_ENTRIES
+    })?;
+    let message =
+        format!("the file's lists have more than {EDITOR_LIST_ENTRIES} entries; split the file");
+    Some(Diagnostic::new(extra.position, message))
+}
+
+fn list_entries(value: &Value) -> usize {
+    match value {
+        Value::Array(all) => all.len() + all.iter().map(list_entries).sum::<usize>(),
+        Value::Object(all) => all.values().map(list_entries).sum(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
+    }
 }
 
 /// The table that a definition is in.
@@ -90,7 +111,11 @@ mod tests {
 
     #[test]
     fn each_error_has_its_line_and_nothing_is_read_from_the_master() {
+        let list = |count: usize| format!("\n[service.a]\ncommand = [{}]", "'a',".repeat(count));
+        let (long, huge) = (list(EDITOR_LIST_ENTRIES + 1), list(1_000_000));
         for (text, line, expected) in [
+            (long.as_str(), 2, "lists have more than"),
+            (huge.as_str(), 1, "too many keys and values"),
             ("\n[service.a", 2, "]"),
             ("services:\n  a:\n    image: ${PATH:?unset}", 3, "PATH"),
             (
