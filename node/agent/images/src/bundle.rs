@@ -204,7 +204,6 @@ impl Images {
         })?;
         let record = Record {
             name: name.cache_key(),
-            digest: None,
             layers: vec![layer],
             process: Process::default(),
         };
@@ -212,7 +211,8 @@ impl Images {
             record,
             health: crate::health::of_config(b"{}"),
         };
-        self.keep(name, &stored).map_err(|it| it.to_string())?;
+        self.keep(name, &stored, None)
+            .map_err(|it| it.to_string())?;
         Ok((stored.record, pinned))
     }
 

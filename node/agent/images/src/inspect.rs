@@ -12,7 +12,13 @@ use crate::{Images, digest_of, failed};
 impl Images {
     /// The digest and the configuration of a cached image.
     pub fn inspect_cached(&self, wanted: &Image) -> Option<(Option<Digest>, Process)> {
-        let record = self.record(&ImageName::of(wanted).ok()?)?;
+        #[derive(serde::Deserialize)]
+        struct Cached {
+            digest: Option<Digest>,
+            process: Process,
+        }
+        let text = std::fs::read(self.record_path(&ImageName::of(wanted).ok()?)).ok()?;
+        let record: Cached = serde_json::from_slice(&text).ok()?;
         Some((record.digest, record.process))
     }
 

@@ -100,7 +100,13 @@ struct Record {
     /// The ids under which its layers are stored, the lowest first.
     layers: Vec<Digest>,
     process: Process,
-    /// The digest of its configuration. Releases before 0.4 did not store it.
+}
+
+/// The file of an image. Releases before 0.4 did not write the digest of its configuration.
+#[derive(Serialize)]
+struct RecordWithDigest<'a> {
+    #[serde(flatten)]
+    record: &'a health::RecordWithHealth,
     digest: Option<Digest>,
 }
 
@@ -279,7 +285,13 @@ impl Images {
     }
 
     /// Stores the record of an image atomically and durably. A pull that finds nothing new writes nothing.
-    fn keep(&self, name: &ImageName, record: &health::RecordWithHealth) -> io::Result<()> {
+    fn keep(
+        &self,
+        name: &ImageName,
+        record: &health::RecordWithHealth,
+        digest: Option<Digest>,
+    ) -> io::Result<()> {
+        let record = &RecordWithDigest { record, digest };
         let (path, text) = (self.record_path(name), serde_json::to_vec(record)?);
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());

@@ -258,12 +258,11 @@ impl Images {
         let record = Record {
             name: name.cache_key(),
             layers,
-            digest: Some(crate::digest_of(&draft.config)),
             process: config.config.unwrap_or_default(),
         };
         let health = crate::health::of_config(&draft.config);
         let stored = crate::health::RecordWithHealth { record, health };
-        self.keep(name, &stored)
+        self.keep(name, &stored, Some(crate::digest_of(&draft.config)))
             .map_err(|error| error.to_string())?;
         Ok((stored.record, pinned))
     }

@@ -64,7 +64,8 @@ pub struct Member {
     pub is_internal: bool,
     /// The task's instance names.
     pub names: Vec<String>,
-    #[serde(default)]
+    /// Stored by [`Lease::stored`].
+    #[serde(skip)]
     pub resolution: Resolution,
 }
 
@@ -90,7 +91,38 @@ pub struct Place {
     pub files: Vec<NameFile>,
 }
 
+/// The file of a lease. Releases before 0.4 ignore `resolution`.
+#[derive(Serialize)]
+struct LeaseWithResolution<'a> {
+    #[serde(flatten)]
+    lease: &'a Lease,
+    resolution: Option<&'a Resolution>,
+}
+
 impl Lease {
+    /// The contents of its file.
+    pub fn stored(&self) -> impl Serialize {
+        LeaseWithResolution {
+            lease: self,
+            resolution: self.member().map(|it| &it.resolution),
+        }
+    }
+
+    /// Reads what [`Lease::stored`] or an earlier release wrote.
+    pub fn read(file: &std::path::Path) -> std::io::Result<Lease> {
+        #[derive(Deserialize)]
+        struct Added {
+            resolution: Option<Resolution>,
+        }
+        let (mut lease, added) = (crate::parse::<Lease>(file)?, crate::parse::<Added>(file)?);
+        for part in &mut lease.parts {
+            if let Part::Private(member) = part {
+                member.resolution = added.resolution.clone().unwrap_or_default();
+            }
+        }
+        Ok(lease)
+    }
+
     pub fn is_router(&self) -> bool {
         self.space.starts_with(ROUTER_PREFIX)
     }

@@ -425,7 +425,7 @@ impl Leases {
             if !is_lease || entry.file_name() == BRIDGE {
                 continue;
             }
-            match parse::<Lease>(&path) {
+            match Lease::read(&path) {
                 Ok(lease) => drop(all.insert(lease.container, lease)),
                 Err(error) => {
                     tracing::error!(%error, "cannot read the record of a network, so it cannot be cleaned up")
@@ -471,7 +471,7 @@ impl Leases {
     /// Writes a lease down, and knows it from then on.
     fn keep(&self, lease: &Lease) -> Result<(), String> {
         let file = self.folder.join(format!("{}.json", lease.container));
-        self.write(&file, lease)?;
+        self.write(&file, &lease.stored())?;
         lock(&self.all).insert(lease.container, lease.clone());
         Ok(())
     }

@@ -200,7 +200,7 @@ pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> i
 
 /// Sends what to run, with the descriptors that it gets.
 fn hand_over(mut to: Blocking, entry: &Entry, given: &Given) -> io::Result<Blocking> {
-    let text = serde_json::to_vec(entry)?;
+    let text = entry.encode()?.into_bytes();
     let length = u32::try_from(text.len()).map_err(io::Error::other)?;
     let descriptors = given.each_ref().map(|one| one.as_fd());
     let mut room = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];

@@ -32,7 +32,7 @@ use super::rest::{self, OwnGroup};
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
-/// What is to run, and where. From the agent.
+/// What is to run, and where. The agent sends it with [`Entry::encode`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
     /// The program and its arguments.
@@ -66,17 +66,58 @@ pub struct Entry {
     #[serde(default)]
     pub leaves: Option<PathBuf>,
     /// Whether the task is a confined container.
-    #[serde(default)]
+    #[serde(skip)]
     pub is_confined: bool,
     /// Whether an OOM kill in the task takes only one process.
-    #[serde(default)]
+    #[serde(skip)]
     pub survives_oom_kill: bool,
     /// Whether the processes that the command leaves behind run until the task ends.
-    #[serde(default)]
+    #[serde(skip)]
     pub keeps_children: bool,
 }
 
+/// The fields that follow those of the released [`Entry`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct ContainerRules {
+    is_confined: bool,
+    survives_oom_kill: bool,
+    keeps_children: bool,
+}
+
+#[derive(Serialize)]
+struct EntryWithRules<'a> {
+    #[serde(flatten)]
+    entry: &'a Entry,
+    #[serde(flatten)]
+    rules: ContainerRules,
+}
+
 impl Entry {
+    /// All fields, as JSON.
+    ///
+    /// # Errors
+    /// A path is not UTF-8.
+    pub fn encode(&self) -> serde_json::Result<String> {
+        let rules = ContainerRules {
+            is_confined: self.is_confined,
+            survives_oom_kill: self.survives_oom_kill,
+            keeps_children: self.keeps_children,
+        };
+        serde_json::to_string(&EntryWithRules { entry: self, rules })
+    }
+
+    fn decode(text: &[u8]) -> serde_json::Result<Entry> {
+        let rules: ContainerRules = serde_json::from_slice(text)?;
+        let entry: Entry = serde_json::from_slice(text)?;
+        Ok(Entry {
+            is_confined: rules.is_confined,
+            survives_oom_kill: rules.survives_oom_kill,
+            keeps_children: rules.keeps_children,
+            ..entry
+        })
+    }
+
     /// Whether it is an `exec` command, a check or a hook. A detached nested container is part of the workload.
     fn is_auxiliary(&self) -> bool {
         self.leaves.is_none()
@@ -120,7 +161,7 @@ pub fn supervise() {
 fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let (text, given) =
         receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
-    let entry: Entry = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+    let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
     let shield = entry.shield();
     for group in &entry.groups {
         rest::join(group).map_err(|_| ENDED.to_owned())?;
@@ -150,7 +191,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         environment: Vec::new(),
         ..entry.clone()
     };
-    let text = serde_json::to_string(&without).expect("an entry is JSON");
+    let text = without.encode().map_err(|error| error.to_string())?;
     let variables = entry.environment.into_iter();
     let variables = variables.map(|(name, value)| (format!("{OWN}{name}"), value));
     let mut child = Command::new("/proc/self/exe")
@@ -329,7 +370,7 @@ fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
 
 /// The second process: becomes the command, or says why not, with the codes of a shell for that.
 pub fn become_command(text: &str) -> u8 {
-    let why = match serde_json::from_str::<Entry>(text) {
+    let why = match Entry::decode(text.as_bytes()) {
         Ok(entry) => match prepare(&entry) {
             Ok(()) => return execute(&entry),
             Err((what, error)) => format!("{what}: {error}"),
