@@ -1,16 +1,19 @@
 """Assembles images from the host's Debian packages, with the entrypoints, users and paths of the official ones."""
 
 import hashlib
+import io
 import json
 import platform
 import re
 import shutil
 import subprocess
+import tarfile
 import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 POSTGRES = max(Path("/usr/lib/postgresql").glob("*"), default=Path("/usr"))
 POSTGRES_ENTRYPOINT = """#!/bin/sh -e
 [ "$1" = postgres ] || exec "$@"
@@ -111,20 +114,29 @@ IMAGES = [
 ]
 
 
-def fill(root: Path, image: Image) -> None:
+def library_path(packages: Path) -> dict[str, str]:
+    """The environment for a program of unpacked packages."""
+    return {"LD_LIBRARY_PATH": ":".join(f"{packages / lib}/{platform.machine()}-linux-gnu" for lib in ("lib", "usr/lib"))}
+
+
+def fill(root: Path, image: Image, packages: Path) -> None:
+    def source(path: str) -> Path:
+        unpacked = packages / path.lstrip("/")
+        return unpacked if unpacked.exists() else Path(path)
+
     def inside(path: str) -> Path:
         target = root / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         return target
 
     for program in ["/bin/busybox", "/usr/bin/setpriv", *image.programs]:
-        libraries = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
-        for path in [program, *re.findall(r"/\S+", libraries)]:
-            shutil.copy(path, inside(path))
+        libraries = subprocess.run(["ldd", source(program)], env=library_path(packages), capture_output=True, text=True)
+        for path in [program, *re.findall(r"/\S+", libraries.stdout)]:
+            shutil.copy(source(path), inside(path.removeprefix(str(packages))))
     for name in set(subprocess.check_output(["busybox", "--list"], text=True).split()) - {"busybox"}:
         inside(f"/bin/{name}").symlink_to("busybox")
     for tree in image.trees:
-        shutil.copytree(tree, inside(tree), ignore=shutil.ignore_patterns("man"), ignore_dangling_symlinks=True)
+        shutil.copytree(source(tree), inside(tree), ignore=shutil.ignore_patterns("man"), ignore_dangling_symlinks=True)
     for directory in ["/tmp", *image.directories]:
         inside(directory).mkdir()
     inside("/tmp").chmod(0o1777)
@@ -137,21 +149,25 @@ def fill(root: Path, image: Image) -> None:
         inside(path).chmod(0o755 if text.startswith("#!") else 0o644)
 
 
-def save(image: Image, archive: Path) -> None:
-    """Writes an image in the format of `docker save`."""
-    with tempfile.TemporaryDirectory() as name:
-        scratch = Path(name)
-        fill(scratch / "root", image)
-        subprocess.run(["tar", "-C", "root", "-cf", "layer.tar", "."], cwd=scratch, check=True)
-        digest = hashlib.sha256((scratch / "layer.tar").read_bytes()).hexdigest()
-        path = f"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin:{POSTGRES}/bin"
-        config = {
-            "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
-            "os": "linux",
-            "config": image.config | {"Env": [path, *image.config.get("Env", [])]},
-            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
-        }
-        manifest = [{"Config": "config.json", "RepoTags": [image.tag], "Layers": ["layer.tar"]}]
-        (scratch / "config.json").write_text(json.dumps(config))
-        (scratch / "manifest.json").write_text(json.dumps(manifest))
-        subprocess.run(["tar", "-cf", archive, "manifest.json", "config.json", "layer.tar"], cwd=scratch, check=True)
+def pack(tag: str, config: dict[str, Any], layer: bytes, archive: Path) -> None:
+    """Writes an image with one layer in the format of `docker save`."""
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
+    documents = {
+        "manifest.json": [{"Config": "config.json", "RepoTags": [tag], "Layers": ["layer.tar"]}],
+        "config.json": {"architecture": ARCHITECTURE, "os": "linux", "config": config, "rootfs": rootfs},
+    }
+    files = {name: json.dumps(document).encode() for name, document in documents.items()} | {"layer.tar": layer}
+    with tarfile.open(archive, "w") as output:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            output.addfile(entry, io.BytesIO(content))
+
+
+def save(image: Image, archive: Path, packages: Path = Path("/")) -> None:
+    """Takes each file from the directory of unpacked `packages`, or else from the host."""
+    with tempfile.TemporaryDirectory() as scratch:
+        fill(Path(scratch, "root"), image, packages)
+        layer = subprocess.check_output(["tar", "-C", "root", "-c", "."], cwd=scratch)
+    path = f"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin:{POSTGRES}/bin"
+    pack(image.tag, image.config | {"Env": [path, *image.config.get("Env", [])]}, layer, archive)
