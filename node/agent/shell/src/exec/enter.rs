@@ -158,11 +158,7 @@ pub fn supervise() {
     let _gone = control.write_all(&text);
 }
 
-fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
-    let (text, given) =
-        receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
-    let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
-    let shield = entry.shield();
+fn join_groups(entry: &Entry) -> Result<(), String> {
     for group in &entry.groups {
         rest::join(group).map_err(|_| ENDED.to_owned())?;
     }
@@ -170,6 +166,15 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     if Stat::of(entry.task).is_none_or(|stat| !stat.lives) {
         return Err(ENDED.to_owned());
     }
+    Ok(())
+}
+
+fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
+    let (text, given) =
+        receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
+    let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
+    let shield = entry.shield();
+    join_groups(&entry)?;
     let group = (!entry.keeps_children).then(|| OwnGroup::below(&entry.groups));
     let group = group.flatten();
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
