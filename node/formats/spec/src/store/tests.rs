@@ -117,6 +117,7 @@ const REFUSED: &[(&str, &[&str], &str)] = &[
         ],
         "only the command line reads files",
     ),
+    ("dns.", &["sidecar"], "share one resolver"),
     ("templates", &["lane"], "unknown field"),
     ("private_network", &["lane"], "unknown field"),
     (
