@@ -491,11 +491,8 @@ impl Cluster {
             }
             Output::Signal { task, signal } => self.ask_keeper(host, Deed::Signal(task, signal)),
             Output::Probe {
-                kind,
-                assignment,
-                task,
-                ..
-            } => self.probe(host, task, kind, &assignment),
+                kind, assignment, ..
+            } => self.probe(host, assignment.key.clone(), kind, &assignment),
             Output::PostStart(task, since) => {
                 self.step_agent(host, Input::PostStarted(task.key.clone(), since, Ok(())))
             }
@@ -512,10 +509,7 @@ impl Cluster {
             | Output::GiveUp { .. }
             | Output::OpenTunnel(_) => {}
             Output::Lane(output) => self.worker_output(output),
-            Output::Prepare(spawn) => {
-                let (task, result) = (spawn.assignment.key.clone(), Ok(()));
-                self.step_agent(host, Input::Prepared { task, result });
-            }
+            Output::Prepare(spawn) => self.finish_preparation(host, spawn.assignment.key.clone()),
             Output::Override(output) => self.override_output(host, output),
             Output::Note { to, bytes } => {
                 self.step_gossip(host, shoal_membership::Input::Direct { to, bytes });
@@ -533,6 +527,16 @@ impl Cluster {
                 self.tell(&Fact::Unsettled(detail));
             }
         }
+    }
+
+    fn finish_preparation(&mut self, host: Host, task: TaskKey) {
+        self.step_agent(
+            host,
+            Input::Prepared {
+                task,
+                result: Ok(()),
+            },
+        );
     }
 
     fn probe(&mut self, host: Host, task: TaskKey, kind: CheckKind, assignment: &Assignment) {

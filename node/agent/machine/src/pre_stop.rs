@@ -90,6 +90,12 @@ impl Agent {
         }
     }
 
+    /// The rest of the grace period of a task that is being killed.
+    pub fn grace_left(&self, task: &TaskKey) -> Duration {
+        let kill = self.runtime.get(task).and_then(|runtime| runtime.kill);
+        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.now))
+    }
+
     pub(crate) fn kill_mut(&mut self, task: &TaskKey) -> &mut Kill {
         let kill = self.runtime.get_mut(task).and_then(|own| own.kill.as_mut());
         kill.expect("the task is being killed")

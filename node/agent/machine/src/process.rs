@@ -460,12 +460,6 @@ impl Agent {
         self.timers.set(Timer::Kill(task.clone()), deadline);
     }
 
-    /// The rest of the grace period of a task that is being killed.
-    pub fn grace_left(&self, task: &TaskKey) -> Duration {
-        let kill = self.runtime.get(task).and_then(|runtime| runtime.kill);
-        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.now))
-    }
-
     /// The grace of a kill is over.
     pub(crate) fn kill_due(&mut self, task: &TaskKey) {
         if self.is_pin(task) {

@@ -92,8 +92,7 @@ impl Services {
             (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
         });
         let before: Vec<_> = before.collect();
-        let were = changes.iter().map(|it| (it.service.clone(), it.known));
-        let were: Vec<_> = were.collect();
+        let were = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
         let actions = self.write_changes(version, changes, &layers, now, out);
         self.limit_updates(&before, &reach, undoes.is_some());
         let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();

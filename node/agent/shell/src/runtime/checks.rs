@@ -12,7 +12,7 @@ use shoal_agent::{Input, explains_checks};
 use shoal_api::check::{CheckKind, Found, Probe};
 use shoal_api::secret::SecretPlace;
 use shoal_api::task::Assignment;
-use shoal_api::{ContainerId, TaskKey};
+use shoal_api::{Command, ContainerId, TaskKey, TaskSpec};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::{AbortHandle, spawn_blocking};
@@ -23,6 +23,7 @@ use super::launch_secrets::Given;
 use super::prepare::Workshop;
 use super::probe::{self, AgentFault, Report, Subject};
 use super::reach::Host;
+use crate::exec::enter::Entry;
 use crate::limits;
 
 /// The checks of all running tasks.
@@ -166,19 +167,7 @@ pub(super) async fn run(
             Ok((identity, way.transpose()?.flatten()))
         });
         (identity, way) = prepared.await?;
-        if let Some((_, entry)) = &mut way {
-            // A post-start hook may start a daemon.
-            entry.keeps_children = assignment
-                .spec
-                .settings()
-                .post_start
-                .iter()
-                .any(|it| it.command == *command);
-        }
-        // The command of a container must never run on the host.
-        if way.is_none() && assignment.spec.image().is_some() {
-            return Err(AgentFault("the container has no process".to_owned()));
-        }
+        complete_entry(way.as_mut().map(|it| &mut it.1), &assignment.spec, command)?;
     }
     let subject = Subject {
         assignment,
@@ -211,6 +200,21 @@ pub(super) async fn run(
         }
     }
     Ok(report)
+}
+
+/// Lets a post-start hook leave a daemon, and keeps the command of a container from running on the host.
+fn complete_entry(
+    entry: Option<&mut Entry>,
+    task: &TaskSpec,
+    command: &Command,
+) -> Result<(), AgentFault> {
+    if let Some(entry) = entry {
+        let hooks = task.settings().post_start;
+        entry.keeps_children = hooks.iter().any(|it| it.command == *command);
+    } else if task.image().is_some() {
+        return Err(AgentFault("the container has no process".to_owned()));
+    }
+    Ok(())
 }
 
 async fn secrets(workshop: &Workshop, task: &Arc<Assignment>) -> Result<Arc<Given>, AgentFault> {

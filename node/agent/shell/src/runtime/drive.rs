@@ -404,8 +404,7 @@ impl Driver {
 
     /// Does everything that the machine wants.
     fn perform(&mut self) -> Result<Round, ExecutorError> {
-        let mut round = Round::Again;
-        let mut spawns = Vec::new();
+        let (mut round, mut spawns) = (Round::Again, Vec::new());
         while let Some(output) = self.agent.poll_output() {
             match output {
                 Output::Dial { connection, to } => self.wires.dial(connection, to),

@@ -44,16 +44,12 @@ pub fn entry(
     let own = around.isolation.run_as.identity(task)?;
     let identity = means.owner(own.clone())?;
     // They are mounted where the command goes; it only has to know where it may write.
-    let mut mounts =
-        around
-            .isolation
-            .mounts(&task.spec, &view, identity.as_ref(), &FileAccess::default())?;
+    let (isolation, access) = (&around.isolation, FileAccess::default());
+    let mut mounts = isolation.mounts(&task.spec, &view, identity.as_ref(), &access)?;
     mounts.fixtures.clear();
     let gpus = around.gpus.devices(&task.key);
     mounts.writes.extend(gpus.into_iter().map(Place::File));
-    let seclusion = around
-        .isolation
-        .seclusion(&task.spec, &view, mounts, &means)?;
+    let seclusion = isolation.seclusion(&task.spec, &view, mounts, &means)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let is_confined = confine::was_confined(task, sandbox);
     let mut entry = Entry {
