@@ -57,7 +57,7 @@ fn an_override_appends_replaces_and_resets() {
 
 #[test]
 fn other_files_keep_their_directory_variables_and_positions() {
-    let other = "services:\n b: {image: i, user: '${U:-x}', env_file: e, secrets: [s], dns: d}\nsecrets: {s: {environment: U}}";
+    let other = "services:\n b: {image: i, user: '${U:-x}', env_file: e, secrets: [s], uts: host}\nsecrets: {s: {environment: U}}";
     let outcome = read(
         "extends: {file: sub/b.yml, service: b}\ninclude: [sub/b.yml]",
         &[("sub/b.yml", other), ("sub/.env", "U=u"), ("sub/e", "A=a")],
@@ -67,7 +67,7 @@ fn other_files_keep_their_directory_variables_and_positions() {
     assert!(
         outcome
             .warnings
-            .starts_with("/shop/sub/b.yml:2:60: `services.a.dns`"),
+            .starts_with("/shop/sub/b.yml:2:60: `services.a.uts`"),
         "{}",
         outcome.warnings
     );
