@@ -64,6 +64,11 @@ def edited_file(d: Difference) -> bool:
     return d.step == "edit-files" and has_copies and (is_replacement(d, "app") or loses_layer and is_announced)
 
 
+def kept_volume(d: Difference) -> bool:
+    has_slash = f"{d.place}/" in d.project.image.get("Volumes", [])
+    return is_anonymous(d) and d.docker is None and (d.step == "down-up" or has_slash and d.step in UPDATES)
+
+
 def volume_of_replicas(d: Difference) -> bool:
     is_lost = is_anonymous(d) and d.shoal is None and d.step in UPDATES
     return "scale" in d.project.keys and is_lost and d.place in d.output
@@ -112,7 +117,7 @@ RULES: dict[str, Callable[[Difference], bool]] = {
     "`post_start`": extra_hook,
     "Edits of copied files": edited_file,
     "Writes to copied files": lambda d: d.place == "/etc/app" and "`./conf`: each task gets a copy" in d.output,
-    "Anonymous volumes after `down`": lambda d: d.step == "down-up" and is_anonymous(d) and d.docker is None,
+    "Anonymous volumes": kept_volume,
     "Anonymous volumes of replicas": volume_of_replicas,
     "Owner of an empty volume": empty_volume,
     "Mode of a `tmpfs`": restarted_tmpfs,

@@ -19,8 +19,6 @@ from testbed import CheckError, check, until
 
 class Engine(Protocol):
     host: Host
-    # The number of projects that take a step at the same time.
-    width: int
 
     def start(self) -> None: ...
     def up(self, project: Project) -> str: ...
@@ -29,8 +27,6 @@ class Engine(Protocol):
 
 
 class Docker:
-    width = 8
-
     def __init__(self, directory: Path) -> None:
         self.directory, self.socket = directory, directory / "socket"
         self.cgroup = f"differential-{uuid.uuid4()}"
@@ -82,8 +78,6 @@ class Docker:
 
 
 class Shoal:
-    width = 50
-
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.host = cluster, cluster.hosts[0]
 

@@ -22,8 +22,8 @@ from steps import Results, Trial
 from testbed import check
 
 RECORDED = Path(__file__).with_name("recorded")
-# The projects on one daemon. Docker's work for a new network grows with their number.
-DOCKER_BATCH = 20
+# The projects that run on one host at a time. All their containers must start within a timeout after the reboot.
+BATCH = 20
 
 
 def store(project: Project, results: Results, directory: Path) -> None:
@@ -57,7 +57,7 @@ class Suite:
         serve(lambda probe: self.trials[probe.project].arrived(probe))
 
     def prepare(self, name: str, seeds: list[int]) -> tuple[Path, list[Project]]:
-        directory = self.directory / name
+        directory = self.directory / f"{name}{seeds[0]}"
         directory.mkdir()
         projects = [Project(seed, directory) for seed in seeds]
         save_images(projects, self.probe, directory / "images")
@@ -67,7 +67,7 @@ class Suite:
         began = time.monotonic()
         trials = [Trial(project, engine, load(project, self.results)) for project in projects]
         self.trials = {trial.project.name: trial for trial in trials}
-        with ThreadPoolExecutor(engine.width) as pool:
+        with ThreadPoolExecutor(BATCH) as pool:
             list(pool.map(lambda trial: trial.take(trial.project.before_reboot), trials))
             engine.host.power_off()
             for probe in (probe for trial in trials for probe in trial.live()):
@@ -84,12 +84,11 @@ class Suite:
         return [seed for seed in seeds if not load(Project(seed, self.directory), self.results)]
 
     def record(self, seeds: list[int]) -> None:
-        for first in range(0, len(seeds), DOCKER_BATCH):
-            directory, projects = self.prepare(f"docker{first}", seeds[first : first + DOCKER_BATCH])
-            with engines.docker(directory, directory / "images") as docker:
-                for trial in self.run(docker, projects):
-                    if not trial.failure:
-                        store(trial.project, trial.results, self.results)
+        directory, projects = self.prepare("docker", seeds)
+        with engines.docker(directory, directory / "images") as docker:
+            for trial in self.run(docker, projects):
+                if not trial.failure:
+                    store(trial.project, trial.results, self.results)
 
     def replay(self, binary: Path, seeds: list[int]) -> list[Trial]:
         directory, projects = self.prepare("shoal", seeds)
@@ -130,6 +129,10 @@ def report(trials: list[Trial]) -> bool:
     return not failed
 
 
+def batches(seeds: list[int]) -> list[list[int]]:
+    return [seeds[first : first + BATCH] for first in range(0, len(seeds), BATCH)]
+
+
 def seed_list(text: str) -> list[int]:
     ranges = [part.split("-") for part in text.split(",")]
     return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
@@ -156,9 +159,10 @@ def main() -> None:
         directory.chmod(0o755)
         suite = Suite(directory, options.results)
         if options.record:
-            suite.record(suite.missing(seeds))
+            for batch in batches(suite.missing(seeds)):
+                suite.record(batch)
         check(not suite.missing(seeds), f"no current results of Docker for {suite.missing(seeds)}: use --record")
-        if options.shoal and not report(suite.replay(options.shoal, seeds)):
+        if options.shoal and not report([t for batch in batches(seeds) for t in suite.replay(options.shoal, batch)]):
             sys.exit(1)
 
 
