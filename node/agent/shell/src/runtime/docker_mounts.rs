@@ -81,6 +81,28 @@ fn adjust_tmpfs(task: &TaskSpec, parts: &mut Vec<Part>) {
     }
 }
 
+/// Treats scratch volumes like an image's `VOLUME`: in the writable layer, they have the image's files and survive
+/// restarts. One inside another mount stays a mount, because replicas may share the outer one. Returns their paths.
+pub(super) fn scratch_in_layer(parts: &mut [Part], sandbox: &Path) -> Vec<String> {
+    let prefix = format!("{}/volume-", sandbox.display());
+    let (mut outer, mut paths) = (Vec::<String>::new(), Vec::new());
+    for part in parts {
+        let is_scratch = matches!(&*part, Part::Bind { source, is_folder: true, read_only: false, .. }
+            if source.strip_prefix(prefix.as_str()).is_some_and(|it| it.parse::<usize>().is_ok()));
+        let (Part::Bind { target, .. } | Part::System { target, .. }) = &*part else {
+            continue;
+        };
+        let path = target.trim_matches('/').to_owned();
+        if is_scratch && !outer.iter().any(|it| Path::new(&path).starts_with(it)) {
+            paths.push(path.clone());
+            *part = Part::Folder { path, mode: 0o755 };
+        } else {
+            outer.push(path);
+        }
+    }
+    paths
+}
+
 /// Lets every user send ICMP echo requests. Only for a container that has its own network namespace.
 pub(super) fn unprivileged_ping() -> Option<Fixture> {
     // The kernel refuses the range if the agent itself is in a user namespace.
@@ -90,4 +112,30 @@ pub(super) fn unprivileged_ping() -> Option<Fixture> {
             name: "net.ipv4.ping_group_range".to_owned(),
             value: format!("0 {}", i32::MAX),
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_scratch_volumes_outside_other_mounts_move_to_the_layer() {
+        let mounts = [
+            ("/sandbox/volume-0", "/cache"),
+            ("/volumes/volume-1", "/data"),
+            ("/sandbox/files-2", "/etc/app"),
+            ("/sandbox/volume-3", "/data/own"),
+        ];
+        let before = mounts.map(|(source, target)| Part::Bind {
+            source: source.to_owned(),
+            target: target.to_owned(),
+            is_folder: true,
+            read_only: false,
+        });
+        let mut parts = before.clone();
+        let moved = scratch_in_layer(&mut parts, Path::new("/sandbox"));
+        assert_eq!(moved, ["cache"]);
+        assert!(matches!(&parts[0], Part::Folder { path, .. } if path == "cache"));
+        assert_eq!(parts[1..], before[1..]);
+    }
 }

@@ -271,7 +271,7 @@ pub fn enter(
             Err(within) => seclusion.fixtures.push(within),
         }
     }
-    finish(task, root, &mut parts, before_mounts, uid == 0);
+    finish(task, root, view, &mut parts, before_mounts, uid == 0);
     if task.settings().docker_rules {
         super::docker_mounts::adjust(task, &mut parts);
         if (has_network || seclusion.no_network) && !assignment.is_sidecar() {
@@ -303,6 +303,7 @@ fn bind(source: &str, target: &str, is_folder: bool) -> Part {
 fn finish(
     task: &TaskSpec,
     root: &shoal_images::Root,
+    view: &View<'_>,
     parts: &mut Vec<Part>,
     mounts: usize,
     is_root: bool,
@@ -323,10 +324,13 @@ fn finish(
     let directories = image_files::volume_directories(&root.process, parts, is_closed);
     parts.splice(mounts..mounts, directories);
     let settings = task.settings();
+    let mut except = Vec::from_iter(root.process.volume_paths().map(str::to_owned));
+    if settings.docker_rules {
+        except.extend(super::docker_mounts::scratch_in_layer(parts, view.sandbox));
+    }
     // It may be inside a mount.
     parts.extend(settings.working_dir.and_then(working_directory));
     if settings.read_only {
-        let except = root.process.volume_paths().map(str::to_owned).collect();
         parts.push(Part::ReadOnly { except });
     }
 }

@@ -142,7 +142,7 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
         }
         ("volume", Some(declared)) => names::resource(project, declared),
         ("volume", None) if has_replicas(service) && owner == service.name => {
-            service.warn(mount, "volumes", &format!("with several instances, {target} lasts only as long as its task; for a lasting volume, set `size` in `x-shoal.volumes`"));
+            service.warn(mount, "volumes", &format!("with several instances, {target} is temporary, and each update discards it; for a lasting volume, set `size` in `x-shoal.volumes`"));
             return Some(placed(json!({}), mount.position));
         }
         ("volume", None) => names::segment(&format!("{owner}{target}")),
