@@ -17,7 +17,7 @@ use shoal_api::task::Assignment;
 use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use shoal_images::{KeptRoot, Label, Role, remove_tree};
+use shoal_images::{Images, KeptRoot, Label, Role, remove_tree};
 
 use super::prepare::{Surroundings, Workshop};
 use super::{layer, named};
@@ -41,9 +41,7 @@ pub(super) fn hold(
     live: &[&Assignment],
     carry: &CarryOver,
 ) -> Result<(), String> {
-    let (images, failed) = (&around.images, |error| {
-        format!("cannot keep the container's data: {error}")
-    });
+    let images = &around.images;
     let label = |owner| Label {
         owner,
         index: carry.index,
@@ -75,10 +73,23 @@ pub(super) fn hold(
     let suffix = layer::owner_suffix(carry.source.service, &carry.sidecar);
     let found = images
         .find_kept(|it| it.owner.ends_with(&suffix) && it.continues(&label(it.owner.clone())));
-    let Some(source) = found else { return Ok(()) };
+    found.map_or(Ok(()), |it| accept(images, &it, volumes, carry))
+}
+
+fn failed(error: io::Error) -> String {
+    format!("cannot keep the container's data: {error}")
+}
+
+/// Makes a root the source of a carry-over, unless its data would be hidden or does not fit.
+fn accept(
+    images: &Images,
+    source: &KeptRoot,
+    volumes: &Path,
+    carry: &CarryOver,
+) -> Result<(), String> {
     for NamedMount { name, at, .. } in &carry.existing {
         if images
-            .volume_directory(&source, at)
+            .volume_directory(source, at)
             .map_err(failed)?
             .is_some_and(|it| it.is_changed())
         {
@@ -93,7 +104,7 @@ pub(super) fn hold(
     }
     let mut bytes = 0;
     for NamedMount { at, .. } in &carry.volumes {
-        if let Some(directory) = images.volume_directory(&source, at).map_err(failed)? {
+        if let Some(directory) = images.volume_directory(source, at).map_err(failed)? {
             bytes += directory.bytes().map_err(failed)?;
             let room = Reserve::of(
                 volumes
