@@ -6,6 +6,7 @@ use serde::Deserialize;
 use shoal_api::{AgentId, FormatLevel, ServiceId, ServiceSpec};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::agent_filter;
+use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_master::State;
 use shoal_spec::read::{Kind, MultiSite};
@@ -177,6 +178,10 @@ fn candidates(
     many: Option<&MultiSite>,
 ) -> Vec<Candidate> {
     let (allows, services) = (agent_filter(&spec.task.constraints), &state.services);
+    let mut needs = Needs::service(spec);
+    // Old agents count too: they decide the rules.
+    needs.level = FormatLevel::FIRST;
+    let filter = Filter::new(needs, &state.fleet(), []);
     let many = many.map(|it| (it, it.sites()));
     let all = state.offers.agents().filter_map(|(agent, row)| {
         let member = match &many {
@@ -195,7 +200,10 @@ fn candidates(
                 .get(&it.name)
                 .is_some_and(|it| it.agent == agent)
         });
-        (has_instance || has_volume || allows(&row.info)).then(|| Candidate {
+        // The filter excludes remote sites, because `spec` names none.
+        let is_eligible =
+            filter.allows(ANY_INSTANCE, agent, &row.info) || many.is_some() && allows(&row.info);
+        (has_instance || has_volume || is_eligible).then(|| Candidate {
             id: agent,
             level: FormatLevel::of_agent(&row.info.version),
             has_instance,
