@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use shoal_document::Diagnostic;
 
-use crate::{Report, Request, Translation, load, translate};
+use crate::{Context, Report, Request, Translation, load, translate};
 
 struct Outcome {
     model: Value,
@@ -22,6 +22,10 @@ struct Outcome {
 
 /// Reads /shop/compose.yaml. `keys` continues its service `a`, whose keys are indented by two spaces.
 fn read(keys: &str, others: &[(&str, &str)]) -> Outcome {
+    read_in(&Context::default(), keys, others)
+}
+
+fn read_in(context: &Context, keys: &str, others: &[(&str, &str)]) -> Outcome {
     let text = format!("services:\n a:\n  image: i\n  {keys}");
     let all = [("compose.yaml", text.as_str())]
         .into_iter()
@@ -38,7 +42,7 @@ fn read(keys: &str, others: &[(&str, &str)]) -> Outcome {
     let project = load(&request, &files, &mut report);
     let translation = project
         .as_ref()
-        .and_then(|it| translate(it, &files, &Default::default(), &mut report));
+        .and_then(|it| translate(it, &files, context, &mut report));
     assert_eq!(translation.is_some(), report.errors.is_empty());
     let line = |it: &Diagnostic| {
         let (path, position) = report.locate(it.position);

@@ -81,8 +81,9 @@ fn keys_keep_their_meaning() {
 }
 
 #[test]
-fn a_database_image_keeps_its_data_without_a_mount() {
-    let native = read(
+fn under_the_earlier_rules_a_database_image_gets_a_volume_by_its_name() {
+    let native = super::read_in(
+        &crate::Context::earlier(),
         "\n db: {image: 'mysql:8'}\n c: {image: mysql, command: mysqldump}",
         &[],
     )
