@@ -93,7 +93,7 @@ def layer(probe: bytes) -> bytes:
         ("bin/probe", 0, 0o755, probe),
         ("opt/link", 0, 0o777, "/bin/probe"),
         ("opt/setuid", 0, 0o4755, b""),
-        ("etc/passwd", 0, 0o644, b"root:x:0:0::/root:/bin/sh\napp:x:999:998::/home/app:/bin/sh\n"),
+        ("etc/passwd", 0, 0o644, b"root:x:0:0::/root:/bin/sh\napp:x:999:998::/var/app:/bin/sh\n"),
         ("etc/group", 0, 0o644, b"root:x:0:\nwheel:x:10:root\naudio:x:63:app\nstaff:x:50:\napp:x:998:\n"),
     ]
     result = io.BytesIO()
