@@ -110,7 +110,12 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             let calls = ["/api/v1", "/api/v1/scheduler", "/api/v1/executor"];
             let calls = calls.contains(&path.as_str());
             // A plan is sent by POST and changes nothing. The guard of a fault authenticates with the fault's key.
-            let is_open = ["/shoal/v1/plan", "/shoal/v1/chaos/guard"].contains(&path.as_str());
+            let is_open = [
+                "/shoal/v1/plan",
+                "/shoal/v1/plan-project",
+                "/shoal/v1/chaos/guard",
+            ]
+            .contains(&path.as_str());
             if *method != "GET" && !calls && !is_open {
                 assert_eq!(status, 403, "{request}: {text}");
             }
