@@ -63,9 +63,9 @@ browserTest("a service is deployed from the editor, and its failed update is rol
 browserTest("the editor plans a Compose file and shows its warnings", async ({ page, open, checkViews }) => {
   await open("#/deploy");
   const editor = page.getByRole("textbox", { name: "Definition in TOML" });
-  await editor.fill("name: pasted\nservices:\n  web:\n    image: web:1\n    scale: 2\n    pids_limit: 5\n");
+  await editor.fill("name: pasted\nservices:\n  web:\n    image: 127.0.0.1:1/web:1\n    scale: 2\n    cpu_shares: 5\n");
   await page.getByText("Starts 2 instances").waitFor();
-  await page.getByText(/pids_limit.*ignored/).first().waitFor();
+  await page.getByText(/cpu_shares.*ignored/).first().waitFor();
   await checkViews();
   await editor.fill("");
 });
