@@ -244,7 +244,11 @@ async fn each_role_reaches_only_its_routes() {
         "GET /shoal/v1/tokens/self",
     ];
     assert_eq!(besides(&metrics, &[&leader[..], &scraped].concat()), rest);
-    let queries = ["POST /api/v1", "POST /shoal/v1/plan"];
+    let queries = [
+        "POST /api/v1",
+        "POST /shoal/v1/plan",
+        "POST /shoal/v1/plan-project",
+    ];
     assert_eq!(besides(&viewer, &["GET "]), queries);
 
     let added = &deployer - &viewer;
