@@ -27,6 +27,9 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
         counter(&catalogue::POST_START_HOOKS, &[result]).increment(0);
         counter(&catalogue::TASK_HOOKS, &[result]).increment(0);
     }
+    for event in ["reused", "collected", "carried", "returned"] {
+        counter(&catalogue::AGENT_WRITABLE_LAYERS, &[event]).increment(0);
+    }
     loop {
         let now = *status.borrow_and_update();
         connected.set(f64::from(u8::from(now.connected)));
