@@ -109,13 +109,7 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             let (status, text) = answer(address, &request, NOBODY, "");
             let calls = ["/api/v1", "/api/v1/scheduler", "/api/v1/executor"];
             let calls = calls.contains(&path.as_str());
-            // A plan is sent by POST and changes nothing. The guard of a fault authenticates with the fault's key.
-            let is_open = [
-                "/shoal/v1/plan",
-                "/shoal/v1/plan-project",
-                "/shoal/v1/chaos/guard",
-            ]
-            .contains(&path.as_str());
+            let is_open = OPEN_POSTS.contains(&path.as_str());
             if *method != "GET" && !calls && !is_open {
                 assert_eq!(status, 403, "{request}: {text}");
             }
@@ -136,6 +130,13 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
     calls_show_nothing(&http, &agent);
     node.end();
 }
+
+/// A plan is sent by POST and changes nothing. The guard of a fault authenticates with the fault's key.
+const OPEN_POSTS: [&str; 3] = [
+    "/shoal/v1/plan",
+    "/shoal/v1/plan-project",
+    "/shoal/v1/chaos/guard",
+];
 
 /// Reserves some of the agent for a role that only others see.
 fn reserve(http: &str) {
