@@ -7,7 +7,7 @@
 //! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
 //! images/loaded/…     the blobs of the images from `shoal image load`
 //! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
-//! images/roots/…      one folder for each task: its layers, and what it changed; with `kept.json` it outlives the task
+//! images/roots/…      one directory for each task: its layers, and what it changed; with `kept.json` it outlives the task
 //! images/mounts/…     mount points for the tasks of all images
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! Estimates the memory of a text's tree before it is parsed.
+//! Estimates the memory of a document's tree before it is parsed.
 //!
 //! A tree can be several hundred times larger than its text, and the parsers have no limit of their own. The estimate
 //! omits the contents of strings, which the size of the text bounds. Syntax errors are left to the parsers.
@@ -18,7 +18,7 @@ pub const TABLE_BYTES: usize = 11 * VALUE_BYTES;
 /// A line, or a token that the TOML parser keeps.
 const TOKEN_BYTES: usize = 25;
 
-/// Refuses a text whose tree needs more than `limit` bytes.
+/// Refuses a document whose tree needs more than `limit` bytes.
 pub(crate) fn check(format: Format, text: &str, limit: usize) -> Result<(), Diagnostic> {
     let fits = text.len() < limit / (2 * TABLE_BYTES)
         || match format {

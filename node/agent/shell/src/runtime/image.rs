@@ -524,7 +524,7 @@ fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
     }
 }
 
-/// The persistent volumes and bundles of a task, and the folders that it shares: links would lead nowhere from its image.
+/// The persistent volumes and bundles of a task, and its shared directories: links would lead nowhere from its image.
 pub(super) fn volumes(
     workshop: &Workshop,
     spawn: &Spawn,

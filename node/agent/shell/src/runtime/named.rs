@@ -97,7 +97,7 @@ impl Workshop {
     }
 }
 
-/// Who owns a new volume at a path that the image lacks.
+/// The owner of a new volume at a path that the image lacks.
 #[derive(Clone, Copy)]
 enum Ownership<'a> {
     /// The task's user.
