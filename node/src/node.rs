@@ -25,7 +25,7 @@ use shoal_gossip_shell::{master_tags, tags};
 use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::{self, Stop, Stopper};
-use shoal_host::{clock, descriptors, program};
+use shoal_host::{clock, descriptors};
 use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
@@ -567,7 +567,7 @@ impl Node {
             seed: self.dice.child("agent").next_u64(),
             identity: self.me.clone(),
             keeper: KeeperProgram {
-                program: program::path(),
+                program: shoal_program::path(),
                 arguments: vec!["keeper".into()],
                 lifeline,
             },

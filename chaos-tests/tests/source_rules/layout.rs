@@ -47,6 +47,7 @@ const ARROWS: &[(&str, &str)] = &[
 /// dependencies, and every crate in [`ARROWS`].
 const SHELL_ARROWS: &[(&str, &str)] = &[
     ("host", ""),
+    ("program", "host"),
     ("pki", "host"),
     ("auth", "pki"),
     ("http", "auth"),
@@ -62,11 +63,11 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("ingress", ""),
     ("wireguard", ""),
     ("network", "host site wireguard"),
-    ("chaos", "http network"),
+    ("chaos", "http network program"),
     ("secrets", "client peer"),
     ("proxy", "client ingress network peer"),
-    ("dataplane", "proxy"),
-    ("agent-shell", "network peer seccomp secrets trash"),
+    ("dataplane", "program proxy"),
+    ("agent-shell", "network peer program seccomp secrets trash"),
     ("master-shell", "gossip-shell http"),
     ("certificates", "master-shell proxy secrets"),
     ("security", "master-shell secrets"),

@@ -6,8 +6,8 @@ use std::process::{self, Command};
 use std::{env, fs};
 
 use rustix::process::{Pid, WaitOptions, waitpid};
+use shoal_host::descriptors;
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::{descriptors, program};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Holds the id of a process that has restarted. A child that inherits it has another id.
@@ -44,7 +44,7 @@ pub fn resume() {
     if !is_restarted() {
         return;
     }
-    program::take_name();
+    shoal_program::take_name();
     let listed = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
     let pids = listed.split_whitespace().flat_map(str::parse);
     let mut children: Vec<Pid> = pids.filter_map(Pid::from_raw).collect();

@@ -41,13 +41,13 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
 }
 
 fn guard(run: fn(&Path) -> Result<(), String>, plan: &Path) -> Result<ExitCode, Failure> {
-    shoal_host::program::take_name();
+    shoal_program::take_name();
     let ended = run(plan).map(|()| ExitCode::SUCCESS);
     ended.map_err(|why| Failure::new(Exit::Failed, why, ""))
 }
 
 fn stress(load: &str) -> ExitCode {
-    shoal_host::program::take_name();
+    shoal_program::take_name();
     shoal_chaos::stress::work(load)
 }
 

@@ -34,7 +34,6 @@ use shoal_cli::{
 };
 use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::program;
 use shoal_host::telemetry::log::{self, LogFilter, LogFormat};
 
 use crate::dev::flags::DevFlags;
@@ -199,7 +198,7 @@ pub fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {
 }
 
 pub fn enter(flags: &EnterFlags) -> ExitCode {
-    program::take_name();
+    shoal_program::take_name();
     match &flags.entry {
         Some(entry) => ExitCode::from(shoal_agent_shell::exec::enter::become_command(entry)),
         None => {
@@ -210,7 +209,7 @@ pub fn enter(flags: &EnterFlags) -> ExitCode {
 }
 
 pub fn keeper(flags: &KeeperFlags) -> Result<ExitCode, Failure> {
-    program::take_name();
+    shoal_program::take_name();
     let options = shoal_keeper::Options {
         dir: flags.dir.clone(),
         lifeline: flags.lifeline,

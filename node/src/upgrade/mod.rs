@@ -12,7 +12,7 @@ use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers::Layers;
 use shoal_controllers::upgrades::local::Verdict;
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::{io_runtime, program, trial};
+use shoal_host::{io_runtime, trial};
 use shoal_peer::Identity;
 use shoal_serve_core::state::Api;
 use shoal_upgrade::limits::UPGRADE_RETRY_MAX;
@@ -35,7 +35,7 @@ static TRIAL_DUE: Notify = Notify::const_new();
 /// # Errors
 /// That binary cannot be executed, or this process is a trial whose watcher has exited.
 pub fn launch(layers: &Layers) -> Result<(), Failure> {
-    program::take_name();
+    shoal_program::take_name();
     if std::env::var_os(trial::VARIABLE).is_some() {
         let is_watched =
             set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && trial::is_active();

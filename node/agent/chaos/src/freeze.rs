@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
-use shoal_host::program;
 
 use crate::limits;
 use crate::processes::Task;
@@ -59,9 +58,9 @@ impl Freezer {
         let path = self.record.lock().unwrap_or_else(PoisonError::into_inner);
         let record = Record { tasks, limit };
         fs::write(&*path, serde_json::to_vec(&record)?)?;
-        let mut command = Command::new(program::path());
+        let mut command = Command::new(shoal_program::path());
         command
-            .arg0(program::NAME)
+            .arg0(shoal_program::NAME)
             .arg(COMMAND)
             .arg(&*path)
             .process_group(0);

@@ -129,9 +129,9 @@ impl Injector {
     async fn spawn_guard(&self, path: &Path) -> std::io::Result<String> {
         let lifeline = self.host.lifeline.upgrade();
         let lifeline = lifeline.map(|it| it.try_clone()).transpose()?;
-        let mut command = Command::new(shoal_host::program::path());
+        let mut command = Command::new(shoal_program::path());
         command
-            .arg0(shoal_host::program::NAME)
+            .arg0(shoal_program::NAME)
             .arg(guard::COMMAND)
             .arg(path);
         command.stdin(lifeline.map_or_else(Stdio::null, Stdio::from));

@@ -62,7 +62,7 @@ impl Worker {
 
     fn spawn(task: &Task, load: Load) -> io::Result<Worker> {
         let mut command = Command::new("/proc/self/exe");
-        std::os::unix::process::CommandExt::arg0(&mut command, shoal_host::program::NAME);
+        std::os::unix::process::CommandExt::arg0(&mut command, shoal_program::NAME);
         command
             .arg(COMMAND)
             .arg(serde_json::to_string(&load)?)

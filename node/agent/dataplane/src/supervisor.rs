@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use prost::Message;
 use rustix::process::{Signal, kill_process};
-use shoal_host::program;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::process::{Child, Command};
@@ -266,8 +265,8 @@ impl Control {
             .open(self.directory.log())?;
         let lifeline = self.settings.lifeline.as_ref();
         let input = lifeline.map(OwnedFd::try_clone).transpose()?;
-        let child = Command::new(program::previous().unwrap_or_else(program::path))
-            .arg0(program::NAME)
+        let child = Command::new(shoal_program::previous().unwrap_or_else(shoal_program::path))
+            .arg0(shoal_program::NAME)
             .arg(process::COMMAND)
             .arg(std::path::absolute(&self.settings.directory)?)
             .args(lifeline.map(|_| process::LIFELINE))

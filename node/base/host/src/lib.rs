@@ -19,7 +19,6 @@ pub mod io_runtime;
 pub mod limits;
 pub mod machine;
 pub mod process_stat;
-pub mod program;
 pub mod progress;
 pub mod reserve;
 pub mod roles;

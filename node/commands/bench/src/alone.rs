@@ -22,7 +22,6 @@ use shoal_api::{
 };
 use shoal_auth::authorize::Reach;
 use shoal_host::failure::Failure;
-use shoal_host::program;
 use shoal_host::roles::NodeRoles;
 use shoal_host::stop::{self, Stopper};
 use shoal_keeper::Blocking;
@@ -193,7 +192,7 @@ impl Home {
             seed: self.lives,
             identity: identity(self.node, false),
             keeper: KeeperProgram {
-                program: program::path(),
+                program: shoal_program::path(),
                 arguments: vec!["keeper".into()],
                 lifeline: Some(self.far.try_clone().map_err(failed)?),
             },

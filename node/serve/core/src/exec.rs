@@ -73,7 +73,7 @@ impl Session {
 
     /// Runs the command until it ends or `stream` closes.
     pub async fn run(self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let program = shoal_host::program::path();
+        let program = shoal_program::path();
         attend::attend(&program, self.entry, self.size, stream).await;
     }
 }

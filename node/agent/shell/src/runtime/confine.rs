@@ -117,7 +117,7 @@ impl Container<'_> {
     fn check_agent() -> Result<(), String> {
         possible(Isolator::Capabilities)?;
         possible(Isolator::Seccomp)?;
-        if !shoal_host::program::is_protected() {
+        if !shoal_program::is_protected() {
             return Err(
                 "the agent cannot put its binary on a read-only mount; its log has the cause"
                     .to_owned(),

@@ -21,7 +21,6 @@ use shoal_agent::{End, Failure, KeeperEvent, KeeperTask, Process};
 use shoal_api::task::Exit;
 use shoal_api::usage::Used;
 use shoal_api::{FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
-use shoal_host::program;
 use shoal_keeper::protocol::{
     self, ACCOUNTS, Answer, Body, Frames, Request, UPGRADES, VERSION, frame,
 };
@@ -277,9 +276,10 @@ impl Starter {
             .create(true)
             .append(true)
             .open(self.dir.join("keeper.log"))?;
-        let mut command = Command::new(program::previous().unwrap_or(self.program.program.clone()));
+        let mut command =
+            Command::new(shoal_program::previous().unwrap_or(self.program.program.clone()));
         command
-            .arg0(program::NAME)
+            .arg0(shoal_program::NAME)
             .args(&self.program.arguments)
             .arg("--dir")
             .arg(&self.dir);

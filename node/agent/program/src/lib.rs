@@ -1,4 +1,4 @@
-//! This program, as an agent starts it for its tasks: as their keeper, and as what goes where they are.
+//! The path and the name under which a node starts its own binary, for example as a keeper or inside a container.
 
 use std::ffi::CStr;
 use std::io::{self, ErrorKind};
@@ -24,10 +24,10 @@ pub fn is_protected() -> bool {
     path() != Path::new(OWN)
 }
 
-/// During a [trial](crate::trial), the same for the previous binary. Processes that outlive the node must run that one.
+/// During a [trial](shoal_host::trial), the same for the previous binary. Processes that outlive the node must run that one.
 pub fn previous() -> Option<PathBuf> {
     static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();
-    crate::trial::watcher().map(|pid| protect(&HELD, Path::new(&format!("/proc/{pid}/exe"))))
+    shoal_host::trial::watcher().map(|pid| protect(&HELD, Path::new(&format!("/proc/{pid}/exe"))))
 }
 
 fn protect(held: &OnceLock<Option<OwnedFd>>, program: &Path) -> PathBuf {
