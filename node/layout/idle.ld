@@ -4655,7 +4655,7 @@ SECTIONS {
     .text._RNvNtCs*_10shoal_auth8key_text*
     .text._RNvNtCs*_10shoal_disk4copy*
     .text._RNvNtCs*_10shoal_disk4file*
-    .text._RNvNtCs*_10shoal_disk4tree9sync_path*
+    .text._RNvNtCs*_13shoal_durable*
     .text._RNvNtCs*_10shoal_disk8recovery*
     .text._RNvNtCs*_10shoal_disk8snapshot*
     .text._RNvNtCs*_10shoal_disk9directory13read_identity*
@@ -4670,7 +4670,7 @@ SECTIONS {
     .text._RNvNtCs*_10shoal_host7address*
     .text._RNvNtCs*_10shoal_host7cgroups7mounted*
     .text._RNvNtCs*_10shoal_host7entropy*
-    .text._RNvNtCs*_10shoal_host7program*
+    .text._RNvCs*_13shoal_program*
     .text._RNvNtCs*_10shoal_http4body*
     .text._RNvNtCs*_10shoal_http4gzip11is_accepted*
     .text._RNvNtCs*_10shoal_http5query*

@@ -174,7 +174,7 @@ fn a_ready_standby_has_all_files_of_a_large_archive() {
         ports: Vec::new(),
         ready_statuses: Vec::new(),
     };
-    let files = shoal_disk::limits::SYNCED_ENTRIES + 1;
+    let files = shoal_durable::limits::SYNCED_ENTRIES + 1;
     let next = machine.cut(machine.deploy(files, &[Demand::SiteTask(Arc::new(standby))], 2));
     for number in 0..files {
         assert_eq!(

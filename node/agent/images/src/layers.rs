@@ -195,7 +195,7 @@ impl Layers {
             fs::rename(new, place)?;
         }
         drop(alone);
-        shoal_disk::sync_folder(&self.folder)
+        shoal_durable::sync_folder(&self.folder)
     }
 
     /// Waits until nobody else has this layer of this place in hand.
@@ -258,7 +258,7 @@ impl Layers {
         drop(state);
         if !gone.is_empty() {
             // A partly deleted layer must not return after a power cut.
-            shoal_disk::sync_folder(&self.folder)?;
+            shoal_durable::sync_folder(&self.folder)?;
         }
         gone.iter().try_for_each(|place| remove_tree(place))?;
         Ok(gone.len())

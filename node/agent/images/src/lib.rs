@@ -297,11 +297,11 @@ impl Images {
             return Ok(());
         }
         let (directory, new) = (self.home.join("known"), self.layers.new_path());
-        shoal_disk::create_private_directory(&directory)?;
+        shoal_durable::create_private_directory(&directory)?;
         fs::write(&new, text)?;
         File::open(&new)?.sync_all()?;
         fs::rename(new, path)?;
-        shoal_disk::sync_folder(&directory)
+        shoal_durable::sync_folder(&directory)
     }
 
     /// Takes note that a task wants it.

@@ -116,7 +116,7 @@ impl Images {
         }
         file.as_file().sync_all()?;
         file.persist(self.blob(&digest))?;
-        shoal_disk::sync_path(&self.blobs())?;
+        shoal_durable::sync_path(&self.blobs())?;
         Ok((digest, size))
     }
 

@@ -174,7 +174,7 @@ impl Trash {
         builder.create(parent)?;
         // The data may hold setuid programs. The start of a task opens the way again if its user needs that.
         fs::set_permissions(parent, fs::Permissions::from_mode(0o700))?;
-        shoal_disk::sync_path(parent)?;
+        shoal_durable::sync_path(parent)?;
         // A rename replaces an empty directory, and no other.
         rename(data, volume)?;
         Ok(replaced)

@@ -17,7 +17,7 @@ use crate::snapshot;
 /// still what a restart finds.
 pub fn append(folder: &Path, batch: &Batch) -> Result<(), DamageError> {
     let io = |error| DamageError::io("write", folder, error);
-    crate::file::create_private_directory(folder).map_err(io)?;
+    crate::create_private_directory(folder).map_err(io)?;
     let found = read(folder)?;
     cut(folder, &found.position).map_err(io)?;
     if let Some(taken) = &batch.snapshot {

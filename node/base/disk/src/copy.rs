@@ -10,7 +10,7 @@ use shoal_api::NodeId;
 use crate::directory::{
     AGENT, DataDirectory, DirectoryError, HALTED, IDENTITY, MASTER, io_error, lock, lock_existing,
 };
-use crate::file::{atomic_write, is_full, sync_folder};
+use crate::{atomic_write, is_full, sync_folder};
 
 /// Holds the node's id and the gossip address of its last start.
 const ADDRESS: &str = "address";

@@ -9,8 +9,9 @@ use shoal_api::{ClusterId, FormatLevel, Generation, NodeId, RaftId};
 use thiserror::Error;
 
 use crate::copy::{COPY, refuse_copy};
-use crate::file::{atomic_write, is_full, overwrite_sector};
+use crate::file::overwrite_sector;
 use crate::recovery::{has_synced, segments};
+use crate::{atomic_write, is_full};
 
 /// The newest directory format that this version reads. A directory's format is a format level.
 const FORMAT: FormatLevel = FormatLevel::NEWEST;

@@ -21,17 +21,16 @@ mod record;
 mod recovery;
 pub mod segment;
 mod snapshot;
-mod tree;
 mod writer;
 
 pub use append::append;
 pub use backup::{Backup, BackupBytes, BackupError, BackupHeader};
 pub use directory::{DataDirectory, DirectoryError, Identity, Minted};
-pub use file::{
-    Io, System, atomic_write, atomic_write_private, create_private, create_private_directory,
-    is_full, sync_folder,
-};
+pub use file::{Io, System};
 pub use recovery::{DamageError, recover};
+pub use shoal_durable::{
+    atomic_write, atomic_write_private, create_private, create_private_directory, is_full,
+    sync_folder, sync_path, sync_tree,
+};
 pub use snapshot::SnapshotFile;
-pub use tree::{sync_path, sync_tree};
 pub use writer::{Event, LogWriter};

@@ -21,5 +21,3 @@ pub const MARK_REST: std::time::Duration = std::time::Duration::from_secs(15);
 pub const MARK_RECORDS: u64 = 256;
 /// The pause before a write to a full disk is retried. Ours.
 pub const FULL_RETRY: std::time::Duration = std::time::Duration::from_millis(500);
-/// Files and directories of a tree that are synced one by one. More: the whole file system is synced. Ours.
-pub const SYNCED_ENTRIES: usize = 64;

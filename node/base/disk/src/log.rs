@@ -13,9 +13,10 @@ use std::path::{Path, PathBuf};
 use shoal_api::Index;
 use shoal_quorum::{Batch, HardState};
 
-use crate::file::{Io, create_private, sync_folder, uncache};
+use crate::file::{Io, uncache};
 use crate::limits::{MARK_RECORDS, SEGMENT_BYTES, UNCACHE_BYTES};
 use crate::record::Record;
+use crate::{create_private, sync_folder};
 
 pub(crate) const PREFIX: &str = "log-";
 const MARK: &str = "mark";

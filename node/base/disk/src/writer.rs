@@ -11,7 +11,8 @@ use shoal_api::Index;
 use shoal_failpoint::{Point, pass};
 use shoal_quorum::{Batch, Recovered, Snapshot, Ticket};
 
-use crate::file::{Io, is_full};
+use crate::file::Io;
+use crate::is_full;
 use crate::limits::{FULL_RETRY, GROUP_BYTES, MARK_REST};
 use crate::log::Log;
 use crate::recovery::{DamageError, cut, read};
@@ -91,7 +92,7 @@ impl LogWriter {
         io: Arc<dyn Io>,
         tell: impl Fn(Event) + Send + Sync + 'static,
     ) -> Result<(LogWriter, Option<Recovered>), DamageError> {
-        crate::file::create_private_directory(folder)
+        crate::create_private_directory(folder)
             .map_err(|error| DamageError::io("create", folder, error))?;
         let found = read(folder)?;
         cut(folder, &found.position).map_err(|error| DamageError::io("write", folder, error))?;

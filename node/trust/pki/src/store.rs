@@ -160,7 +160,7 @@ impl TrustStore {
         if !directory.is_dir() {
             created.map_err(io_error(&directory))?;
         }
-        shoal_disk::sync_path(&directory).map_err(io_error(&directory))?;
+        shoal_durable::sync_path(&directory).map_err(io_error(&directory))?;
         let key = NodeKey::generate()?;
         write(&directory.join(NODE_KEY), key.pem().as_bytes())?;
         Ok(key)
@@ -325,7 +325,7 @@ fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, PkiError> {
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
-    shoal_disk::atomic_write_private(path, content).map_err(io_error(path))
+    shoal_durable::atomic_write_private(path, content).map_err(io_error(path))
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PkiError + use<> {

@@ -151,7 +151,7 @@ impl Downloads {
         fs::create_dir_all(directory)?;
         fs::rename(entry.path(), &path)?;
         entry.is_temporary = true;
-        shoal_disk::sync_path(directory)
+        shoal_durable::sync_path(directory)
     }
 
     /// Answers an authenticated neighbour. It blocks.

@@ -84,7 +84,7 @@ impl Store {
         if open.contains_key(&name) {
             return Ok(None);
         }
-        shoal_disk::create_private_directory(&self.directory)?;
+        shoal_durable::create_private_directory(&self.directory)?;
         let path = self.directory.join(&name);
         let state = Checkpoint::of(&path);
         let file = File::options()
@@ -217,7 +217,7 @@ impl Entry<'_> {
     /// Discards the bytes. The old checkpoint goes first, so that it never describes new content.
     pub(super) fn restart(&mut self, validator: Option<String>) -> io::Result<()> {
         match fs::remove_file(self.path.with_extension("json")) {
-            Ok(()) => shoal_disk::sync_folder(&self.store.directory)?,
+            Ok(()) => shoal_durable::sync_folder(&self.store.directory)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -241,7 +241,7 @@ impl Entry<'_> {
             return Ok(());
         }
         self.file.sync_data()?;
-        shoal_disk::atomic_write(
+        shoal_durable::atomic_write(
             &self.path.with_extension("json"),
             &serde_json::to_vec(&self.state)?,
         )?;

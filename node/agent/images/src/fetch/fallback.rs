@@ -129,5 +129,5 @@ fn replace(
         return fs::remove_file(partial).and(Err(error));
     }
     fs::rename(partial, copy)?;
-    copy.parent().map_or(Ok(()), shoal_disk::sync_folder)
+    copy.parent().map_or(Ok(()), shoal_durable::sync_folder)
 }

@@ -96,7 +96,7 @@ fn write(directory: &Path, label: &Label) -> io::Result<()> {
     fs::write(&new, serde_json::to_vec(label)?)?;
     File::open(&new)?.sync_all()?;
     fs::rename(new, directory.join(KEPT_ROOT))?;
-    shoal_disk::sync_path(directory)
+    shoal_durable::sync_path(directory)
 }
 
 impl Label {
@@ -192,7 +192,7 @@ impl Images {
     /// # Errors
     /// The disk's.
     pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
-        shoal_disk::sync_tree(&self.folder(container))?;
+        shoal_durable::sync_tree(&self.folder(container))?;
         write(&self.folder(container), label)
     }
 
@@ -304,7 +304,7 @@ impl Images {
         for directory in unneeded {
             counter(&catalogue::AGENT_WRITABLE_LAYERS, &["collected"]).increment(1);
             // A partly deleted root must not return after a power cut.
-            let synced = shoal_disk::sync_folder(&self.home.join("roots"));
+            let synced = shoal_durable::sync_folder(&self.home.join("roots"));
             if let Err(error) = synced.and_then(|()| remove_tree(&directory)) {
                 tracing::warn!(%error, "cannot remove a writable layer");
             }

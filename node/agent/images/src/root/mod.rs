@@ -181,7 +181,7 @@ fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<P
         chown(&path, first, first)?;
         fs::set_permissions(&path, Permissions::from_mode(mode))?;
     }
-    shoal_disk::sync_tree(&new)?;
+    shoal_durable::sync_tree(&new)?;
     fs::create_dir_all(home.join("mounts"))?;
     match fs::rename(&new, &place) {
         // Another task was as quick.

@@ -107,7 +107,7 @@ impl Copies {
         let total = pass::total(from)?;
         let (mut stages, replicas) = self.open(target)?;
         let received = pass::receive(&replicas, total, from, report);
-        if received.as_ref().is_err_and(shoal_disk::is_full) {
+        if received.as_ref().is_err_and(shoal_durable::is_full) {
             // The agent's tasks need the space more than the next attempt does.
             replicas
                 .iter()
@@ -245,5 +245,5 @@ fn create_staging(staging: &Path) -> io::Result<()> {
         .recursive(true)
         .mode(0o755)
         .create(parent)?;
-    shoal_disk::create_private_directory(staging)
+    shoal_durable::create_private_directory(staging)
 }

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use shoal_client::copy::Progress;
-use shoal_disk::{atomic_write, create_private, create_private_directory, sync_folder};
+use shoal_durable::{atomic_write, create_private, create_private_directory, sync_folder};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::blocks::{self, Contents, Index};

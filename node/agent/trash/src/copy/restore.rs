@@ -62,7 +62,7 @@ impl Copies {
         for stage in &staged.0 {
             stage.replica().build(&stage.tree())?;
             fs::create_dir_all(stage.tree())?;
-            shoal_disk::sync_path(&stage.tree())?;
+            shoal_durable::sync_path(&stage.tree())?;
         }
         Ok(staged)
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use shoal_client::copy::{Failure, Fence};
-use shoal_disk::{atomic_write, create_private_directory};
+use shoal_durable::{atomic_write, create_private_directory};
 
 use super::replica::Replica;
 use crate::limits;

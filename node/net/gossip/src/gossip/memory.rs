@@ -124,7 +124,7 @@ impl Memory {
     /// Replaces the file.
     fn store(&self, folder: &Path) -> io::Result<()> {
         let text = serde_json::to_string_pretty(self).expect("it is plain data");
-        shoal_disk::atomic_write(&folder.join(FILE), (text + "\n").as_bytes())
+        shoal_durable::atomic_write(&folder.join(FILE), (text + "\n").as_bytes())
     }
 }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use shoal_auth::key_text;
-use shoal_disk::atomic_write_private;
+use shoal_durable::atomic_write_private;
 use shoal_host::failure::{Exit, Failure};
 use shoal_membership::{Key, KeyId, Keyring};
 
