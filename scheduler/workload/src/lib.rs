@@ -8,6 +8,7 @@ mod decoded;
 pub mod defaults;
 pub mod limits;
 pub mod model;
+pub mod notify;
 mod stored;
 
 pub use compile::KeyError;
