@@ -198,6 +198,8 @@ pub enum Request {
     FinalizeUpgrade,
     /// Commit changes together or not at all.
     Batch(Vec<crate::batch::Step>),
+    /// Write Shoal's own entries in the coordination store, like [`KvRequest::Internal`]. This request can be fenced.
+    WriteKv(Box<shoal_kv::Write>),
     /// Handle a request only as the leader of this term. Its command is never forwarded to a later leader, and a
     /// fenced read sees every earlier fenced command that will ever be applied, even one that timed out.
     Fenced(Term, Box<Request>),
@@ -333,6 +335,9 @@ pub enum Refused {
     /// The records changed after the transaction read them.
     #[error("another request changed the same records; retry")]
     Conflict,
+    /// A transaction of a [`Request::WriteKv`] failed. The others may have been applied.
+    #[error("{0}")]
+    Kv(Arc<str>),
 }
 
 impl Refused {
@@ -365,6 +370,7 @@ impl Refused {
             | Refused::StalledByFullDisk(_)
             | Refused::QuorumDiskFull(_)
             | Refused::Conflict
+            | Refused::Kv(_)
             | Refused::Quorum(_) => false,
         }
     }

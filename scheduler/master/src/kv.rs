@@ -39,8 +39,10 @@ impl Master {
         let action = match request {
             KvRequest::Sync => return self.when_certain(Then::KvSync(ask)),
             KvRequest::Touch(sessions) => return self.send_touch(ask, sessions),
-            KvRequest::Paced(write) => return self.submit_kv(ask, Action::Write(write), false),
-            KvRequest::Internal(action) => return self.submit_kv(ask, action, true),
+            KvRequest::Paced(write) => {
+                return self.submit_kv(Waiter::Kv(ask), Action::Write(write), false);
+            }
+            KvRequest::Internal(action) => return self.submit_kv(Waiter::Kv(ask), action, true),
             KvRequest::Change(action) => action,
         };
         let (kv, tuning) = (&mut self.kv, &self.config.tuning);
@@ -55,7 +57,7 @@ impl Master {
             Action::Close(_) | Action::Expire(_) => true,
         };
         if is_admitted {
-            return self.submit_kv(ask, action, false);
+            return self.submit_kv(Waiter::Kv(ask), action, false);
         }
         let error = Some(Error::RateExceeded.into());
         self.kv_answer(
@@ -67,8 +69,12 @@ impl Master {
         );
     }
 
+    pub(crate) fn write_kv(&mut self, ask: Ask, write: shoal_kv::Write) {
+        self.submit_kv(Waiter::Ask(ask), Action::Write(write), true);
+    }
+
     /// Puts the limits into a command, because apply reads no configuration.
-    fn submit_kv(&mut self, ask: Ask, mut action: Action, is_internal: bool) {
+    fn submit_kv(&mut self, waiter: Waiter, mut action: Action, is_internal: bool) {
         // A master of level 2 would ignore the newer fields, and its state would diverge.
         let level = Some(u32::from(self.state.level().0)).filter(|level| *level >= 3);
         match &mut action {
@@ -88,7 +94,7 @@ impl Master {
             }
             Action::Attach(_) | Action::Close(_) | Action::Expire(_) => {}
         }
-        self.submit(LedgerCommand::Kv(action), Waiter::Kv(ask));
+        self.submit(LedgerCommand::Kv(action), waiter);
     }
 
     pub(crate) fn kv_answer(&mut self, ask: Ask, answer: Result<Outcome, Refused>) {

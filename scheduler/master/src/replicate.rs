@@ -425,7 +425,14 @@ fn answer_of(outcome: Outcome) -> Answer {
         Outcome::Batch(result) => result.map_or_else(Answer::Refused, Answer::Batch),
         Outcome::RecordsChanged(true) => Answer::Done,
         Outcome::RecordsChanged(false) => Answer::Refused(Refused::Conflict),
-        Outcome::SlotsTaken | Outcome::Malformed | Outcome::Kv(_) => {
+        Outcome::Kv(shoal_ledger::Proto(outcome)) => {
+            let failure = outcome.verdicts.iter().find_map(|it| it.failure());
+            match outcome.refusal().or(failure) {
+                Some(error) => Answer::Refused(Refused::Kv(error.to_string().into())),
+                None => Answer::Done,
+            }
+        }
+        Outcome::SlotsTaken | Outcome::Malformed => {
             Answer::Refused(Refused::Offers(shoal_offers::Refusal::Malformed))
         }
     }

@@ -88,6 +88,7 @@ impl Master {
             Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
             Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
             Request::FinalizeUpgrade => self.finalize_upgrade(ask),
+            Request::WriteKv(write) => self.write_kv(ask, *write),
             Request::Fenced(term, request) => self.fenced(ask, term, *request),
         }
     }
@@ -96,7 +97,17 @@ impl Master {
         if !self.status.leading || self.status.term != term || self.proposals.has_overdue() {
             return self.answer(ask, Answer::Refused(Refused::Unavailable));
         }
-        self.request(ask, request);
+        // A kill normally waits for a read, and its command would then escape the fence.
+        if let Request::KillTask {
+            framework,
+            task,
+            grace,
+        } = request
+        {
+            self.kill_again(ask, &framework, &task, grace);
+        } else {
+            self.request(ask, request);
+        }
         self.proposals.fence(ask);
     }
 

@@ -365,6 +365,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         | Refused::Service(_)
         | Refused::Job(_)
         | Refused::Quorum(_)
+        | Refused::Kv(_)
         | Refused::TooLarge => "",
     };
     let status = match refused {
@@ -394,7 +395,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::Job(JobRefusal::NotFound(_)) => StatusCode::NOT_FOUND,
         Refused::Job(_) => StatusCode::BAD_REQUEST,
         Refused::Offers(_) | Refused::Quorum(_) | Refused::TaskEnded(_) => StatusCode::CONFLICT,
-        Refused::NeedsLevel(_) | Refused::Conflict => StatusCode::CONFLICT,
+        Refused::NeedsLevel(_) | Refused::Conflict | Refused::Kv(_) => StatusCode::CONFLICT,
     };
     reply::problem(status, refused.to_string(), "", hint)
 }
