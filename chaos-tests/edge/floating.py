@@ -5,7 +5,6 @@ import signal
 import sys
 import tempfile
 import time
-import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
@@ -67,7 +66,7 @@ def renumber(box: Host) -> None:
 
 
 def shows(site: Site, text: str, *flags: str) -> None:
-    token = tomllib.loads((site.cluster.hosts[0].directory / "admin.toml").read_text())["token"]
+    token = site.cluster.context()["token"]
     command = ["env", f"SHOAL_TOKEN={token}", str(site.cluster.binary), "site", "status", site.name, *flags]
     until(f"the status shows '{text}'", lambda: text in site.run(*command), 60)
 

@@ -18,6 +18,9 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from hosts import run
+from testbed import request, spawn, until
+
 SHOAL = sys.argv[1]
 ROUNDS = 5
 HOSTS = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
@@ -71,26 +74,7 @@ services:
 
 
 def call(host: str, port: int, method: str, path: str, body: object = None, timeout: float = 30) -> Any:
-    with contextlib.closing(http.client.HTTPConnection(host, port, timeout=timeout)) as connection:
-        headers = {"Content-Type": "application/json"}
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        response = connection.getresponse()
-        text = response.read()
-        if response.status >= 300:
-            raise OSError(f"{path} answered {response.status}: {text[:200]!r}")
-        return json.loads(text or "null")
-
-
-def until(what: str, holds: Callable[[], object], pause: float = 0.1) -> None:
-    deadline, last = time.monotonic() + 120, None
-    while time.monotonic() < deadline:
-        try:
-            if holds():
-                return
-        except (OSError, http.client.HTTPException) as error:
-            last = error
-        time.sleep(pause)
-    raise TimeoutError(f"{what}: {last}")
+    return json.loads(request(http.client.HTTPConnection(host, port, timeout=timeout), method, path, body) or "null")
 
 
 def pss_of(directory: Path) -> float:
@@ -124,14 +108,12 @@ class Machine:
         self.directory = directory
         self.processes: list[Process] = []
 
-    def start(self, *command: object) -> Process:
-        with open(self.directory / f"{len(self.processes)}.log", "wb") as log:
-            words = [str(word) for word in command]
-            self.processes.append(subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+    def start(self, *command: str | Path) -> Process:
+        self.processes.append(spawn(command, self.directory / f"{len(self.processes)}.log"))
         return self.processes[-1]
 
     def shoal_node(self, host: str, *flags: str) -> Process:
-        own = ["--name", host, "--bind", host, "--data", self.directory / f"shoal-{host}"]
+        own = ["--name", host, "--bind", host, "--data", f"{self.directory}/shoal-{host}"]
         return self.start(SHOAL, "node", *own, "--join", f"{HOSTS[0]}:7946", "--gossip-encryption", "off", *flags)
 
 
@@ -181,7 +163,7 @@ def time_start(directory: Path, submit: Callable[[str, int, str], None], name: s
     marks.touch()
     began = time.monotonic()
     submit(name, count, f"echo >>{marks}; exec sleep 600")
-    until("the tasks start", lambda: marks.stat().st_size >= count, 0.001)
+    until("the tasks start", lambda: marks.stat().st_size >= count, pause=0.001)
     return (time.monotonic() - began) * 1e3
 
 
@@ -208,15 +190,7 @@ def nomad(host: Machine) -> None:
         report(f"request to {count} running", "ms", "Nomad", own, other)
 
 
-def succeeds(*command: object) -> bool:
-    """Raises OSError with the output of a command that fails."""
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise OSError(f"{command}: {done.stdout}{done.stderr}")
-    return True
-
-
-def start_swarm(host: Machine) -> list[object]:
+def start_swarm(host: Machine) -> list[str]:
     """Starts a swarm of one manager, and returns the command of its client."""
     data = host.directory / "docker"
     data.mkdir()
@@ -227,18 +201,18 @@ def start_swarm(host: Machine) -> list[object]:
         *("env", "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1", "dockerd", socket, f"--config-file={data}/daemon.json"),
         *(f"--data-root={data}/data", f"--exec-root={data}/run", f"--pidfile={data}/pid", "--cgroup-parent=/swarm-peer"),
     )
-    docker: list[object] = ["docker", f"--config={data}", socket]
-    until("Docker", lambda: succeeds(*docker, "version"))
-    succeeds(*docker, "swarm", "init", "--advertise-addr", HOSTS[0])
+    docker: list[str] = ["docker", f"--config={data}", socket]
+    until("Docker", lambda: run(*docker, "version"))
+    run(*docker, "swarm", "init", "--advertise-addr", HOSTS[0])
     return docker
 
 
-def time_answer(file: Path, port: int, *deploy: object) -> float:
+def time_answer(file: Path, port: int, *deploy: str | Path) -> float:
     """Milliseconds from the start of the deploying command until the service answers on its published port."""
     file.write_text(COMPOSE.format(port=port))
     began = time.monotonic()
-    succeeds(*deploy)
-    until("the first answer", lambda: call(HOSTS[0], port, "GET", "/answer", timeout=1), 0.002)
+    run(*deploy)
+    until("the first answer", lambda: call(HOSTS[0], port, "GET", "/answer", timeout=1), pause=0.002)
     return (time.monotonic() - began) * 1e3
 
 
@@ -249,13 +223,13 @@ def swarm(host: Machine) -> None:
     with tarfile.open(work / "root.tar", "w", dereference=True) as root:
         root.add(shutil.which("busybox") or "busybox", "busybox")
         root.add(work / "answer", "answer")
-    succeeds(*docker, "import", work / "root.tar", "probe:1")
-    succeeds(*docker, "save", "--output", work / "image.tar", "probe:1")
+    run(*docker, "import", work / "root.tar", "probe:1")
+    run(*docker, "save", "--output", work / "image.tar", "probe:1")
     # Both gossip on port 7946 by default. Shoal's other ports move with its HTTP port.
     address, resources = f"{HOSTS[0]}:6050", "cpus:100;mem:16384;disk:1024;ports:[31000-32000]"
     host.start(SHOAL, "dev", "--data", work / "shoal", "--http", address, "--resources", resources)
     until("Shoal", lambda: call(HOSTS[0], 6050, "GET", "/state")["activated_slaves"])
-    succeeds(SHOAL, "image", "load", "--addr", address, work / "image.tar")
+    run(SHOAL, "image", "load", "--addr", address, work / "image.tar")
 
     def report_memory(what: str) -> None:
         time.sleep(10)
@@ -289,7 +263,7 @@ class Store:
         leader, times = self.leader(), []
         for _ in range(300):
             began = time.monotonic()
-            until("a write", lambda: self.put(leader), 0)
+            until("a write", lambda: self.put(leader), pause=0)
             times.append((time.monotonic() - began) * 1e3)
         return statistics.median(times)
 
@@ -298,7 +272,7 @@ class Store:
         follower, began = next(address for address in HOSTS if address != leader), time.monotonic()
         self.servers[leader].kill()
         self.servers[leader].wait()
-        until("a write", lambda: self.put(follower), 0.002)
+        until("a write", lambda: self.put(follower), pause=0.002)
         gap = (time.monotonic() - began) * 1e3
         self.servers[leader] = self.start(leader)
         time.sleep(2)

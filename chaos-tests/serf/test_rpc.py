@@ -4,10 +4,8 @@ import json
 import re
 import socket
 import subprocess
-import time
-import tomllib
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,22 +13,18 @@ from typing import Any
 
 import msgpack
 import pytest
+from hosts import DevCluster
 from serfclient import SerfClient
+from testbed import until
 
 PORT = 7373
+PATIENCE = 60
 
 
 def run(*command: str, code: int | None = 0) -> str:
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60)
     assert code in (None, done.returncode), done.stdout
     return done.stdout
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
 
 
 @contextmanager
@@ -57,7 +51,7 @@ class Node:
         return [it["name"] for it in json.loads(self.serf("members", "-format=json", *filters))["members"] or []]
 
     def wait(self, members: int) -> None:
-        until(lambda: self.serf("members", code=None).count("roles=") == members)
+        until("all members are known", lambda: self.serf("members", code=None).count("roles=") == members, PATIENCE)
 
     def get(self, path: str) -> str:
         request = urllib.request.Request(f"http://{self.host}:5050{path}", headers={"Accept": "text/plain"})
@@ -99,17 +93,13 @@ def member(number: int, *flags: str) -> Iterator[tuple[Node, subprocess.Popen[by
     host, name = f"127.0.3.{number}", f"m{number}"
     with background(f"{name}.log", "shoal", "node", f"--name={name}", f"--data={name}", f"--gossip={host}:7946",
                     f"--http={host}:5050", f"--serf-rpc={host}:{PORT}", *flags) as process:
-        until(lambda: process.poll() is not None or "connection refused" not in Node(host).serf("info", code=None))
+        until("the node listens", lambda: process.poll() is not None or "connection refused" not in Node(host).serf("info", code=None), PATIENCE)
         assert process.poll() is None, Path(f"{name}.log").read_text()
         yield Node(host), process
 
 
-@contextmanager
-def dev(name: str, host: str, *flags: str) -> Iterator[None]:
-    with background(f"{name}.log", "shoal", "dev", f"--data={name}", "--agents=2", f"--http={host}:5050",
-                    f"--serf-rpc={host}:{PORT}", *flags):
-        until(lambda: "api http" in Path(f"{name}.log").read_text())
-        yield
+def dev(name: str, host: str, *flags: str) -> DevCluster:
+    return DevCluster(Path("shoal"), Path(name), "--agents=2", f"--http={host}:5050", f"--serf-rpc={host}:{PORT}", *flags)
 
 
 @pytest.fixture(scope="module")
@@ -119,10 +109,14 @@ def plain() -> Iterator[list[Node]]:
 
 
 @pytest.fixture(scope="module")
-def secure() -> Iterator[list[Node]]:
-    with dev("secure", "127.0.2.1", "--tls"):
-        token = tomllib.loads(Path("secure/admin.toml").read_text())["token"]
-        yield [Node("127.0.2.1", token), Node("127.0.2.2", token)]
+def admin() -> Iterator[DevCluster]:
+    with dev("secure", "127.0.2.1", "--tls") as started:
+        yield started
+
+
+@pytest.fixture
+def secure(admin: DevCluster) -> list[Node]:
+    return [Node(host, admin.context()["token"]) for host in ("127.0.2.1", "127.0.2.2")]
 
 
 @pytest.fixture(params=["plain", "secure"])
@@ -132,10 +126,6 @@ def cluster(request: pytest.FixtureRequest) -> list[Node]:
     for node in nodes:
         node.wait(3)
     return nodes
-
-
-def admin(*arguments: str) -> str:
-    return subprocess.check_output(["shoal", "--context=secure/admin.toml", "-o", "json", *arguments], text=True)
 
 
 def private_file(name: str, content: str) -> str:
@@ -151,15 +141,15 @@ def test_members_tags_and_info(cluster: list[Node]) -> None:
     assert master.names("-name=agent") == []
     assert "regex" in master.serf("members", "-name=(", code=1)
     agent.serf("tags", "-set", "role=webserver")
-    until(lambda: master.names("-tag", "role=web.*") == ["agent1"])
+    until("the tag is set", lambda: master.names("-tag", "role=web.*") == ["agent1"], PATIENCE)
     assert json.loads(master.serf("query", "-format=json", "-timeout=2s", "-tag", "role=web", "x"))["Acks"] == ["agent1"]
     info = json.loads(agent.serf("info", "-format=json"))
     assert (info["agent"]["name"], info["serf"]["members"], info["tags"]["role"]) == ("agent1", "3", "webserver")
     agent.serf("tags", "-delete", "role")
-    until(lambda: master.names("-tag", "role=web.*") == [])
+    until("the tag is deleted", lambda: master.names("-tag", "role=web.*") == [], PATIENCE)
     assert "roles" in agent.serf("tags", "-set", "roles=master", code=1)
     assert "Successfully contacted all" in agent.serf("reachability")
-    until(lambda: "Estimated agent1 <-> master1" in master.serf("rtt", "agent1", code=None))
+    until("there is an estimate", lambda: "Estimated agent1 <-> master1" in master.serf("rtt", "agent1", code=None), PATIENCE)
     assert "Could not find" in master.serf("rtt", "unknown", code=1)
     assert "[3/3]" in agent.serf("keys", "-list")
 
@@ -210,7 +200,7 @@ def test_monitor(cluster: list[Node]) -> None:
         return '"watched"' in log and re.search(r"(?m)^\d{4}/\d\d/\d\d \S+ \[DEBUG\] .*invalid Serf RPC request", log)
 
     with background("monitor.log", *agent.command("monitor", "-log-level=debug")):
-        until(shows_both)
+        until("the monitor shows both lines", shows_both, PATIENCE)
     assert "invalid log filter" in agent.serf("monitor", "-log-level=loud", code=1)
 
 
@@ -222,11 +212,11 @@ def test_rtt_is_shoals_estimate(plain: list[Node]) -> None:
         seconds = json.loads(plain[0].get("/shoal/v1/members/rtt?to=agent1"))["rtt_seconds"]
         return f"rtt: {seconds * 1000:.3f} ms" in printed
 
-    until(agree)
+    until("the estimates agree", agree, PATIENCE)
 
 
-def test_tokens(secure: list[Node]) -> None:
-    viewer = json.loads(admin("token", "create", "watcher", "--role=viewer"))["token"]
+def test_tokens(admin: DevCluster, secure: list[Node]) -> None:
+    viewer = json.loads(admin.shoal("-ojson", "token", "create", "watcher", "--role=viewer"))["token"]
     connections = []
     for node in secure:
         assert "Authentication required" in Node(node.host).serf("members", code=1)
@@ -242,9 +232,9 @@ def test_tokens(secure: list[Node]) -> None:
         assert connections[-1].call("stream", Type="user:never") == ""
     assert "rotate-gossip-key" in secure[0].serf("keys", "-install", run("serf", "keygen").strip(), code=1)
     secure[1].serf("event", "audited-event")
-    until(lambda: "audited-event" in admin("audit", "--node=agent1"))
-    until(lambda: "serf leave" in admin("audit", "--refused", "--principal=token:watcher"))
-    admin("token", "revoke", "watcher")
+    until("the event is audited", lambda: "audited-event" in admin.shoal("-ojson", "audit", "--node=agent1"), PATIENCE)
+    until("the refusal is audited", lambda: "serf leave" in admin.shoal("-ojson", "audit", "--refused", "--principal=token:watcher"), PATIENCE)
+    admin.shoal("-ojson", "token", "revoke", "watcher")
     assert all(is_closed(it.socket) for it in connections)
 
 

@@ -6,7 +6,8 @@ from pathlib import Path
 from statistics import median
 
 import host
-from cluster import MASTERS, NEVER_KILLED, NODES, Cluster
+from hosts import DevCluster
+from nodes import MASTERS, NEVER_KILLED, NODES
 
 INTERVAL = 2
 # The run is cut into this many periods. The first is the warm-up, and the last is compared with the second.
@@ -37,7 +38,7 @@ def count_descriptors(name: str, pid: int) -> int:
 
 
 class Growth:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: DevCluster) -> None:
         self._pids = {node: cluster.starts(node)[0] for node in NEVER_KILLED}
         for process in host.processes():
             for node in NEVER_KILLED:

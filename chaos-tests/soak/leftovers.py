@@ -4,15 +4,16 @@ import os
 from collections import Counter
 
 import host
-from cluster import NODES, Cluster
+from hosts import DevCluster
+from nodes import NODES, READ_PATIENCE
 
 
-def between_experiments(cluster: Cluster) -> set[str]:
+def between_experiments(cluster: DevCluster) -> set[str]:
     """Also returns short-lived processes, such as health checks and lane tasks. Only what lasts is a failure."""
     found = {f"nft table {key}" for key in host.chaos_tables()}
-    found |= {f"active fault {fault['name']}" for fault in cluster.get("chaos/faults")["faults"]}
+    found |= {f"active fault {fault['name']}" for fault in cluster.get("chaos/faults", READ_PATIENCE)["faults"]}
     found |= {f"file {path}" for node in NODES for path in (cluster.data / node / "chaos").glob("*")}
-    ledger = {(task["agent"], task["id"]) for task in cluster.get("tasks")["tasks"] if not task["terminal"]}
+    ledger = {(task["agent"], task["id"]) for task in cluster.get("tasks", READ_PATIENCE)["tasks"] if not task["terminal"]}
     expected = {1, os.getpid(), cluster.dev.pid, *(cluster.starts(node)[-1] for node in NODES)}
     keepers: Counter[str] = Counter()
     dataplanes: Counter[str] = Counter()
@@ -37,7 +38,7 @@ def between_experiments(cluster: Cluster) -> set[str]:
     return found | {f"task {task} runs as {sorted(pids)}" for task, pids in sessions.items() if len(pids) > 1}
 
 
-def after_shutdown(cluster: Cluster) -> set[str]:
+def after_shutdown(cluster: DevCluster) -> set[str]:
     found = {str(process) for process in host.processes() if process.pid not in (1, os.getpid())}
     found |= {f"nft table {key}" for key in host.chaos_tables()}
     return found | {f"file {path}" for path in cluster.data.rglob(".shoal-chaos-*")}

@@ -6,8 +6,10 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import ApiError, Cluster
 from findings import Findings
+from hosts import DevCluster
+from nodes import MASTERS, READ_PATIENCE
+from testbed import CheckError
 
 # The writer cycles through this many secrets. Each keeps 10 versions, so the ledger stops growing.
 SECRETS = 64
@@ -24,7 +26,7 @@ class Write:
 class Writer:
     """Stores a counter in secrets, at each master in turn."""
 
-    def __init__(self, cluster: Cluster, findings: Findings) -> None:
+    def __init__(self, cluster: DevCluster, findings: Findings) -> None:
         self._cluster = cluster
         self._findings = findings
         self.attempts = 0
@@ -36,10 +38,10 @@ class Writer:
         self.attempts += 1
         secret = f"soak-{self.attempts % SECRETS}"
         value = base64.b64encode(str(self.attempts).encode()).decode()
-        master = self._cluster.masters[self.attempts % len(self._cluster.masters)]
+        master = MASTERS[self.attempts % len(MASTERS)]
         try:
-            response = self._cluster.send(master, f"secrets/{secret}/set", {"value": value})
-        except ApiError:
+            response = self._cluster.send("POST", f"/shoal/v1/secrets/{secret}/set", {"value": value}, master)
+        except CheckError:
             return
         self.acknowledged.append(Write(secret, json.loads(response)["version"], value))
 
@@ -51,15 +53,15 @@ class Writer:
     def verify_retained(self) -> None:
         """Reads every version that the cluster still has to keep. Call it after the last write."""
         names = {write.secret for write in self.acknowledged}
-        latest = {name: self._cluster.get(f"secrets/{name}")["version"] for name in names}
+        latest = {name: self._cluster.get(f"secrets/{name}", READ_PATIENCE)["version"] for name in names}
         for write in self.acknowledged:
             if write.version > latest[write.secret] - VERSIONS_KEPT:
                 self._verify(write)
 
     def _verify(self, write: Write) -> None:
         try:
-            found = self._cluster.get(f"secrets/{write.secret}?version={write.version}", patience=10)["value"]
-        except ApiError as error:
+            found = self._cluster.get(f"secrets/{write.secret}?version={write.version}", seconds=10)["value"]
+        except CheckError as error:
             found = str(error)
         if found != write.value and write not in self.lost:
             self.lost.add(write)
@@ -69,7 +71,7 @@ class Writer:
 class LaneClient:
     """Runs numbered tasks in the lane. Each task appends its number to a file."""
 
-    def __init__(self, cluster: Cluster, marks: Path) -> None:
+    def __init__(self, cluster: DevCluster, marks: Path) -> None:
         self._cluster = cluster
         self._marks = marks
         self.results: dict[int, str] = {}
@@ -78,11 +80,11 @@ class LaneClient:
     def submit(self) -> None:
         number = len(self.results)
         batch = {"command": ["sh", "-c", f'echo {number} >>"$0"', str(self._marks)], "wait_seconds": 5}
-        master = self._cluster.masters[number % len(self._cluster.masters)]
+        master = MASTERS[number % len(MASTERS)]
         self.results[number] = "unknown"
         try:
-            lines = self._cluster.send(master, "lanes/quick/run", batch).splitlines()
-        except ApiError:
+            lines = self._cluster.send("POST", "/shoal/v1/lanes/quick/run", batch, master).splitlines()
+        except CheckError:
             return
         for line in map(json.loads, lines):
             if line["type"] == "task":

@@ -1,10 +1,8 @@
 """The soak test. Start it with `run`; docs/internals/testing.md describes the method."""
 
 import argparse
-import os
 import shutil
 import sys
-import tempfile
 import time
 from collections import Counter
 from pathlib import Path
@@ -13,12 +11,14 @@ from statistics import median
 import growth
 import leftovers
 import watcher
-from cluster import NODES, ApiError, Cluster
 from findings import Findings, Periodic, lasting
+from hosts import DevCluster, isolate
 from load import LaneClient, Writer
 from locks import Contender, Referee
+from nodes import FLAGS, NODES, READ_PATIENCE
 from runner import Runner
 from scenarios import Generator
+from testbed import CheckError, workspace
 
 FAULTS_PER_MINUTE = 5
 # How many seconds a process or a file may remain after an experiment. A standby stops after `takeover_after`.
@@ -26,7 +26,7 @@ LEFTOVER_PATIENCE = 30
 
 
 class Soak:
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
+    def __init__(self, cluster: DevCluster, directory: Path) -> None:
         self.cluster = cluster
         self.findings = Findings()
         self.watcher = watcher.Watcher(cluster.data, self.findings)
@@ -35,7 +35,7 @@ class Soak:
         self.lane = LaneClient(cluster, directory / "lane-marks")
         self.referee = Referee(self.findings)
         # A client that knows only one master loses its session when that master is lost.
-        hosts = [f"{master.split(':')[0]}:2181" for master in cluster.masters]
+        hosts = [f"{master.split(':')[0]}:2181" for master in cluster.endpoints().values()]
         self.contenders = [Contender(it, self.referee) for it in [*hosts, ",".join(hosts)]]
         self.growth = growth.Growth(cluster)
         self.leftovers: set[str] = set()
@@ -49,7 +49,7 @@ class Soak:
             Periodic(self.findings, 1, self.lane.submit),
             *(Periodic(self.findings, 0.1, contender.contend) for contender in self.contenders),
         ]
-        delay = self.cluster.run("chaos", "inject", "delay", "agents", "--latency", "50ms", "--dry-run")
+        delay = self.cluster.attempt("chaos", "inject", "delay", "agents", "--latency", "50ms", "--dry-run")
         if delay.returncode != 0:
             print(f"SKIP the action `delay`: {delay.stderr.strip()}")
         for scenario in Generator(seed, has_delay=delay.returncode == 0):
@@ -59,7 +59,7 @@ class Soak:
                 self.runner.run(scenario)
                 self.check_leftovers()
                 self.writer.verify_new()
-            except ApiError as error:
+            except CheckError as error:
                 self.findings.fail(f"no master answers between two experiments: {error}")
         for thread in threads:
             thread.stop()
@@ -68,8 +68,8 @@ class Soak:
         try:
             self.writer.verify_new()
             self.writer.verify_retained()
-            self.job_successes = self.cluster.get("jobs/tick/runs")["histogram"]["count"]
-        except ApiError as error:
+            self.job_successes = self.cluster.get("jobs/tick/runs", READ_PATIENCE)["histogram"]["count"]
+        except CheckError as error:
             self.findings.fail(f"no master answers after the last experiment: {error}")
 
     def check_leftovers(self) -> None:
@@ -83,9 +83,8 @@ class Soak:
             self.findings.fail(f"`shoal dev` exited with {status}")
         for found in lasting(lambda: leftovers.after_shutdown(self.cluster), LEFTOVER_PATIENCE):
             self.findings.fail(f"left after the shutdown: {found}")
-        for log in self.cluster.data.rglob("*.log"):
-            if b"panicked at" in log.read_bytes():
-                self.findings.fail(f"{log} has a panic")
+        for log in self.cluster.panics():
+            self.findings.fail(f"{log} has a panic")
 
     def judge(self, minutes: float) -> None:
         """Checks the totals, and prints the summary."""
@@ -131,35 +130,28 @@ def listed(counts: Counter[str]) -> str:
     return f"{counts.total()}: " + ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
 
 
-def main() -> int:
+def main() -> None:
     parser = argparse.ArgumentParser(prog="chaos-tests/soak/run")
     parser.add_argument("shoal", type=Path, help="the binary to test")
     parser.add_argument("--minutes", type=float, default=60, help="how long to inject faults (default: 60)")
     parser.add_argument("--seed", type=int, default=int(time.time()), help="selects the experiments (default: the time)")
     parser.add_argument("--dir", type=Path, help="where to create the test's directory, which is kept after a failure")
     flags = parser.parse_args()
-    if os.getppid() != 1:
-        parser.error("start the test with chaos-tests/soak/run, which creates its namespaces")
-    directory = Path(tempfile.mkdtemp(prefix="shoal-soak-", dir=flags.dir)).resolve()
-    print(f"soak for {flags.minutes:g} minutes with seed {flags.seed} in {directory}")
-    # A build may replace the binary during the test.
-    cluster = Cluster(Path(shutil.copy(flags.shoal, directory / "shoal")), directory)
-    try:
-        applied = cluster.run("apply", "--wait", Path(__file__).with_name("workloads.toml"))
-        if applied.returncode != 0:
-            raise SystemExit(f"cannot deploy the workloads:\n{applied.stdout}{applied.stderr}")
-        soak = Soak(cluster, directory)
-        soak.run(flags.minutes, flags.seed)
-        soak.shut_down()
-    finally:
-        cluster.stop()
-    soak.judge(flags.minutes)
-    if soak.findings.failures:
-        print(f"the experiments and the logs of the nodes are in {directory}")
-        return 1
-    shutil.rmtree(directory)
-    return 0
+    isolate()
+    print(f"soak for {flags.minutes:g} minutes with seed {flags.seed}")
+    with workspace("soak", flags.dir) as directory:
+        # A build may replace the binary during the test.
+        binary = Path(shutil.copy(flags.shoal, directory / "shoal"))
+        with DevCluster(binary, directory, *FLAGS, settings={"zookeeper_anonymous": "write:/soak"}) as cluster:
+            cluster.request_seconds = 3
+            cluster.shoal("apply", "--wait", Path(__file__).with_name("workloads.toml"))
+            soak = Soak(cluster, directory)
+            soak.run(flags.minutes, flags.seed)
+            soak.shut_down()
+            soak.judge(flags.minutes)
+        if soak.findings.failures:
+            sys.exit(f"the experiments and the logs of the nodes are in {directory}")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

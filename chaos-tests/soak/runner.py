@@ -6,7 +6,8 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from cluster import MASTERS, NEVER_KILLED, Cluster
+from hosts import DevCluster
+from nodes import MASTERS, NEVER_KILLED, READ_PATIENCE
 from findings import Findings, lasting
 from scenarios import Scenario, seconds
 from watcher import EVIDENCE, GRACE, Watcher
@@ -18,7 +19,7 @@ BLAST_RADIUS = "would be down, draining or under a fault"
 
 
 class Runner:
-    def __init__(self, cluster: Cluster, watcher: Watcher, findings: Findings, directory: Path) -> None:
+    def __init__(self, cluster: DevCluster, watcher: Watcher, findings: Findings, directory: Path) -> None:
         self._cluster = cluster
         self._watcher = watcher
         self._findings = findings
@@ -36,7 +37,7 @@ class Runner:
         self._watcher.requested = set(map(seconds, scenario.faults))
         seen = self._watcher.seen.copy()
         with file.with_suffix(".log").open("w") as log:
-            command: list[str | Path] = [self._cluster.shoal, "chaos", "run", file, "-o", "json"]
+            command: list[str | Path] = [self._cluster.binary, "chaos", "run", file, "-o", "json"]
             with subprocess.Popen(command, env=self._cluster.environment, stdout=subprocess.PIPE, stderr=log) as client:
                 if scenario.kills_client and self._kill_during_fault(client, scenario):
                     outcome, injected, detail = "client killed", 1, ""
@@ -58,7 +59,7 @@ class Runner:
     def _spare_the_observed_master(self, scenario: Scenario) -> None:
         for fault in scenario.faults:
             kills_leader = (fault["action"], fault["target"]) == ("kill", "leader")
-            if kills_leader and self._cluster.get("leader")["name"] in NEVER_KILLED:
+            if kills_leader and self._cluster.get("leader", READ_PATIENCE)["name"] in NEVER_KILLED:
                 fault.update(action="pause", nodes=MASTERS, duration="3s")
 
     def _kill_during_fault(self, client: subprocess.Popen[bytes], scenario: Scenario) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster import AGENTS, MASTERS, NEVER_KILLED, SITE, SITE_AGENTS
+from nodes import AGENTS, MASTERS, NEVER_KILLED, SITE, SITE_AGENTS
 
 SERVICES = ["web", "worker", "till"]
 # The published port of `till` on the first agent of the site.

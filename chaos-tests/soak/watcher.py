@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import host
-from cluster import NODES
+from nodes import NODES
 from findings import Findings
 
 INTERVAL = 0.2

@@ -1,7 +1,8 @@
-"""A secure cluster of hosts on one LAN. Each host has its own network, mount, PID, IPC and UTS namespaces.
+"""The clusters of all Python suites. `BaseCluster` has the command line and the API, and its subclasses run the nodes.
 
-Needs root. The calling process is a machine on that LAN, at `LAN_ADDRESS`. It is also the hosts' default gateway
-and name server address, and has no route to anywhere else.
+Cluster          Secure hosts in namespaces, for tests of networks, containers and power cuts. Needs root.
+DevCluster       `shoal dev`, which restarts a node that exits.
+LoopbackCluster  Nodes on loopback addresses, each with its own binary and flags.
 
     isolate()
     with Cluster(shoal, directory, masters=1, agents=2) as cluster:
@@ -9,19 +10,30 @@ and name server address, and has no route to anywhere else.
         cluster.hosts[1].restart_node()
 """
 
+import http.client
+import json
 import os
+import random
 import re
 import signal
+import ssl
 import subprocess
 import sys
+import tomllib
 import uuid
+from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, Self
 
-from testbed import TIMEOUT_SECONDS, check, spawn, until
+from testbed import TIMEOUT_SECONDS, CheckError, check, kill_all_in, request, spawn, until
 
 LAN_ADDRESS = "192.0.2.1"
+# The ports of a `LoopbackCluster`.
+HTTP, AGENT_HTTP, GOSSIP, PEER = 15050, 15051, 17946, 17947
+# The gossip key of chaos-tests/testkit/fixture/src/nodes.rs, which starts nodes on recorded directories.
+GOSSIP_KEY = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=\n"
 
 BOOT = """set -e
 hostname "$1"
@@ -47,7 +59,7 @@ def isolate() -> None:
         return
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SHOAL_")}
     environment |= {"TESTBED_ISOLATED": "1", "no_proxy": "*"}
-    unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
+    unshare = ["unshare", "--net", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"]
     # As process 1, the shell reaps orphans.
     script = ["bash", "-c", '"$@"; exit', "init", sys.executable, "-B", "-u", *sys.argv]
     os.execvpe("unshare", unshare + script, environment)
@@ -160,8 +172,134 @@ class Host:
         self.start_node(["cluster", *verb, *flags, "--dir", self.directory])
 
 
-class Cluster:
-    """The masters come first in `hosts`. `settings` holds configuration keys for every node."""
+class BaseCluster(ABC):
+    """The administrator's access to a cluster. The cluster is secure if `context_file` exists."""
+
+    command_seconds: float = TIMEOUT_SECONDS
+    request_seconds: float = 60
+
+    def __init__(self, binary: Path, directory: Path, context_file: str) -> None:
+        self.binary, self.directory = binary.resolve(), directory.resolve()
+        self.directory.mkdir(parents=True, exist_ok=True)
+        # Tasks of a secure cluster run as `nobody`.
+        self.directory.chmod(0o755)
+        self.context_file = self.directory / context_file
+        self.cwd: Path | None = self.directory
+
+    @abstractmethod
+    def endpoints(self) -> dict[str, str]:
+        """The HOST:PORT of each master's API, by the master's name."""
+
+    @abstractmethod
+    def __exit__(self, *_: object) -> None:
+        """Stops all nodes and tasks."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def variables(self, settings: Mapping[str, str] | None = None) -> dict[str, str]:
+        """An environment with these configuration keys, and without the user's own."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("SHOAL_")}
+        own = {"XDG_CONFIG_HOME": str(self.directory), "XDG_CACHE_HOME": str(self.directory), "no_proxy": "*"}
+        return inherited | own | {f"SHOAL_{key.upper()}": value for key, value in (settings or {}).items()}
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The environment of the administrator's commands."""
+        if self.context_file.exists():
+            return self.variables({"context": str(self.context_file)})
+        return self.variables({"addr": ",".join(self.endpoints().values())})
+
+    def context(self, name: str = "admin") -> dict[str, Any]:
+        return tomllib.loads(self.context_file.with_stem(name).read_text())
+
+    def tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cadata=self.context()["ca"])
+
+    def attempt(
+        self, *arguments: str | Path, cwd: Path | None = None, binary: Path | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a command that may fail."""
+        return subprocess.run(
+            [binary or self.binary, *arguments],
+            env=self.environment,
+            cwd=cwd or self.cwd,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=self.command_seconds,
+        )
+
+    def shoal(self, *arguments: str | Path, cwd: Path | None = None, binary: Path | None = None, status: int = 0) -> str:
+        """Returns the output of a command, or raises `CheckError` if it exits with another status."""
+        done = self.attempt(*arguments, cwd=cwd, binary=binary)
+        check(done.returncode == status, f"shoal {' '.join(map(str, arguments))}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def apply(self, text: str, *flags: str) -> None:
+        (self.directory / "spec.toml").write_text(text)
+        self.shoal("apply", *flags, self.directory / "spec.toml")
+
+    def connect(self, master: str | None = None) -> http.client.HTTPConnection:
+        """Connects to this master, or to the first."""
+        endpoints = self.endpoints()
+        master = master or min(endpoints, default="")
+        check(master in endpoints, f"master {master} is not running")
+        if self.context_file.exists():
+            return http.client.HTTPSConnection(endpoints[master], timeout=self.request_seconds, context=self.tls())
+        return http.client.HTTPConnection(endpoints[master], timeout=self.request_seconds)
+
+    def send(
+        self, method: str, path: str, body: object = None, master: str | None = None, headers: dict[str, str] | None = None
+    ) -> bytes:
+        """Sends one request to one master."""
+        token = {"Authorization": f"Bearer {self.context()['token']}"} if self.context_file.exists() else {}
+        return request(self.connect(master), method, path, body, token | (headers or {}))
+
+    def call(
+        self, method: str, path: str, body: object = None, master: str | None = None, headers: dict[str, str] | None = None
+    ) -> Any:
+        """As `send`, but decodes the response."""
+        return json.loads(self.send(method, path, body, master, headers) or "null")
+
+    def get(self, route: str, seconds: float = 0) -> Any:
+        """Reads a native route from the first master that answers. Asks all masters again for `seconds`."""
+
+        def answers() -> list[Any]:
+            errors = []
+            for master in self.endpoints():
+                try:
+                    return [self.call("GET", f"/shoal/v1/{route}", master=master)]
+                except CheckError as error:
+                    errors.append(f"{master}: {error}")
+            raise CheckError("; ".join(errors))
+
+        return until("a master answers", answers, seconds, 0.25)[0]
+
+    def rows(self, kind: str) -> list[dict[str, Any]]:
+        return list(self.call("GET", f"/shoal/v1/{kind}")[kind])
+
+    def until_agent(self, name: str, status: str = "connected", after_epoch: int = -1) -> None:
+        def matches(row: dict[str, Any]) -> bool:
+            return (row["name"], row["status"]) == (name, status) and row["epoch"] > after_epoch
+
+        until(f"agent {name} is {status}", lambda: any(map(matches, self.rows("agents"))))
+
+    def until_caught_up(self) -> None:
+        """Waits until every master serves a linearizable read."""
+        until(
+            "all masters have caught up",
+            lambda: all(self.call("GET", "/shoal/v1/agents", master=master) for master in self.endpoints()),
+        )
+
+
+class Cluster(BaseCluster):
+    """Secure hosts on one LAN. Each has its own network, mount, PID, IPC and UTS namespaces.
+
+    The calling process is a machine on that LAN, at `LAN_ADDRESS`. It is also the hosts' default gateway and name
+    server address, and has no route to anywhere else. The masters come first in `hosts`. `settings` holds configuration
+    keys for every node.
+    """
 
     def __init__(
         self,
@@ -173,18 +311,15 @@ class Cluster:
         settings: Mapping[str, str] | None = None,
         mtu: int = 1500,
     ) -> None:
-        self.binary, self.directory = binary.resolve(), directory.resolve()
-        self.directory.mkdir(parents=True, exist_ok=True)
-        self.directory.chmod(0o755)
+        super().__init__(binary, directory, "host1/admin.toml")
+        self.cwd = None
         lan = Lan(mtu)
         lan.create()
-        common = os.environ | {"XDG_CONFIG_HOME": str(self.directory), "XDG_CACHE_HOME": str(self.directory)}
-        of_nodes = common | {f"SHOAL_{key.upper()}": value for key, value in (settings or {}).items()}
+        of_nodes = self.variables(settings)
         self.hosts = [Host(self.binary, self.directory, n + 1, of_nodes, lan) for n in range(masters + agents)]
         self.masters = self.hosts[:masters]
         self.agents = self.hosts if "agent" in master_roles else self.hosts[masters:]
         first = self.hosts[0]
-        self.environment = common | {"SHOAL_CONTEXT": str(first.directory / "admin.toml")}
         first.enrol(master_roles, "init")
         until(f"{first.log} shows a running cluster", lambda: "format level reached" in first.log.read_text())
         master_token, agent_token = re.findall(r"shoal_join_\S+", first.log.read_text())
@@ -197,14 +332,158 @@ class Cluster:
     def _has_all_agents(self) -> bool:
         return all("the session with a master is open" in host.log.read_text() for host in self.agents)
 
-    def shoal(self, *arguments: str | Path, cwd: Path | None = None) -> str:
-        """Runs a command as the administrator, from the LAN."""
-        return run(self.binary, *arguments, env=self.environment, cwd=cwd)
-
-    def __enter__(self) -> "Cluster":
-        return self
+    def endpoints(self) -> dict[str, str]:
+        return {host.name: f"{host.address}:5050" for host in self.masters}
 
     def __exit__(self, *_: object) -> None:
         for host in self.hosts:
             host.power_off()
         run("ip", "link", "delete", "lan")
+
+
+class DevCluster(BaseCluster):
+    """`shoal dev` with these flags. `settings` holds configuration keys for every node."""
+
+    def __init__(self, binary: Path, directory: Path, *flags: str, settings: Mapping[str, str] | None = None) -> None:
+        super().__init__(binary, directory, "data/admin.toml")
+        self.data, self.log = self.directory / "data", self.directory / "dev.log"
+        self.dev = spawn([self.binary, "dev", *flags, "--data", self.data], self.log, self.variables(settings))
+        until(f"{self.log} announces the API", lambda: self._announced() or self.dev.poll() is not None, 60)
+        check(self.dev.poll() is None, f"the cluster did not start:\n{self.log.read_text()}")
+        urls = self.context()["addresses"] if "--tls" in flags else self._announced()
+        self._endpoints = {f"master{number}": url.partition("//")[2] for number, url in enumerate(urls, 1)}
+
+    def _announced(self) -> list[str]:
+        return re.findall(r"\napi (https?://[\d.:]+)", self.log.read_text())
+
+    def endpoints(self) -> dict[str, str]:
+        return self._endpoints
+
+    def starts(self, node: str) -> list[int]:
+        """The pid of each start of a node."""
+        return [int(pid) for pid in re.findall(rf"^node {node} pid (\d+)", self.log.read_text(), re.MULTILINE)]
+
+    def kill_node(self, node: str) -> None:
+        """Kills a node with its keeper and tasks. It stays down until `start_node`."""
+        self.shoal("dev", "kill", node, "--data", self.data)
+
+    def start_node(self, node: str) -> None:
+        self.shoal("dev", "start", node, "--data", self.data)
+
+    def stop(self) -> int:
+        """Returns the exit status of `shoal dev`, which is killed if it takes more than a minute."""
+        self.dev.terminate()
+        try:
+            return self.dev.wait(60)
+        except subprocess.TimeoutExpired:
+            self.dev.kill()
+            return self.dev.wait()
+
+    def panics(self) -> list[Path]:
+        return [log for log in self.data.rglob("*.log") if b"panicked at" in log.read_bytes()]
+
+    def __exit__(self, *_: object) -> None:
+        status = self.stop()
+        kill_all_in(self.data)
+        check(status == 0, f"`shoal dev` exited with {status}")
+        check(not self.panics(), f"these logs have a panic: {self.panics()}")
+
+
+class LoopbackCluster(BaseCluster):
+    """Starts empty, on a random loopback network. A node's name gives its role: `m1` is a master, `a1` is an agent.
+
+    Add the nodes of a plain cluster with `start`, and those of a secure cluster with `enrol`.
+    """
+
+    def __init__(
+        self, binary: Path, directory: Path, resources: str = "cpus:4;mem:4096;disk:8192;ports:[31000-31099]"
+    ) -> None:
+        super().__init__(binary, directory, "admin.toml")
+        self.resources = resources
+        # A suite may add its own processes, to have them killed with the cluster.
+        self.nodes: dict[str, subprocess.Popen[Any]] = {}
+        # Flags for every start of the node with this name.
+        self.flags: dict[str, list[str]] = {}
+        self.network = f"127.{random.randint(100, 250)}.{random.randint(0, 250)}"
+        (self.directory / "key").touch(0o600)
+        (self.directory / "key").write_text(GOSSIP_KEY)
+
+    def host(self, name: str) -> str:
+        return f"{self.network}.{int(name[1:]) + (0 if name[0] == 'm' else 10)}"
+
+    def masters(self) -> list[str]:
+        """The running masters."""
+        return sorted(name for name in list(self.nodes) if name[0] == "m")
+
+    def endpoints(self) -> dict[str, str]:
+        return {name: f"{self.host(name)}:{HTTP}" for name in self.masters() or ["m1"]}
+
+    @property
+    def environment(self) -> dict[str, str]:
+        scheme = "https://" if self.context_file.exists() else ""
+        return super().environment | {"SHOAL_ADDR": ",".join(scheme + it for it in self.endpoints().values())}
+
+    def enrol(self, name: str, site: str | None = None, **keys: object) -> None:
+        """Sets up `m1` with `shoal cluster init`, or another node with `join`, and starts it with these keys."""
+        setup = self.directory / f"{name}.d"
+        setup.mkdir()
+        keys["data"] = str(self.directory / name)
+        if name[0] != "m":
+            keys["resources"] = self.resources
+        (setup / "shoal.toml").write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in keys.items()))
+        ports = {"http": HTTP, "agent-http": AGENT_HTTP, "gossip": GOSSIP, "peer": PEER}
+        flags = [f"--dir={setup}", f"--name={name}", f"--bind={self.host(name)}"]
+        flags += [f"--{key}-port={port}" for key, port in ports.items()]
+        if name == "m1":
+            self.shoal("cluster", "init", "--roles=master", *flags)
+            for file in "admin.toml", "recovery.key":
+                (setup / file).rename(self.directory / file)
+        else:
+            role = "--roles=master" if name[0] == "m" else "--roles=agent"
+            create = ("cluster", "token", "create", f"--site={site}" if site else role)
+            token = until("a join token is issued", lambda: self.shoal(*create)).strip()
+            self.shoal("cluster", "join", token, *flags)
+        self.start(name)
+
+    def until_all_vote(self) -> None:
+        until("all masters vote", lambda: self.shoal("quorum", "list").count(" true") == len(self.masters()))
+
+    def _configuration(self, name: str) -> list[str]:
+        if self.context_file.exists():
+            return [f"--config={self.directory / f'{name}.d/shoal.toml'}"]
+        host = self.host(name)
+        return [
+            f"--name={name}",
+            f"--data={self.directory / name}",
+            f"--http={host}:{HTTP}",
+            f"--agent-http={host}:{AGENT_HTTP}",
+            f"--gossip={host}:{GOSSIP}",
+            f"--peer={host}:{PEER}",
+            f"--gossip-key-file={self.directory / 'key'}",
+            "--gossip-profile=lan",
+            *(f"--join={self.host(seed)}:{GOSSIP}" for seed in ("m1", "m2", "m3")),
+            *(["--roles=master"] if name[0] == "m" else ["--roles=agent", f"--resources={self.resources}"]),
+        ]
+
+    def start(self, name: str, *flags: str, binary: Path | None = None) -> None:
+        """The node inherits no variable, so that none reaches a recorded directory."""
+        command = [str(binary or self.binary), "node", *self._configuration(name), *self.flags.get(name, []), *flags]
+        self.nodes[name] = spawn(command, self.directory / f"{name}.log", {"PATH": "/usr/bin:/bin"}, self.directory)
+
+    def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> None:
+        """Stops a node. An agent's keeper and tasks keep running."""
+        node = self.nodes.pop(name)
+        node.send_signal(how)
+        node.wait(TIMEOUT_SECONDS)
+
+    def kill_tasks(self, name: str) -> None:
+        """Kills the keeper and the tasks of a stopped node."""
+        kill_all_in(self.directory / name)
+
+    def until_logged(self, name: str, words: str) -> None:
+        until(f"{name} logs {words}", lambda: words in (self.directory / f"{name}.log").read_text())
+
+    def __exit__(self, *_: object) -> None:
+        for name in list(self.nodes):
+            self.stop(name, signal.SIGKILL)
+        kill_all_in(self.directory)

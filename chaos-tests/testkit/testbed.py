@@ -1,11 +1,15 @@
 """Starts, awaits and kills the processes of the Python suites. Their scripts put this directory in PYTHONPATH."""
 
 import contextlib
+import http.client
+import json
 import os
+import shutil
 import signal
 import subprocess
+import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -23,15 +27,25 @@ def check(holds: object, problem: str) -> None:
         raise CheckError(problem)
 
 
-def until(what: str, probe: Callable[[], T], seconds: float = TIMEOUT_SECONDS, pause: float = 0.1) -> T:
-    """Polls until the probe returns a true value. A `CheckError` counts as false."""
+def step(text: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')} {text}", flush=True)
+
+
+def until(
+    what: str,
+    probe: Callable[[], T],
+    seconds: float = TIMEOUT_SECONDS,
+    pause: float = 0.1,
+    tolerate: tuple[type[Exception], ...] = (CheckError,),
+) -> T:
+    """Polls until the probe returns a true value. An exception in `tolerate` counts as false."""
     deadline = time.monotonic() + seconds
     while True:
         try:
             if value := probe():
                 return value
             last = repr(value)
-        except CheckError as error:
+        except tolerate as error:
             last = str(error)
         check(time.monotonic() < deadline, f"timed out waiting until {what}: {last}")
         time.sleep(pause)
@@ -45,15 +59,34 @@ def spawn(
         return subprocess.Popen(command, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
 
-def start_dev(
-    shoal: str | Path, flags: Sequence[str | Path], log: Path, env: Mapping[str, str]
-) -> subprocess.Popen[bytes]:
-    """Starts `shoal dev` and waits until it announces its API."""
-    log.write_text("")
-    dev = spawn([shoal, "dev", *flags], log, env)
-    until(f"{log} announces the API", lambda: "\napi " in log.read_text() or dev.poll() is not None, 60)
-    check(dev.poll() is None, f"the cluster did not start:\n{log.read_text()}")
-    return dev
+def request(
+    connection: http.client.HTTPConnection,
+    method: str,
+    path: str,
+    body: object = None,
+    headers: Mapping[str, str] | None = None,
+) -> bytes:
+    """Sends `body` as JSON and closes the connection. Returns a successful response, or raises `CheckError`."""
+    text = None if body is None else json.dumps(body)
+    try:
+        with contextlib.closing(connection):
+            connection.request(method, path, text, {"Content-Type": "application/json", **(headers or {})})
+            response = connection.getresponse()
+            content = response.read()
+    except (OSError, http.client.HTTPException) as error:
+        raise CheckError(f"{method} {path}: {error!r}") from error
+    check(response.status < 300, f"{method} {path}: {response.status} {content[:500]!r}")
+    return content
+
+
+@contextlib.contextmanager
+def workspace(suite: str, parent: str | Path | None = None) -> Iterator[Path]:
+    """A new directory, which stays after a failure. SIGTERM counts as a failure, and unwinds the stack."""
+    directory = Path(tempfile.mkdtemp(prefix=f"shoal-{suite}-", dir=parent)).resolve()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    step(f"data and logs are in {directory}")
+    yield directory
+    shutil.rmtree(directory)
 
 
 def kill_all_in(directory: Path) -> None:

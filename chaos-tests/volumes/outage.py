@@ -5,12 +5,12 @@ import filecmp
 import os
 import random
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 
-from main import AGENTS, Cluster
-from testbed import check, kill_all_in, until
+from hosts import isolate
+from main import AGENTS, Database
+from testbed import check, until, workspace
 
 PAGE, MIB, FILES = 8192, 1 << 20, 2
 # After SIGTERM, the instance waits until the benchmark has changed its data.
@@ -44,12 +44,11 @@ def rsync(source: Path, target: Path) -> float:
     return time.monotonic() - started
 
 
-def measure(cluster: Cluster, mebibytes: int) -> None:
+def measure(cluster: Database, mebibytes: int) -> None:
     def started_on(agent: str) -> list[Path]:
         return [it.parent for it in cluster.data.glob(f"{agent}/**/volumes/roles/*/*/*/started")]
 
-    (cluster.directory / "db.toml").write_text(SERVICE)
-    cluster.run("apply --wait --timeout 120 db.toml")
+    cluster.deploy(SERVICE)
     [source] = until("the instance starts", lambda: started_on("agent*"))
     agent = next(agent for agent in AGENTS if agent not in source.parts)
     (source / "started").unlink()
@@ -79,16 +78,9 @@ def main() -> None:
     parser.add_argument("shoal", type=Path)
     parser.add_argument("--mebibytes", type=int, default=2048)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="shoal-outage-") as name:
-        directory = Path(name)
-        directory.chmod(0o755)
-        cluster = Cluster(arguments.shoal.resolve(), directory)
-        try:
-            measure(cluster, arguments.mebibytes)
-        finally:
-            cluster.dev.terminate()
-            cluster.dev.wait(120)
-            kill_all_in(directory)
+    isolate()
+    with workspace("outage") as directory, Database(arguments.shoal, directory) as cluster:
+        measure(cluster, arguments.mebibytes)
 
 
 if __name__ == "__main__":

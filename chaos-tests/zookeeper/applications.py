@@ -26,10 +26,10 @@ def fetch(url: str, body: object = None) -> Any:
 
 
 def create_token(cluster: Shoal, name: str, prefix: str, *flags: str) -> str:
-    created = cluster.run("token", "create", name, "--role=deployer", f"--prefix={prefix}", *flags, "-o", "json")
+    created = cluster.shoal("token", "create", name, "--role=deployer", f"--prefix={prefix}", *flags, "-o", "json")
     return str(json.loads(created)["token"])
 
 
 def node(cluster: Shoal, path: str) -> Any:
     """A node's value and metadata. They differ if an ephemeral node was lost and created again."""
-    return json.loads(cluster.run("kv", "get", path, "-o", "json"))
+    return json.loads(cluster.shoal("kv", "get", path, "-o", "json"))

@@ -5,14 +5,14 @@ import socket
 import ssl
 import subprocess
 import tempfile
-import tomllib
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
-from testbed import start_dev, until
+from hosts import DevCluster
+from testbed import until
 
 SHOAL = os.environ["TEST_SHOAL"]
 # ZooKeeper's super user, with the password `test`.
@@ -129,37 +129,24 @@ class ZooKeeper(Servers):
             self.kill(index)
 
 
-class Shoal(Servers):
+class Shoal(DevCluster, Servers):
     def __init__(self, size: int, *flags: str, **settings: str) -> None:
         """`settings` are keys of the nodes' configuration."""
-        super().__init__(size, 2181)
-        self.data = self.directory / "data"
-        flags = ("--zookeeper", f"--masters={size}", "--agents=2", f"--data={self.data}", *flags)
-        environment = os.environ | {f"SHOAL_{key.upper()}": value for key, value in settings.items()}
-        self._dev = start_dev(SHOAL, flags, self.directory / "dev.log", environment)
-        self._context = {"SHOAL_CONTEXT": str(self.data / "admin.toml")} if "--tls" in flags else {}
+        Servers.__init__(self, size, 2181)
+        flags = ("--zookeeper", f"--masters={size}", "--agents=2", *flags)
+        DevCluster.__init__(self, Path(SHOAL), self.directory, *flags, settings=settings)
         if settings.get("zookeeper_tls"):
-            self._tls = ssl.create_default_context(cadata=tomllib.loads((self.data / "admin.toml").read_text())["ca"])
-
-    def run(self, *arguments: str | Path, status: int = 0) -> str:
-        done = subprocess.run([SHOAL, *arguments], env=os.environ | self._context, capture_output=True, text=True)
-        assert done.returncode == status, done.stdout + done.stderr
-        return done.stdout
+            self._tls = self.tls()
 
     def kill(self, index: int) -> None:
-        self.run("dev", "kill", f"master{index + 1}", "--data", self.data)
+        self.kill_node(f"master{index + 1}")
 
     def start(self, index: int) -> None:
-        self.run("dev", "start", f"master{index + 1}", "--data", self.data)
+        self.start_node(f"master{index + 1}")
 
     def _drop_rules(self, index: int) -> str:
         host = self.addresses[index].split(":")[0]
         return f"ip saddr {host} drop; ip daddr {host} drop;"
-
-    def __exit__(self, *_: object) -> None:
-        self._dev.terminate()
-        self._dev.wait(60)
-        assert not [log for log in self.data.glob("*.log") if b"panicked at" in log.read_bytes()]
 
 
 def under_test() -> Servers:

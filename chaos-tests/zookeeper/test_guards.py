@@ -3,10 +3,8 @@
 import os
 import re
 import socket
-import ssl
 import threading
 import time
-import tomllib
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -150,7 +148,7 @@ def test_sessions_are_limited() -> None:
                 assert first.call(Op.PING).error == 0
         assert sessions == allowed
         assert first.create("/probe") == 0
-        cluster.run("status", "--addr", f"{SPARE_HOST}:5050")
+        cluster.shoal("status", "--addr", f"{SPARE_HOST}:5050")
 
 
 @needs_shoal
@@ -172,7 +170,7 @@ def test_a_fast_writer_is_slowed_down_and_blocks_no_other() -> None:
         assert flood.create("/count") == 0
         for _ in range(3000):
             flood.send(Op.SET_DATA, "/count", b"flood", -1)
-        cluster.run("kv", "put", "/count", "http", "--addr", f"{SPARE_HOST}:5050")
+        cluster.shoal("kv", "put", "/count", "http", "--addr", f"{SPARE_HOST}:5050")
         with Connection(address) as other:
             assert other.call(Op.SET_DATA, "/count", b"other", -1).error == 0
         assert [reply[0] for reply in flood.receive()] == [0] * 3000
@@ -209,6 +207,6 @@ def test_plain_and_tls_ports_share_their_sessions() -> None:
     settings = {"zookeeper_tls_address": f"{SPARE_HOST}:2281", "zookeeper_anonymous": "write:/app"}
     with Shoal(1, "--tls", "--http", f"{SPARE_HOST}:5050", **settings) as cluster, Connection(f"{SPARE_HOST}:2181") as plain:
         assert plain.create("/app", b"1", EPHEMERAL) == 0
-        context = ssl.create_default_context(cadata=tomllib.loads((cluster.data / "admin.toml").read_text())["ca"])
+        context = cluster.tls()
         with Connection(context.wrap_socket(dial(f"{SPARE_HOST}:2281"), server_hostname=SPARE_HOST), previous=plain) as secure:
             assert secure.call(Op.GET_EPHEMERALS, "/").body == ["/app"]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from servers import JARS, JAVA_FLAGS, SHOAL, Shoal
 from test_security import access, new_token
-from testbed import until
+from testbed import CheckError, until
 from wire import NO_AUTH, Connection, Op
 
 pytestmark = pytest.mark.skipif(not SHOAL, reason="needs Shoal: ZooKeeper has no tokens")
@@ -37,7 +37,7 @@ def deployer(cluster: Shoal, name: str, *flags: str) -> str:
 
 
 def new_user(cluster: Shoal, name: str, *flags: str) -> str:
-    return cluster.run("kv", "user", "create", name, *flags).strip()
+    return cluster.shoal("kv", "user", "create", name, *flags).strip()
 
 
 def is_closed(client: Connection) -> bool:
@@ -70,7 +70,7 @@ def test_only_the_same_name_and_prefix_inherit_access(cluster: Shoal) -> None:
         assert client.call(Op.CREATE, "/db/old", b"", [(31, "digest", digest)], 0).error == 0
         assert client.call(Op.GET_ACL, "/db").body[0] == [(31, "digest", "token:db@/db")]
     for name, flags, expected in [("db", [], ""), ("db", ["--prefix=/db"], "rw"), ("other", ["--prefix=/db"], "")]:
-        cluster.run("token", "revoke", "db")
+        cluster.shoal("token", "revoke", "db")
         with sign_in(cluster, deployer(cluster, name, *flags), 1) as client:
             assert [access(client, path) for path in ["/db", "/db/old"]] == [expected] * 2
     for credential in [f"token:{first}", "token:db@/db", digest]:
@@ -81,20 +81,20 @@ def test_only_the_same_name_and_prefix_inherit_access(cluster: Shoal) -> None:
 def test_connections_follow_a_new_expiry(cluster: Shoal) -> None:
     token = deployer(cluster, "extended", "--ttl=8s")
     with sign_in(cluster, token, 2) as client:
-        cluster.run("token", "extend", "extended")
+        cluster.shoal("token", "extend", "extended")
         with sign_in(cluster, deployer(cluster, "later", "--ttl=10s"), 2) as later:
             until("the expiry of a later token", lambda: is_closed(later))
         assert client.create("/extended") == 0
-        cluster.run("token", "extend", "extended", "--ttl=1s")
+        cluster.shoal("token", "extend", "extended", "--ttl=1s")
         until("the new expiry", lambda: is_closed(client))
-    cluster.run("token", "extend", "extended")
+    cluster.shoal("token", "extend", "extended")
     with sign_in(cluster, token) as client:
         assert access(client, "/extended") == "rw"
 
 
 def test_acls_are_repaired_in_batches(cluster: Shoal) -> None:
     def change(*arguments: str) -> tuple[int, int]:
-        report = json.loads(cluster.run("kv", "acl", *arguments, "-o", "json"))
+        report = json.loads(cluster.shoal("kv", "acl", *arguments, "-o", "json"))
         return report["changed"], report["remaining"]
 
     with sign_in(cluster, deployer(cluster, "heir")) as client:
@@ -105,27 +105,27 @@ def test_acls_are_repaired_in_batches(cluster: Shoal) -> None:
         replace = ["replace", "/lost", "digest:token:gone", "digest:token:heir@/"]
         assert change(*replace) == (0, 0)
         assert change(*replace, "-r", "--dry-run") == (0, 3000)
-        with pytest.raises(AssertionError, match="would have 0 entries"):
+        with pytest.raises(CheckError, match="would have 0 entries"):
             change("revoke", "/lost", "digest:token:gone", "-r")
         assert access(client, "/lost/999") == ""
         assert change(*replace, "-r") == (3000, 0)
         client.call(Op.SYNC, "/")
         assert access(client, "/lost/999") == "rw"
-        assert cluster.run("kv", "acl", "get", "/lost", "-r").count("digest:token:heir@/:rw") == 3000
+        assert cluster.shoal("kv", "acl", "get", "/lost", "-r").count("digest:token:heir@/:rw") == 3000
 
 
 def test_a_deployer_manages_no_identity(cluster: Shoal) -> None:
     context = cluster.directory / "deployer.toml"
-    cluster.run("token", "create", "ci", "--role=deployer", "--context-file", context)
+    cluster.shoal("token", "create", "ci", "--role=deployer", "--context-file", context)
     users = ["kv user list", "kv user create x --role=viewer", "kv user revoke x"]
     for command in [*users, "token extend ci", "kv acl get /", "kv acl set / world:anyone:r --dry-run"]:
-        with pytest.raises(AssertionError, match="may not"):
-            cluster.run(*command.split(), "--context", context)
+        with pytest.raises(CheckError, match="may not"):
+            cluster.shoal(*command.split(), "--context", context)
 
 
 def test_a_sasl_user_has_its_role_and_prefix_until_it_is_revoked(cluster: Shoal) -> None:
     for path in ["/shop", "/shopping"]:
-        cluster.run("kv", "put", path, "x")
+        cluster.shoal("kv", "put", path, "x")
     for role, expected in [("viewer", "r"), ("deployer", "rw"), ("admin", "rw")]:
         password = new_user(cluster, "shop", "--role", role, "--prefix=/shop")
         with Connection(cluster.addresses[2]) as client:
@@ -136,7 +136,7 @@ def test_a_sasl_user_has_its_role_and_prefix_until_it_is_revoked(cluster: Shoal)
             with Connection(cluster.addresses[2]) as replay:
                 replay.call(Op.SASL, b"")
                 assert replay.call(Op.SASL, answer).error == AUTH_FAILED
-            cluster.run("kv", "user", "revoke", "shop")
+            cluster.shoal("kv", "user", "revoke", "shop")
             until("the revocation", lambda: is_closed(client))
         with Connection(cluster.addresses[0]) as client:
             assert sasl(client, "shop", password) == AUTH_FAILED

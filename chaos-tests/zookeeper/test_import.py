@@ -46,7 +46,7 @@ def test_the_copy_has_the_data_acls_and_sequence_counters(oracle: Servers, clust
 
     # The second import finds every node in place.
     for _ in range(2):
-        cluster.run("import", "zookeeper", oracle.hosts, "--auth-file", credentials)
+        cluster.shoal("import", "zookeeper", oracle.hosts, "--auth-file", credentials)
     copy.sync("/")
     for root in ["/a", "/b"]:
         assert list(walk(copy, root)) == list(walk(source, root))
@@ -88,11 +88,11 @@ def test_a_dry_run_lists_every_problem(ensemble: Servers, secure: Shoal) -> None
         for path, (value, acl, _) in invalid.items():
             assert source.call(Op.CREATE, path, value, acl, 0).error == 0
     for path, text in [("/bad", "a"), ("/bad/value", "b"), ("/bad/version", "a"), ("/bad/version", "a")]:
-        secure.run("kv", "put", path, text)
-    secure.run("team", "set", "/bad/team", "--kv-quota", "1MiB")
+        secure.shoal("kv", "put", path, text)
+    secure.shoal("team", "set", "/bad/team", "--kv-quota", "1MiB")
     token = secure.directory / "token"
-    token.write_text(json.loads(secure.run("token", "create", "ci", "--role=deployer", "-o", "json"))["token"])
-    before = secure.run("kv", "list", "--recursive", "/bad")
+    token.write_text(json.loads(secure.shoal("token", "create", "ci", "--role=deployer", "-o", "json"))["token"])
+    before = secure.shoal("kv", "list", "--recursive", "/bad")
 
     of_source = {path: error for path, (_, _, error) in invalid.items()}
     of_cluster = {"/": "kv_quota", "/bad/team": "share", "/bad/value": "other value", "/bad/version": "other version"}
@@ -102,10 +102,10 @@ def test_a_dry_run_lists_every_problem(ensemble: Servers, secure: Shoal) -> None
         (["--dry-run", f"--token-file={token}"], of_source | {"/bad": "use an admin token"}),
         (["--dry-run", "--addr=https://127.0.0.1:1"], of_source),
     ]:
-        report = json.loads(secure.run("import", "zookeeper", ensemble.hosts, "--path=/bad", "-ojson", *flags, status=1))
+        report = json.loads(secure.shoal("import", "zookeeper", ensemble.hosts, "--path=/bad", "-ojson", *flags, status=1))
         assert [it["path"] for it in report["problems"]] == sorted(expected)
         assert all(expected[it["path"]] in it["error"] for it in report["problems"]), report
-    assert secure.run("kv", "list", "--recursive", "/bad") == before
+    assert secure.shoal("kv", "list", "--recursive", "/bad") == before
 
 
 def test_an_import_fits_exactly_when_the_dry_run_says_so(ensemble: Servers, secure: Shoal) -> None:
@@ -115,18 +115,18 @@ def test_an_import_fits_exactly_when_the_dry_run_says_so(ensemble: Servers, secu
         # As a JSON string, this value would exceed the size of a request.
         assert source.create("/good/zeros", bytes(share)) == 0
     command = ["import", "zookeeper", ensemble.hosts, "--path=/good"]
-    offline = secure.run(*command, "--dry-run", "--addr=https://127.0.0.1:1")
+    offline = secure.shoal(*command, "--dry-run", "--addr=https://127.0.0.1:1")
     assert "would copy 3 nodes" in offline
     assert "not checked: the caller's role" in offline
     size = int(re.findall(r"count for (\d+) bytes", offline)[0])
 
-    secure.run("team", "set", "/good", "--kv-quota", "3MiB")
+    secure.shoal("team", "set", "/good", "--kv-quota", "3MiB")
     fitting = share - (size - share)
     with Connection(ensemble.hosts) as source:
         assert source.call(Op.SET_DATA, "/good/zeros", bytes(fitting + 1), -1).error == 0
-        assert f"need {share + 1} bytes, and {share} are free" in secure.run(*command, "--dry-run", status=1)
+        assert f"need {share + 1} bytes, and {share} are free" in secure.shoal(*command, "--dry-run", status=1)
         assert source.call(Op.SET_DATA, "/good/zeros", bytes(fitting), -1).error == 0
-    assert "copied and verified" in secure.run(*command)
-    assert json.loads(secure.run("team", "list", "-ojson"))["teams"][0]["kv_bytes"] == share
+    assert "copied and verified" in secure.shoal(*command)
+    assert json.loads(secure.shoal("team", "list", "-ojson"))["teams"][0]["kv_bytes"] == share
     # Nodes that are in place need no room.
-    assert "not checked" not in secure.run(*command, "--dry-run")
+    assert "not checked" not in secure.shoal(*command, "--dry-run")

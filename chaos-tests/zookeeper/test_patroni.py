@@ -7,7 +7,6 @@ import shutil
 import signal
 import subprocess
 import threading
-import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -54,7 +53,7 @@ class Patroni:
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self._home = cluster.directory / "patroni"
         self._home.mkdir()
-        (self._home / "ca.pem").write_text(tomllib.loads((cluster.data / "admin.toml").read_text())["ca"])
+        (self._home / "ca.pem").write_text(cluster.context()["ca"])
         # PostgreSQL does not run as root.
         shutil.chown(self._home, "nobody")
         for directory in (cluster.directory, cluster.directory.parent):
@@ -178,7 +177,7 @@ def test_the_members_move_to_a_renewed_token(patroni: Patroni) -> None:
     before = settled(), sql("select pg_postmaster_start_time()")
     with no_row_lost("renewal"):
         patroni.control("pause")
-        patroni.cluster.run("token", "revoke", "patroni")
+        patroni.cluster.shoal("token", "revoke", "patroni")
         patroni.token = create_token(patroni.cluster, "patroni", "/patroni")
         for host in HOSTS:
             patroni.stop(host)

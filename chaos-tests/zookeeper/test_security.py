@@ -1,8 +1,6 @@
 """Checks TLS, anonymous access and tokens in a secure cluster."""
 
 import json
-import ssl
-import tomllib
 from collections.abc import Iterator
 
 import pytest
@@ -13,7 +11,7 @@ pytestmark = pytest.mark.skipif(not SHOAL, reason="needs Shoal: ZooKeeper has no
 
 
 def connect(cluster: Shoal, token: str = "") -> Connection:
-    context = ssl.create_default_context(cadata=tomllib.loads((cluster.data / "admin.toml").read_text())["ca"])
+    context = cluster.tls()
     client = Connection(context.wrap_socket(dial(cluster.addresses[0]), server_hostname="127.0.0.1"))
     if token:
         assert client.call(Op.AUTH, 0, "digest", f"token:{token}").error == 0
@@ -21,7 +19,7 @@ def connect(cluster: Shoal, token: str = "") -> Connection:
 
 
 def new_token(cluster: Shoal, name: str, *flags: str) -> str:
-    return str(json.loads(cluster.run("token", "create", name, *flags, "-o", "json"))["token"])
+    return str(json.loads(cluster.shoal("token", "create", name, *flags, "-o", "json"))["token"])
 
 
 def access(client: Connection, path: str) -> str:

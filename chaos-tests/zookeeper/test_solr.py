@@ -24,7 +24,7 @@ def solr_on(cluster: Shoal) -> Iterator[None]:
     home.mkdir()
     credentials = home / "zookeeper.properties"
     credentials.write_text(f"zkDigestUsername=token\nzkDigestPassword={create_token(cluster, 'solr', '/solr')}\n")
-    cluster.run("kv", "put", "/solr", "")
+    cluster.shoal("kv", "put", "/solr", "")
     options = [
         "-DzkACLProvider=org.apache.solr.common.cloud.DigestZkACLProvider",
         "-DzkCredentialsProvider=org.apache.solr.common.cloud.DigestZkCredentialsProvider",
@@ -107,9 +107,9 @@ class TestThreeMasters:
 
     def test_an_extended_token_outlives_its_expiry(self, cluster: Shoal) -> None:
         session = node(cluster, LIVE_NODE)["session"]
-        cluster.run("token", "extend", "solr", "--ttl=20s")
+        cluster.shoal("token", "extend", "solr", "--ttl=20s")
         unextended = create_token(cluster, "unextended", "/solr", "--ttl=20s")
-        cluster.run("token", "extend", "solr", "--ttl=1d")
+        cluster.shoal("token", "extend", "solr", "--ttl=1d")
         assert accepts(cluster, unextended)
         until("the other token has expired", lambda: not accepts(cluster, unextended), pause=1)
         # Solr presents its token again when its master restarts.

@@ -7,14 +7,12 @@ Usage: containers.py record BINARY DIRECTORY
 import json
 import shutil
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
 import images
-from cluster import step
 from hosts import Cluster, Host, isolate, run
-from testbed import CheckError, check, until
+from testbed import CheckError, check, step, until, workspace
 
 WAIT = ("--wait", "--timeout", "170")
 
@@ -31,11 +29,6 @@ def until_connected(cluster: Cluster) -> None:
 def apply_projects(cluster: Cluster) -> None:
     for project in sorted((cluster.directory / "projects").iterdir()):
         cluster.shoal("apply", *WAIT, project)
-
-
-def apply(cluster: Cluster, text: str, *flags: str) -> None:
-    (cluster.directory / "spec.toml").write_text(text)
-    cluster.shoal("apply", *flags, cluster.directory / "spec.toml")
 
 
 def deploy(cluster: Cluster) -> None:
@@ -64,9 +57,9 @@ def volumes(cluster: Cluster) -> None:
         """
     lost = cluster.hosts[2]
     cluster.shoal("cordon", lost.name)
-    apply(cluster, service, *WAIT)
+    cluster.apply(service, *WAIT)
     cluster.shoal("uncordon", lost.name)
-    apply(cluster, service.replace("16MiB", "32MiB"), *WAIT)
+    cluster.apply(service.replace("16MiB", "32MiB"), *WAIT)
     cluster.shoal("volumes", "move", "notes", "--to", lost.name)
     cluster.shoal("volumes", "snapshot", "notes")
     lost.power_off()
@@ -85,7 +78,7 @@ def operations(cluster: Cluster) -> None:
     cluster.shoal("run", "--constraint", "hostname == host2", "--", "true")
     cluster.shoal("site", "set", "store", "--bandwidth=8MiB", "--local-tokens=true", "--floating-address=192.0.2.100")
     for seconds in 100000, 200000:
-        apply(cluster, f'[service.scale]\ncommand = "exec sleep {seconds}"\nsite = "store"\nupdate.watch = "0s"', *WAIT)
+        cluster.apply(f'[service.scale]\ncommand = "exec sleep {seconds}"\nsite = "store"\nupdate.watch = "0s"', *WAIT)
     box = cluster.hosts[-1]
     local = (cluster.binary, f"--addr=unix:{box.directory / 'data'}")
     box.run(*local, "job", "run", "--wait", "stock")
@@ -106,7 +99,7 @@ def status(cluster: Cluster, name: str) -> str:
 
 def clock_jump(cluster: Cluster) -> None:
     step("the master's clock is half an hour ahead, and is corrected")
-    apply(cluster, '[job.tick]\ncommand = "true"\nschedule = "R//PT5S"')
+    cluster.apply('[job.tick]\ncommand = "true"\nschedule = "R//PT5S"')
     master, usual = cluster.hosts[0], cluster.hosts[0].environment
     library = str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")))
 
@@ -183,17 +176,12 @@ def main() -> None:
         sys.exit(__doc__)
     isolate()
     action = {"record": record, "upgrade": upgrade}[sys.argv[1]]
-    directory = Path(tempfile.mkdtemp(prefix="shoal-compat-", dir="/tmp"))
-    step(f"data and logs are in {directory}")
-    (directory / "registry").mkdir()
-    settings = {"docker_registry": str(directory / "registry"), "resources": "cpus:4;mem:4096;disk:8192"}
-    try:
+    with workspace("compat", "/tmp") as directory:
+        (directory / "registry").mkdir()
+        settings = {"docker_registry": str(directory / "registry"), "resources": "cpus:4;mem:4096;disk:8192"}
         with Cluster(Path(sys.argv[2]), directory, master_roles="master", settings=settings) as cluster:
             deploy(cluster)
             action(cluster, Path(sys.argv[3]).resolve())
-    except CheckError as error:
-        sys.exit(str(error))
-    shutil.rmtree(directory)
 
 
 if __name__ == "__main__":

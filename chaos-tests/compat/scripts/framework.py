@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from cluster import Cluster
+from hosts import LoopbackCluster
 from testbed import check
 
 PATH = "/api/v1/scheduler"
@@ -29,7 +29,7 @@ VOLUME = {
 
 
 class Framework:
-    def __init__(self, cluster: Cluster, name: str, agent: str) -> None:
+    def __init__(self, cluster: LoopbackCluster, name: str, agent: str) -> None:
         """Subscribes. The framework uses only offers of the agent with this id."""
         self.cluster, self.agent = cluster, {"value": agent}
         self.offers: list[Json] = []
@@ -114,7 +114,7 @@ class Framework:
         self.connection.close()
 
 
-def exercise(cluster: Cluster, agent: str) -> None:
+def exercise(cluster: LoopbackCluster, agent: str) -> None:
     """Tears one framework down, and leaves another disconnected with a reservation and a volume."""
     passing = Framework(cluster, "passing", agent)
     passing.accept(passing.launch("idle", "sleep 1000", scalar("cpus", 0.1), scalar("mem", 32)))

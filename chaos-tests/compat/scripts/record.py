@@ -12,10 +12,9 @@ from pathlib import Path
 
 import framework
 import secure
-from cluster import GOSSIP, Cluster, running, step
-from secure import SecureCluster
+from hosts import GOSSIP, LoopbackCluster
 from tap import TAP, Tap, exec_lines
-from testbed import CheckError, check, until
+from testbed import CheckError, check, step, until, workspace
 
 SPECS = Path(__file__).with_name("specs")
 WAIT = ("--wait", "--timeout", "60")
@@ -25,7 +24,7 @@ NEVER = "R/2100-01-01T00:00:00Z/P1D"
 class Starter:
     """Starts nodes, with each master behind the tap."""
 
-    def __init__(self, cluster: Cluster, tap: Tap) -> None:
+    def __init__(self, cluster: LoopbackCluster, tap: Tap) -> None:
         self.cluster = cluster
         for name in "m1", "m2", "m3", "m4", "m5":
             tap.listen(cluster.host(name))
@@ -39,7 +38,7 @@ class Starter:
         self.cluster.start(name, *flags)
 
 
-def edited(cluster: Cluster, spec: str, old: str, new: str) -> str:
+def edited(cluster: LoopbackCluster, spec: str, old: str, new: str) -> str:
     """Writes a variant of a spec file and returns its path."""
     text = (SPECS / spec).read_text()
     check(old in text, f"{spec} does not contain {old!r}")
@@ -47,17 +46,17 @@ def edited(cluster: Cluster, spec: str, old: str, new: str) -> str:
     return spec
 
 
-def apply_specs(cluster: Cluster) -> None:
+def apply_specs(cluster: LoopbackCluster) -> None:
     for spec in sorted(SPECS.iterdir()):
         cluster.shoal("apply", *WAIT, str(spec))
 
 
-def apply(cluster: Cluster, spec: dict[str, object], *flags: str) -> None:
+def apply(cluster: LoopbackCluster, spec: dict[str, object], *flags: str) -> None:
     (cluster.directory / "spec.json").write_text(json.dumps(spec))
     cluster.shoal("apply", *flags, "spec.json")
 
 
-def until_deployed(cluster: Cluster) -> None:
+def until_deployed(cluster: LoopbackCluster) -> None:
     until("no deployment is running", lambda: not cluster.rows("deployments"))
     until("no instance is queued", lambda: not cluster.call("GET", "/v2/queue")["queue"])
     until(
@@ -66,18 +65,18 @@ def until_deployed(cluster: Cluster) -> None:
     )
 
 
-def until_job(cluster: Cluster, name: str, counter: str, count: int) -> None:
+def until_job(cluster: LoopbackCluster, name: str, counter: str, count: int) -> None:
     until(
         f"job {name} has {count} {counter}",
         lambda: any(j["name"] == name and j[counter] >= count for j in cluster.rows("jobs")),
     )
 
 
-def task_of(cluster: Cluster, service: str) -> str:
+def task_of(cluster: LoopbackCluster, service: str) -> str:
     return str(cluster.call("GET", f"/v2/apps{service}")["app"]["tasks"][0]["id"])
 
 
-def services(cluster: Cluster) -> None:
+def services(cluster: LoopbackCluster) -> None:
     step("services: scaling, rolling updates, canaries, rollbacks")
     for count in "5", "1", "2":
         cluster.shoal("scale", *WAIT, "/shop/web", count)
@@ -130,7 +129,7 @@ def services(cluster: Cluster) -> None:
         cluster.shoal("stop", "--force", *WAIT, name)
 
 
-def jobs(cluster: Cluster) -> None:
+def jobs(cluster: LoopbackCluster) -> None:
     step("jobs: schedules, dependencies, retries, edits")
     cluster.shoal("job", "run", "backup")
     until_job(cluster, "report", "successes", 1)
@@ -154,7 +153,7 @@ def jobs(cluster: Cluster) -> None:
     cluster.shoal("job", "kill", "slow")
 
 
-def roles(cluster: Cluster) -> None:
+def roles(cluster: LoopbackCluster) -> None:
     step("roles: weights, quotas, reservations, frameworks, one-off runs")
     cluster.shoal("weights", "set", framework.ROLE, "2")
     cluster.shoal("quota", "set", "ops", "--limit", "mem:512")
@@ -171,7 +170,7 @@ def roles(cluster: Cluster) -> None:
     cluster.call("POST", "/shoal/v1/runs/2/kill")
 
 
-def operations(cluster: Cluster, start: Starter) -> None:
+def operations(cluster: LoopbackCluster, start: Starter) -> None:
     step("operations: a new agent, drains, maintenance")
     start("a3")
     cluster.until_agent("a3")
@@ -203,7 +202,7 @@ def operations(cluster: Cluster, start: Starter) -> None:
     cluster.until_caught_up()
 
 
-def archive(cluster: Cluster, target: Path) -> None:
+def archive(cluster: LoopbackCluster, target: Path) -> None:
     """Stops all nodes and archives their data directories. Tasks keep running."""
     for agent in "a1", "a2":
         cluster.until_agent(agent)
@@ -229,15 +228,15 @@ def archive(cluster: Cluster, target: Path) -> None:
     pack(cluster, target, *names)
 
 
-def pack(cluster: Cluster, target: Path, *names: str) -> None:
+def pack(cluster: LoopbackCluster, target: Path, *names: str) -> None:
     tar = ["tar", "--create", "--gzip", "--sparse", "--sort=name", "--numeric-owner"]
     tar += ["--warning=no-file-ignored", f"--file={target}", "backup", "responses.json", *names]
     subprocess.run(tar, cwd=cluster.directory, check=True)
 
 
-def archive_secure(cluster: SecureCluster, target: Path) -> None:
+def archive_secure(cluster: LoopbackCluster, target: Path) -> None:
     """Stops all nodes, and archives their data directories with the credentials."""
-    (cluster.directory / "responses.json").write_text(json.dumps(cluster.responses(), indent=1))
+    (cluster.directory / "responses.json").write_text(json.dumps(secure.responses(cluster), indent=1))
     (cluster.directory / "backup").unlink(missing_ok=True)
     cluster.shoal("backup", "backup")
     for name in sorted(cluster.nodes, reverse=True):
@@ -246,7 +245,7 @@ def archive_secure(cluster: SecureCluster, target: Path) -> None:
     pack(cluster, target, *credentials, *secure.MASTERS, *secure.SITES)
 
 
-def record_secure(cluster: SecureCluster, release: Path) -> None:
+def record_secure(cluster: LoopbackCluster, release: Path) -> None:
     secure.bootstrap(cluster)
     secure.populate(cluster)
     # Removing a service whose agent is dark leaves a trash label next to the dark services.
@@ -267,7 +266,7 @@ def record_secure(cluster: SecureCluster, release: Path) -> None:
         if name != secure.DARK_AGENT:
             cluster.start(name)
     cluster.until_caught_up()
-    cluster.until_site("shop", "connected")
+    secure.until_site(cluster, "shop", "connected")
     cluster.shoal("stop", "--force", "/archive")
     secure.force_snapshots(cluster)
     secure.halt(cluster, "m1")
@@ -275,7 +274,7 @@ def record_secure(cluster: SecureCluster, release: Path) -> None:
     archive_secure(cluster, release / "halted.tar.gz")
 
 
-def record(cluster: Cluster, release: Path) -> None:
+def record(cluster: LoopbackCluster, release: Path) -> None:
     tap = Tap()
     start = Starter(cluster, tap)
     for name in "m1", "m2", "m3":
@@ -328,10 +327,10 @@ def main() -> None:
         sys.exit(f"{release} already has fixtures; a release is recorded only once")
     release.mkdir(parents=True, exist_ok=True)
     try:
-        with running(Cluster, binary) as cluster:
+        with workspace("compat", "/tmp") as directory, LoopbackCluster(binary, directory) as cluster:
             record(cluster, release)
-        with running(SecureCluster, binary) as secure_cluster:
-            record_secure(secure_cluster, release)
+        with workspace("compat", "/tmp") as directory, LoopbackCluster(binary, directory) as cluster:
+            record_secure(cluster, release)
     except CheckError as error:
         sys.exit(f"recording failed: {error}")
     containers = Path(__file__).with_name("containers.py")

@@ -4,17 +4,17 @@ import json
 from pathlib import Path
 
 import secure
-from cluster import HTTP, step
-from secure import DARK_AGENT, MASTERS, SITES, SecureCluster
-from testbed import CheckError, check, until
+from hosts import HTTP, LoopbackCluster
+from secure import DARK_AGENT, MASTERS, SITES
+from testbed import CheckError, check, step, until
 
 
 class Rescue:
-    def __init__(self, cluster: SecureCluster, new: Path) -> None:
+    def __init__(self, cluster: LoopbackCluster, new: Path) -> None:
         self.cluster, self.old, self.new = cluster, cluster.binary, new
         secure.bootstrap(cluster)
         secure.populate(cluster)
-        self.responses = cluster.responses()
+        self.responses = secure.responses(cluster)
         self.pids = self.started()
 
     def started(self) -> list[str]:
@@ -78,11 +78,11 @@ class Rescue:
         for name in (*MASTERS, *SITES):
             if name != DARK_AGENT:
                 self.restart(name, self.new)
-        cluster.until_site("depot", "dark")
+        secure.until_site(cluster, "depot", "dark")
         self.restart(DARK_AGENT, self.old)
-        cluster.until_site("depot", "connected")
+        secure.until_site(cluster, "depot", "connected")
         self.restart(DARK_AGENT, self.new)
-        cluster.apply_workload(*secure.WAIT)
+        secure.apply_workload(cluster)
         self.verify()
         self.restore()
         step(f"passed: the data is intact, and {len(self.pids)} tasks never restarted")

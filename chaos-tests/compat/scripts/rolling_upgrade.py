@@ -13,10 +13,10 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from cluster import HTTP, Cluster, running, step
+from hosts import HTTP, LoopbackCluster
 from rescue import Rescue
-from secure import SecureCluster, snapshots
-from testbed import CheckError, check, until
+from secure import snapshots
+from testbed import CheckError, check, step, until, workspace
 
 MASTERS = ("m1", "m2", "m3")
 AGENTS = ("a1", "a2")
@@ -26,7 +26,7 @@ BALLAST_BYTES = 1 << 20
 BALLAST_WRITES = 200
 
 
-def write_job(cluster: Cluster, master: str, name: str, description: str = "") -> None:
+def write_job(cluster: LoopbackCluster, master: str, name: str, description: str = "") -> None:
     job = {"name": name, "command": "true", "schedule": "R/2100-01-01T00:00:00Z/P1D"}
     cluster.call("POST", "/v1/scheduler/iso8601", {**job, "description": description}, master)
 
@@ -34,7 +34,7 @@ def write_job(cluster: Cluster, master: str, name: str, description: str = "") -
 class Writer(threading.Thread):
     """Creates jobs through each master in turn, and remembers the acknowledged ones."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: LoopbackCluster) -> None:
         super().__init__(daemon=True)
         self.cluster = cluster
         self.acknowledged: list[str] = []
@@ -55,7 +55,7 @@ class Writer(threading.Thread):
 class Upgrade:
     """The old binary is the cluster's default, so the old command line is tested throughout."""
 
-    def __init__(self, cluster: Cluster, new: Path) -> None:
+    def __init__(self, cluster: LoopbackCluster, new: Path) -> None:
         self.cluster, self.old, self.new = cluster, cluster.binary, new
         self.writer = Writer(cluster)
         self.starts = cluster.directory / "starts"
@@ -238,12 +238,12 @@ def main() -> None:
         sys.exit(__doc__)
     old, new = (Path(argument).resolve() for argument in sys.argv[1:])
     try:
-        with running(Cluster, old) as cluster:
+        with workspace("compat", "/tmp") as directory, LoopbackCluster(old, directory) as cluster:
             Upgrade(cluster, new).run()
             version = cluster.shoal("--version").split()[1]
         if version == "0.2.0":
-            with running(SecureCluster, old) as secure_cluster:
-                Rescue(secure_cluster, new).run()
+            with workspace("compat", "/tmp") as directory, LoopbackCluster(old, directory) as cluster:
+                Rescue(cluster, new).run()
     except CheckError as error:
         sys.exit(f"the rolling upgrade failed: {error}")
     if version in ("0.1.0", "0.2.0"):

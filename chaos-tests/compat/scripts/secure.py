@@ -3,16 +3,13 @@
 Agents a1 and a2 are next to the masters, a3 and a4 form the site `shop`, and a5 is the site `depot`.
 """
 
-import http.client
 import json
 import signal
-import ssl
-import tomllib
 from pathlib import Path
 from typing import Any
 
-from cluster import AGENT_HTTP, GOSSIP, HTTP, PEER, RESOURCES, Cluster, step
-from testbed import check, until
+from hosts import LoopbackCluster
+from testbed import check, step, until
 
 MASTERS = ("m1", "m2", "m3")
 SITES = {"a1": None, "a2": None, "a3": "shop", "a4": "shop", "a5": "depot"}
@@ -23,84 +20,33 @@ WORKLOAD = Path(__file__).with_name("secure.toml")
 STABLE_PATHS = ("/shoal/v1/secrets/%2Fdb", "/shoal/v1/kv?path=/shop/mode", "/shoal/v1/specs")
 
 
-class SecureCluster(Cluster):
-    def enroll(self, name: str, site: str | None = None) -> None:
-        """Sets a node up with `shoal cluster init` or `join`, and starts it."""
-        setup = self.directory / f"{name}.d"
-        setup.mkdir()
-        keys: dict[str, object] = {"data": str(self.directory / name), "chaos": True}
-        if name[0] == "m":
-            keys["notify"] = str(self.directory / "notify.json")
-        else:
-            keys |= {"resources": RESOURCES, "isolation": ["posix"], "switch_user": False}
-        lines = [f"{key} = {json.dumps(value)}\n" for key, value in keys.items()]
-        (setup / "shoal.toml").write_text("".join(lines))
-        ports = {"http": HTTP, "agent-http": AGENT_HTTP, "gossip": GOSSIP, "peer": PEER}
-        flags = [f"--dir={setup}", f"--name={name}", f"--bind={self.host(name)}"]
-        flags += [f"--{key}-port={port}" for key, port in ports.items()]
-        if name == MASTERS[0]:
-            self.shoal("cluster", "init", "--roles=master", *flags)
-            for file in "admin.toml", "recovery.key":
-                (setup / file).rename(self.directory / file)
-        else:
-            role = "--roles=master" if name[0] == "m" else "--roles=agent"
-            create = ("cluster", "token", "create", f"--site={site}" if site else role)
-            token = until("a join token is issued", lambda: self.shoal(*create)).strip()
-            self.shoal("cluster", "join", token, *flags)
-        self.start(name)
-
-    def node_flags(self, name: str) -> list[str]:
-        return [f"--config={self.directory / f'{name}.d/shoal.toml'}"]
-
-    def client_environment(self) -> dict[str, str]:
-        context = self.directory / "admin.toml"
-        if not context.exists():
-            return {}
-        addresses = ",".join(f"https://{self.host(name)}:{HTTP}" for name in self.masters())
-        return {"SHOAL_CONTEXT": str(context), "SHOAL_ADDR": addresses}
-
-    def context(self, name: str = "admin") -> dict[str, Any]:
-        return tomllib.loads((self.directory / f"{name}.toml").read_text())
-
-    def connect(self, master: str | None = None) -> http.client.HTTPConnection:
-        tls = ssl.create_default_context(cadata=self.context()["ca"])
-        host = self.host(master or self.masters()[0])
-        return http.client.HTTPSConnection(host, HTTP, timeout=60, context=tls)
-
-    def credentials(self) -> dict[str, str]:
-        return {"Authorization": f"Bearer {self.context()['token']}"}
-
-    def apply(self, text: str, *flags: str) -> None:
-        (self.directory / "spec.toml").write_text(text)
-        self.shoal("apply", *flags, "spec.toml")
-
-    def apply_workload(self, *flags: str) -> None:
-        starts = self.directory / "starts"
-        self.apply(WORKLOAD.read_text().replace("$STARTS", str(starts)), *flags)
-
-    def responses(self) -> dict[str, Any]:
-        return {path: self.call("GET", path) for path in STABLE_PATHS}
-
-    def until_site(self, name: str, state: str) -> None:
-        path = f"/shoal/v1/sites/{name}"
-        until(f"site {name} is {state}", lambda: self.call("GET", path)["state"] == state)
+def apply_workload(cluster: LoopbackCluster) -> None:
+    cluster.apply(WORKLOAD.read_text().replace("$STARTS", str(cluster.directory / "starts")), *WAIT)
 
 
-def bootstrap(cluster: SecureCluster) -> None:
+def responses(cluster: LoopbackCluster) -> dict[str, Any]:
+    return {path: cluster.call("GET", path) for path in STABLE_PATHS}
+
+
+def until_site(cluster: LoopbackCluster, name: str, state: str) -> None:
+    until(f"site {name} is {state}", lambda: cluster.call("GET", f"/shoal/v1/sites/{name}")["state"] == state)
+
+
+def bootstrap(cluster: LoopbackCluster) -> None:
     step("bootstrapping a secure cluster with two remote sites")
     channels = cluster.directory / "notify.json"
     channels.touch(0o600)
     # The channel fails, so notifications stay queued.
     channels.write_text(json.dumps({"channels": [{"name": "ops", "command": "exit 1"}]}))
     for name in MASTERS:
-        cluster.enroll(name)
-    until("three masters vote", lambda: cluster.shoal("quorum", "list").count(" true") == 3)
+        cluster.enrol(name, chaos=True, notify=str(channels))
+    cluster.until_all_vote()
     for name, site in SITES.items():
-        cluster.enroll(name, site)
+        cluster.enrol(name, site, chaos=True, isolation=["posix"], switch_user=False)
         cluster.until_agent(name)
 
 
-def populate(cluster: SecureCluster) -> None:
+def populate(cluster: LoopbackCluster) -> None:
     step("secrets, tokens and the key-value store")
     for password in "first", "second":
         (cluster.directory / "value").write_text(password)
@@ -133,7 +79,7 @@ def populate(cluster: SecureCluster) -> None:
     step("a drain, services, sites, a lane and chaos")
     cluster.shoal("drain", *WAIT, "a2")
     cluster.shoal("undrain", "a2")
-    cluster.apply_workload(*WAIT)
+    apply_workload(cluster)
     cluster.shoal("run", "--lane", "quick", "--", "true")
     cluster.shoal("chaos", "inject", "pause", "tasks", "--service=front", "--duration=1s")
     until("the fault has ended", lambda: " active " not in cluster.shoal("chaos", "list"))
@@ -146,11 +92,11 @@ def populate(cluster: SecureCluster) -> None:
     cluster.shoal("chaos", "run", "experiment.toml")
 
 
-def darken(cluster: SecureCluster) -> None:
+def darken(cluster: LoopbackCluster) -> None:
     """Stops the only agent of `depot`. Its tasks keep running."""
     step("the site depot goes dark")
     cluster.stop(DARK_AGENT, signal.SIGKILL)
-    cluster.until_site("depot", "dark")
+    until_site(cluster, "depot", "dark")
 
     def has_dark_rows() -> bool:
         (cluster.directory / "probe.backup").unlink(missing_ok=True)
@@ -161,11 +107,11 @@ def darken(cluster: SecureCluster) -> None:
     until("its services are paused", has_dark_rows)
 
 
-def snapshots(cluster: Cluster, master: str) -> set[Path]:
+def snapshots(cluster: LoopbackCluster, master: str) -> set[Path]:
     return set((cluster.directory / master / "master").glob("snapshot-" + "?" * 16))
 
 
-def force_snapshots(cluster: SecureCluster) -> None:
+def force_snapshots(cluster: LoopbackCluster) -> None:
     """An idle master takes a snapshot after 1 MiB of log."""
     step("writing until every master has taken a snapshot")
     before = {master: snapshots(cluster, master) for master in cluster.masters()}
@@ -180,7 +126,7 @@ def force_snapshots(cluster: SecureCluster) -> None:
     )
 
 
-def halt(cluster: SecureCluster, master: str) -> None:
+def halt(cluster: LoopbackCluster, master: str) -> None:
     """Restarts a master of release 0.2.0 on a snapshot with a dark site, which halts it."""
     step(f"restarting {master}, which halts")
     cluster.stop(master)

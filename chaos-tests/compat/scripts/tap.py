@@ -8,7 +8,7 @@ import struct
 import threading
 import urllib.parse
 
-from cluster import HTTP, PEER, Cluster
+from hosts import HTTP, PEER, LoopbackCluster
 from testbed import check
 
 TAP = PEER + 1
@@ -113,7 +113,7 @@ class Tap:
             kept.append(sample)
 
 
-def exec_lines(cluster: Cluster, task: str) -> list[str]:
+def exec_lines(cluster: LoopbackCluster, task: str) -> list[str]:
     """Runs two commands in a task and returns each request with the frames in both directions."""
 
     def frame(kind: int, payload: bytes) -> bytes:
