@@ -1,20 +1,20 @@
 """A secure site behind NAT reports its true coverage, and heals around a failing box and two dead ones.
 
-Usage: heal.py SHOAL. Needs root and BusyBox.
+Needs root, nftables, curl and BusyBox.
 """
 
+import argparse
 import json
 import re
-import shutil
-import sys
-import tempfile
+import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from hosts import LAN_ADDRESS, Cluster, Host, isolate
 from sites import Site
-from testbed import check, spawn, until
+from testbed import check, spawn, until, workspace
 
 SERVICE = """[service.till]
 command = '''broken={directory}/broken-$(hostname)
@@ -38,7 +38,7 @@ fetch = ["http://{server}:8000/prices"]
 
 def timed(what: str, condition: Callable[[], object]) -> None:
     began = time.monotonic()
-    until(what, condition, 180)
+    until(what, condition, pause=0.5)
     print(f"{time.monotonic() - began:5.1f} s: {what}")
 
 
@@ -47,17 +47,15 @@ class Scenario:
         self.cluster, self.site, self.directory = cluster, site, cluster.directory
 
     def apply(self, template: str, standby: int = 2, publish_on: str = "") -> None:
-        file = self.directory / "shop.toml"
         text = template.format(directory=self.directory, server=LAN_ADDRESS, standby=standby, publish_on=publish_on)
-        file.write_text(text)
-        self.cluster.shoal("apply", "--force", file)
+        self.cluster.apply(text, "--force")
 
     def status(self, *flags: str) -> str:
         return self.cluster.shoal("site", "status", self.site.name, *flags)
 
     def expect(self, line: str) -> None:
         """Waits until both a master and an agent print this."""
-        token = re.findall(r'shoal_api_[^"]+', Path(self.cluster.environment["SHOAL_CONTEXT"]).read_text())[0]
+        token = self.cluster.context()["token"]
         agent = ["env", f"SHOAL_TOKEN={token}", f"SHOAL_ADDR=https://{self.site.boxes[0].address}:5050"]
         timed(line, lambda: line in self.status() and line in self.site.run(*agent, self.cluster.binary, "site", "status"))
         check(json.loads(self.status("-o", "json"))["covered"] == line.startswith("Every"), self.status())
@@ -105,12 +103,24 @@ class Scenario:
         prices.write_text("newer\n")
         # The first run catches up on a past time, so any holder may take it. Each holder renews only its own copy.
         timed("two runs fetch the current file", lambda: runs.read_text().count("newer") >= 2)
+        with self.crash_loop_in_the_dark():
+            runs.write_text("")
+            timed("a run takes the last copy", lambda: "newer" in runs.read_text())
+
+    def short(self) -> None:
+        self.apply(SERVICE)
+        self.expect("Every service is covered")
+        with self.crash_loop_in_the_dark() as sick:
+            timed("the failing box routes to the standby", lambda: self.get(sick) != sick.name)
+
+    @contextmanager
+    def crash_loop_in_the_dark(self) -> Iterator[Host]:
+        """Yields the failing box once a standby serves. Afterwards the uplink returns, and the instance moves."""
         sick, other, _ = self.boxes()
         self.site.cut()
         (self.directory / f"broken-{sick.name}").touch()
         timed("a standby covers the crash loop", lambda: self.get(other) != sick.name)
-        runs.write_text("")
-        timed("a run takes the last copy", lambda: "newer" in runs.read_text())
+        yield sick
         self.site.heal()
         self.apply(SERVICE, standby=0)
         self.settle("masters move the instance", other)
@@ -118,11 +128,13 @@ class Scenario:
 
     def settle(self, what: str, box: Host) -> None:
         """Waits until only a healthy instance is left. No request may fail meanwhile."""
-        began = time.monotonic()
-        while [it["state"] for it in json.loads(self.status("-o", "json"))["services"][0]["tasks"]] != ["healthy"]:
+
+        def is_settled() -> bool:
             self.get(box)
-            check(time.monotonic() < began + 180, f"{what}: {self.status()}")
-            time.sleep(0.3)
+            return [it["state"] for it in json.loads(self.status("-o", "json"))["services"][0]["tasks"]] == ["healthy"]
+
+        began = time.monotonic()
+        until(what, is_settled, pause=0.3, tolerate=())
         print(f"{time.monotonic() - began:5.1f} s: {what}")
 
     def last_box(self) -> None:
@@ -137,19 +149,26 @@ class Scenario:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("shoal", type=Path)
+    parser.add_argument("--short", action="store_true", help="only a crash loop during a cut; skipped without root")
+    options = parser.parse_args()
+    if options.short and subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
+        print("SKIP the heal scenario: needs root")
+        return
     isolate()
-    directory = Path(tempfile.mkdtemp(prefix="shoal-heal-"))
-    print(f"a failed run leaves its logs in {directory}")
-    with Cluster(Path(sys.argv[1]), directory, agents=0, master_roles="master") as cluster, Site(cluster, 1) as site:
+    with (
+        workspace("heal") as directory,
+        Cluster(options.shoal, directory, agents=0, master_roles="master") as cluster,
+        Site(cluster, 1) as site,
+    ):
         site.join()
         scenario = Scenario(cluster, site)
         try:
-            scenario.coverage()
-            scenario.cut()
-            scenario.last_box()
+            for part in [scenario.short] if options.short else [scenario.coverage, scenario.cut, scenario.last_box]:
+                part()
         finally:
             print(scenario.status())
-    shutil.rmtree(directory)
 
 
 if __name__ == "__main__":
