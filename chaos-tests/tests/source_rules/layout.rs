@@ -14,6 +14,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("calendar", "api"),
     ("builtin", "api calendar ledger"),
     ("workload", "api builtin calendar"),
+    ("feed", "api"),
     ("quorum", "api"),
     ("site", "api"),
     ("lanes", "api ledger"),
