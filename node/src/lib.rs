@@ -9,6 +9,7 @@
 mod address;
 mod chaos;
 pub mod commands;
+mod controllers;
 pub mod dev;
 mod discovery;
 pub mod dispatch;

@@ -30,8 +30,8 @@ use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
 use shoal_master_shell::notify::dispatcher;
+use shoal_master_shell::outputs;
 use shoal_master_shell::status_cache::Board;
-use shoal_master_shell::{auto_promote, outputs};
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
@@ -426,22 +426,13 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
-        if self.config.auto_promote {
-            let board = Arc::clone(&self.api.board);
-            tokio::spawn(auto_promote::run(board, master.clone(), stop.clone()));
-        }
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         tokio::spawn(outputs::run(
             Arc::clone(&self.api.board),
             master.clone(),
             stop.clone(),
         ));
-        let api = Arc::clone(&self.api);
-        tokio::spawn(shoal_serve_edge::rollouts::leader::run(
-            api,
-            master.clone(),
-            stop.clone(),
-        ));
+        crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
         tokio::spawn(shoal_serve_native::v1::run_image_deliveries(
             Arc::clone(&self.api),
             master.clone(),

@@ -189,7 +189,6 @@ pub fn start_master(
     } else if let Some(key) = api.dev_secrets_key.get() {
         shoal_security::plain_secrets::start(
             mailbox.clone(),
-            Arc::clone(&api.board),
             key.clone(),
             connections,
             stop.clone(),

@@ -102,6 +102,7 @@ fn replicas() -> Row {
 }
 
 fn ledger() -> Row {
+    let rounds = rate(&catalogue::CONTROLLER_ROUNDS, &[]);
     let lost = format!("sum({})", rate(&catalogue::LEDGER_DROPPED, &[]));
     row(
         "Ledger",
@@ -138,6 +139,12 @@ fn ledger() -> Row {
             .with(
                 "per second {{instance}}",
                 rate(&catalogue::MACHINE_INPUTS, &[]),
+            ),
+            lines(
+                "Controller rounds",
+                Unit::PerSecond,
+                "{{controller}}",
+                format!("sum by (controller) ({rounds})"),
             ),
         ],
     )

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use shoal_api::{Instant, Timestamp};
 use shoal_ledger::records::{Records, Transaction};
-use shoal_master::{Answer, Request};
+use shoal_master::{Answer, Request, View};
 
 use crate::limits::{CA_GRACE, CA_ROTATION_AGE, CA_ROTATION_DELAY, GOSSIP_KEY_STAGE, LEADER_TICK};
-use crate::{Controller, Round};
+use crate::{Controller, Inputs, Round};
 
 /// Reads and writes the records of keys. The implementation supplies the cryptography and the entropy.
 pub trait KeyStore: Debug {
@@ -78,11 +78,12 @@ impl<S: KeyStore> Controller for KeyRotation<S> {
     type Effect = Result<Step, String>;
     type Report = Infallible;
 
-    fn has_work(&self, records: &Records, calendar: Timestamp) -> bool {
-        self.store.status(records).is_some_and(|it| {
-            it.gossip_stage.is_some()
-                || it.trusts_earlier
-                || it.created + CA_ROTATION_AGE <= calendar
+    fn inputs(&self, view: &View, calendar: Timestamp) -> Option<Inputs> {
+        let it = self.store.status(&view.state.records)?;
+        let is_old = it.created + CA_ROTATION_AGE <= calendar;
+        let has_work = it.gossip_stage.is_some() || it.trusts_earlier || is_old;
+        has_work.then(|| {
+            Inputs::default().value((it.gossip_stage, it.generation, it.trusts_earlier, is_old))
         })
     }
 
@@ -101,6 +102,14 @@ impl<S: KeyStore> Controller for KeyRotation<S> {
         let age = self
             .age
             .run(is_old.then_some(status.generation), now, CA_ROTATION_DELAY);
+        let ends = [
+            self.stage.end(GOSSIP_KEY_STAGE),
+            self.grace.end(CA_GRACE),
+            self.age.end(CA_ROTATION_DELAY),
+        ];
+        ends.into_iter()
+            .flatten()
+            .for_each(|end| round.wake.at(end));
         let step = match (stage, grace, age) {
             (true, _, _) => Step::AdvanceGossipKeys,
             (_, true, _) => Step::RetireBefore(successor),
@@ -135,6 +144,10 @@ impl<S: KeyStore> Controller for KeyRotation<S> {
 struct Timer<T>(Option<(T, Instant)>);
 
 impl<T: PartialEq> Timer<T> {
+    fn end(&self, period: Duration) -> Option<Instant> {
+        self.0.as_ref().map(|(_, since)| *since + period)
+    }
+
     /// Records an observation. Returns whether the value has stayed the same for `period`.
     fn run(&mut self, value: Option<T>, now: Instant, period: Duration) -> bool {
         self.0.take_if(|(timed, _)| Some(&*timed) != value.as_ref());

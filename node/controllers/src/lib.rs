@@ -1,17 +1,23 @@
-//! The leader's controllers: [`rollouts`] across sites, [`restarts`] after a secret has changed, and the rotation of
-//! [`keys`].
+//! The work of the leader outside apply. [`Kind`] lists the controllers.
 //!
 //! Each is a [`Controller`], which a [`Machine`] runs. A controller is a client of its master, and keeps its progress
 //! in the ledger's records, so a new leader continues from those alone. This crate performs no IO: the master's shell
 //! and the simulator drive the same machines.
 
+mod inputs;
 pub mod keys;
+mod kind;
 pub mod limits;
 mod machine;
 pub mod networks;
+pub mod prefetches;
+pub mod promotions;
 pub mod restarts;
 pub mod rollouts;
 pub mod transfers;
 pub mod upgrades;
+mod windows;
 
-pub use machine::{Controller, Input, Machine, Output, Round};
+pub use inputs::Inputs;
+pub use kind::Kind;
+pub use machine::{Controller, Deadlines, Input, Machine, Output, Round};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-/// How often an idle controller checks for work while the records do not change.
+/// How often a controller that waits for a calendar time compares it with the clock, which may have been set.
+pub const CALENDAR_TICK: Duration = Duration::from_secs(5);
+/// How often an idle controller compares its inputs although nothing has woken it.
 pub const IDLE_TICK: Duration = Duration::from_secs(60);
 /// How often the leader checks whether a step of a rotation, a restart or an eviction is due.
 pub const LEADER_TICK: Duration = Duration::from_millis(250);
@@ -18,12 +20,25 @@ pub const CA_ROTATION_DELAY: Duration = Duration::from_hours(24);
 
 /// The interval at which the leader advances the rollouts across sites. Ours.
 pub const ROLLOUT_TICK: Duration = Duration::from_millis(500);
+/// How far ahead a round searches for the next change of an update window. Later: another round searches again. Ours.
+pub const WINDOW_SEARCH_MINUTES: u32 = 60;
 /// Bytes of rollouts that the leader commits at once. The others advance at the next tick. Ours.
 pub const ROLLOUT_COMMIT_BYTES: usize = 4 << 20;
 /// Bytes of a site's error that a rollout stores. The rest is dropped. Ours.
 pub const ROLLOUT_ERROR_BYTES: usize = 500;
+/// Agents that download for one service at a time. The others follow. Ours.
+pub const PREFETCHING_AGENTS: usize = 64;
 /// How long a new service of a site may take to become healthy. Then the site has failed. Ours.
 pub const SITE_START: Duration = Duration::from_secs(600);
+
+/// Voters that `auto_promote` creates. Further masters stay spares. Ours: five survive two failures.
+pub const PROMOTE_VOTERS: usize = 5;
+/// How often the leader checks its spares for `auto_promote`. Ours.
+pub const PROMOTE_INTERVAL: Duration = Duration::from_millis(500);
+/// Consecutive checks that a spare must pass before it is promoted. Ours.
+pub const PROMOTE_CHECKS: u32 = 4;
+/// Entries by which a master may lag and still pass a check. Ours.
+pub const PROMOTE_LAG: u64 = 1_000;
 
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;

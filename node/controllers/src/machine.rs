@@ -5,14 +5,17 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use shoal_api::{Instant, Term, Timestamp};
-use shoal_ledger::records::Records;
 use shoal_master::{Answer, Request, View};
 
-use crate::limits::IDLE_TICK;
+use crate::Inputs;
+use crate::limits::{CALENDAR_TICK, IDLE_TICK};
 
 /// A reconciliation loop. It never retries a request: the next round derives it again from the ledger.
+///
+/// A round starts only if the inputs have changed, a report has arrived, a deadline is due, or the previous round made
+/// a request.
 pub trait Controller: Debug + Sized {
-    /// The pause between rounds while the records do not change.
+    /// The shortest pause between rounds, unless the records change or a report arrives.
     const INTERVAL: Duration;
     /// What the controller needs to remember about a request until its answer.
     type Purpose: Debug + Send;
@@ -21,8 +24,10 @@ pub trait Controller: Debug + Sized {
     /// The result of an effect that takes time.
     type Report: Debug + Send;
 
-    /// Whether these records, which may be stale, call for a round.
-    fn has_work(&self, records: &Records, calendar: Timestamp) -> bool;
+    /// The fingerprint of what a round would read, or `None` if there is no work, which resets the controller.
+    ///
+    /// It is called at every wake, so it must visit no service, task or agent.
+    fn inputs(&self, view: &View, calendar: Timestamp) -> Option<Inputs>;
     /// Starts a round.
     fn reconcile(&mut self, round: &mut Round<Self>);
     /// Handles the answer to a request of this round.
@@ -43,6 +48,45 @@ pub struct Round<C: Controller> {
     /// At most one for each object in the view.
     pub(crate) requests: VecDeque<(Request, C::Purpose)>,
     pub(crate) effects: Vec<C::Effect>,
+    pub(crate) wake: Deadlines,
+}
+
+/// When the next round is due although nothing changes. Each round sets its deadlines again, and the earliest counts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Deadlines {
+    instant: Option<Instant>,
+    calendar: Option<Timestamp>,
+}
+
+impl Deadlines {
+    /// Asks for a round at this time of the monotonic clock.
+    pub fn at(&mut self, at: Instant) {
+        self.instant = Some(self.instant.map_or(at, |it| it.min(at)));
+    }
+
+    /// Asks for a round at this calendar time, and when the clock is set back.
+    pub fn at_calendar(&mut self, at: Timestamp) {
+        self.calendar = Some(self.calendar.map_or(at, |it| it.min(at)));
+    }
+
+    /// Asks for a round after [`Controller::INTERVAL`], for work in progress.
+    pub fn soon(&mut self) {
+        self.at(Instant::ZERO);
+    }
+
+    /// The time until a wake is needed. Zero if a round is due.
+    fn pause(&self, now: Instant, calendar: Timestamp) -> Duration {
+        let by_calendar = self.calendar.map(|at| {
+            let nanos = at.as_nanos().saturating_sub(calendar.as_nanos()).max(0);
+            Duration::from_nanos(nanos.cast_unsigned()).min(CALENDAR_TICK)
+        });
+        let pauses = self
+            .instant
+            .map(|at| at.since(now))
+            .into_iter()
+            .chain(by_calendar);
+        pauses.fold(IDLE_TICK, Duration::min)
+    }
 }
 
 /// What a [`Machine`] receives.
@@ -50,8 +94,9 @@ pub struct Round<C: Controller> {
 pub enum Input<C: Controller> {
     /// The term in which this master leads, if it does.
     Leading(Option<Term>),
-    /// The applied records and the calendar, at the deadline or after the records have changed.
-    Wake(Records, Timestamp),
+    /// A view that may be stale, and the calendar. The shell sends it at the deadline, and after the ledger or another
+    /// input has changed.
+    Wake(Box<View>, Timestamp),
     /// The answer to the last request. Each request must get one.
     Answer(Answer),
     /// The result of an effect.
@@ -74,6 +119,15 @@ enum Phase<C: Controller> {
     Writing(Box<Round<C>>, C::Purpose),
 }
 
+/// A round that left nothing to do.
+#[derive(Debug)]
+struct Settled {
+    inputs: Inputs,
+    wake: Deadlines,
+    /// The calendar at the latest wake.
+    calendar: Timestamp,
+}
+
 /// Runs a controller in rounds.
 ///
 /// - At most one request is outstanding, so the view of a round includes every write that has succeeded.
@@ -85,18 +139,22 @@ pub struct Machine<C: Controller> {
     controller: C,
     term: Option<Term>,
     phase: Phase<C>,
+    settled: Option<Settled>,
     outputs: VecDeque<Output<C>>,
 }
 
 impl<C: Controller> Machine<C> {
-    /// A machine whose deadline has passed.
+    /// A machine whose master does not lead. Its first outputs are the effects of a reset.
     pub fn new(controller: C) -> Machine<C> {
-        Machine {
+        let mut machine = Machine {
             controller,
             term: None,
             phase: Phase::Waiting(Instant::ZERO),
+            settled: None,
             outputs: VecDeque::new(),
-        }
+        };
+        machine.reset();
+        machine
     }
 
     /// Handles one input.
@@ -105,20 +163,21 @@ impl<C: Controller> Machine<C> {
             Input::Leading(term) => {
                 if std::mem::replace(&mut self.term, term) != term {
                     self.reset();
+                    self.unsettle(now);
                 }
             }
-            Input::Wake(..) if self.next_deadline().is_none() => {}
-            Input::Wake(records, calendar) if !self.controller.has_work(&records, calendar) => {
-                self.reset();
-                self.phase = Phase::Waiting(now + IDLE_TICK);
-            }
-            Input::Wake(_, calendar) => match self.term {
-                Some(term) => self.ask(term, Request::Read, Phase::Reading(calendar)),
-                None => self.phase = Phase::Waiting(now + C::INTERVAL),
-            },
+            Input::Wake(view, calendar) => self.wake(now, &view, calendar),
             Input::Answer(answer) => self.answered(now, answer),
-            Input::Report(report) => self.controller.reported(report),
+            Input::Report(report) => {
+                self.controller.reported(report);
+                self.unsettle(now);
+            }
         }
+    }
+
+    /// The term in which the machine believes that its master leads.
+    pub fn term(&self) -> Option<Term> {
+        self.term
     }
 
     /// The next output. A request is the last output of its step.
@@ -126,12 +185,40 @@ impl<C: Controller> Machine<C> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Wake`] is due. `None` while a request is outstanding.
+    /// When [`Input::Wake`] is due. `None` on a follower, and while a request is outstanding.
     pub fn next_deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Waiting(deadline) => Some(deadline),
+            Phase::Waiting(deadline) => self.term.map(|_| deadline),
             Phase::Reading(_) | Phase::Writing(..) => None,
         }
+    }
+
+    fn unsettle(&mut self, now: Instant) {
+        self.settled = None;
+        if let Phase::Waiting(deadline) = &mut self.phase {
+            *deadline = now;
+        }
+    }
+
+    fn wake(&mut self, now: Instant, view: &View, calendar: Timestamp) {
+        let (Some(term), Phase::Waiting(_)) = (self.term, &self.phase) else {
+            return;
+        };
+        let Some(inputs) = self.controller.inputs(view, calendar) else {
+            self.reset();
+            self.phase = Phase::Waiting(now + IDLE_TICK);
+            return;
+        };
+        if let Some(last) = self.settled.take().filter(|it| it.inputs == inputs) {
+            let is_set_back = last.wake.calendar.is_some() && calendar < last.calendar;
+            let pause = last.wake.pause(now, calendar);
+            if !is_set_back && !pause.is_zero() {
+                self.settled = Some(Settled { calendar, ..last });
+                self.phase = Phase::Waiting(now + pause);
+                return;
+            }
+        }
+        self.ask(term, Request::Read, Phase::Reading(calendar));
     }
 
     fn answered(&mut self, now: Instant, answer: Answer) {
@@ -144,8 +231,20 @@ impl<C: Controller> Machine<C> {
                     calendar,
                     requests: VecDeque::new(),
                     effects: Vec::new(),
+                    wake: Deadlines::default(),
                 });
+                // Inputs outside the ledger can change during the round, so they are read first.
+                let inputs = self.controller.inputs(&round.view, calendar);
                 self.controller.reconcile(&mut round);
+                if let Some(inputs) = inputs.filter(|_| round.requests.is_empty()) {
+                    let wake = round.wake;
+                    self.settled = Some(Settled {
+                        inputs,
+                        wake,
+                        calendar,
+                    });
+                    self.phase = Phase::Waiting(now + wake.pause(now, calendar).max(C::INTERVAL));
+                }
                 round
             }
             (Phase::Writing(mut round, purpose), answer) if Some(round.view.term) == self.term => {
@@ -168,7 +267,11 @@ impl<C: Controller> Machine<C> {
     }
 
     fn reset(&mut self) {
+        self.settled = None;
         let effects = self.controller.reset();
         self.outputs.extend(effects.into_iter().map(Output::Effect));
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -17,11 +17,11 @@ use shoal_builtin::services::{
 };
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_ledger::records::{Record, Records, Transaction};
-use shoal_master::{Answer, Request};
+use shoal_master::{Answer, Request, View};
 
 use crate::limits::LEADER_TICK;
 use crate::rollouts::observe::locking;
-use crate::{Controller, Round};
+use crate::{Controller, Inputs, Round};
 
 /// The controller.
 #[derive(Debug, Default)]
@@ -38,11 +38,9 @@ impl Controller for SecretRestarts {
     type Effect = String;
     type Report = Infallible;
 
-    fn has_work(&self, records: &Records, _: Timestamp) -> bool {
-        records.list::<Pending>().next().is_some()
-            || records
-                .list::<SecretFallback>()
-                .any(|(_, it)| it.pinned.is_none())
+    fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
+        let (records, services) = (&view.state.records, &view.state.services);
+        has_work(records).then(|| Inputs::default().module(services).value(records.revision()))
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
@@ -89,6 +87,13 @@ impl Controller for SecretRestarts {
         self.started.clear();
         Vec::new()
     }
+}
+
+fn has_work(records: &Records) -> bool {
+    records.list::<Pending>().next().is_some()
+        || records
+            .list::<SecretFallback>()
+            .any(|(_, it)| it.pinned.is_none())
 }
 
 /// A restart that is due. The record's name is the id of the service.

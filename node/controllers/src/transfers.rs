@@ -12,13 +12,12 @@ pub use shoal_builtin::services::transfers::VolumePair;
 use shoal_builtin::services::transfers::{
     Phase, Transfer, begin_pass, pass_failed, pass_succeeded,
 };
-use shoal_ledger::records::Records;
-use shoal_master::{Answer, Request, State};
+use shoal_master::{Answer, Request, State, View};
 
 use crate::limits::{
     CUTOVER_ABSENCE, CUTOVER_STOP, EARLY_PASSES, LEADER_TICK, PASS_RETRY, SHORT_PASS,
 };
-use crate::{Controller, Round};
+use crate::{Controller, Inputs, Round};
 
 /// One copy of the differences between a source and a target.
 #[derive(Clone, Debug)]
@@ -96,8 +95,15 @@ impl Controller for Transfers {
     type Effect = Effect;
     type Report = Report;
 
-    fn has_work(&self, records: &Records, _: Timestamp) -> bool {
-        !self.tracked.is_empty() || shoal_master::transfers::any_active(records)
+    fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
+        let state = &view.state;
+        let has_work =
+            !self.tracked.is_empty() || shoal_master::transfers::any_active(&state.records);
+        has_work.then(|| {
+            Inputs::default()
+                .module(&state.services)
+                .module(&state.offers)
+        })
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
@@ -126,6 +132,10 @@ impl Controller for Transfers {
                     .requests
                     .push_back((Request::ChangeServices(command), pass));
             }
+            let ends = [own.retry_at, own.since + CUTOVER_STOP].into_iter();
+            let ends = ends.chain(own.absent.map(|since| since + CUTOVER_ABSENCE));
+            ends.filter(|end| now < *end)
+                .for_each(|end| round.wake.at(end));
         }
     }
 

@@ -87,15 +87,6 @@ pub const PEER_EVENTS: usize = 64;
 /// Queued messages of masters that are bootstrapping a cluster. Full: senders wait.
 pub const BOOTSTRAP_MESSAGES: usize = 64;
 
-/// Voters that `auto_promote` creates. Further masters stay spares. Ours: five survive two failures.
-pub const PROMOTE_VOTERS: usize = 5;
-/// How often the leader checks its spares for `auto_promote`. Ours.
-pub const PROMOTE_INTERVAL: Duration = Duration::from_millis(500);
-/// Consecutive checks that a spare must pass before it is promoted. Ours.
-pub const PROMOTE_CHECKS: u32 = 4;
-/// Entries by which a master may lag and still pass a check. Ours.
-pub const PROMOTE_LAG: u64 = 1_000;
-
 /// How often the state machine's counters are exported.
 pub const EXPORT: Duration = Duration::from_millis(500);
 

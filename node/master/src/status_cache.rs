@@ -26,7 +26,7 @@ pub struct AppliedRecords {
 pub struct Board {
     http: HostPort,
     started: Timestamp,
-    members: RwLock<Arc<[Member]>>,
+    members: watch::Sender<Arc<[Member]>>,
     masters: RwLock<Arc<[MasterInfo]>>,
     leadership: RwLock<Option<Leadership>>,
     elected: RwLock<Option<Timestamp>>,
@@ -34,6 +34,7 @@ pub struct Board {
     disk_full: watch::Sender<bool>,
     records: watch::Sender<AppliedRecords>,
     has_leader: watch::Sender<bool>,
+    leading: watch::Sender<Option<shoal_api::Term>>,
     applied: watch::Sender<Index>,
     definitions: watch::Sender<StateHash>,
     kv: broadcast::Sender<Arc<shoal_kv::Applied>>,
@@ -45,7 +46,7 @@ impl Board {
         Board {
             http,
             started,
-            members: RwLock::default(),
+            members: watch::Sender::default(),
             masters: RwLock::default(),
             leadership: RwLock::default(),
             elected: RwLock::default(),
@@ -53,6 +54,7 @@ impl Board {
             disk_full: watch::Sender::new(false),
             records: watch::Sender::default(),
             has_leader: watch::Sender::new(false),
+            leading: watch::Sender::new(None),
             applied: watch::Sender::new(Index(0)),
             definitions: watch::Sender::new(StateHash::EMPTY),
             kv: broadcast::Sender::new(crate::limits::KV_FEED),
@@ -94,6 +96,11 @@ impl Board {
     /// Follows whether the master on this node knows a leader.
     pub fn watch_has_leader(&self) -> watch::Receiver<bool> {
         self.has_leader.subscribe()
+    }
+
+    /// The term in which the master on this node leads, if it does.
+    pub(crate) fn watch_leading(&self) -> watch::Receiver<Option<shoal_api::Term>> {
+        self.leading.subscribe()
     }
 
     /// Changes whenever the master on this node has applied entries.
@@ -147,20 +154,17 @@ impl Board {
 
     /// All members, in the gossip's order.
     pub fn members(&self) -> Arc<[Member]> {
-        Arc::clone(
-            &self
-                .members
-                .read()
-                .expect("a writer of the board never panics"),
-        )
+        Arc::clone(&self.members.borrow())
     }
 
-    /// Puts a new list of members up.
+    /// Changes whenever gossip publishes its members.
+    pub fn watch_members(&self) -> watch::Receiver<Arc<[Member]>> {
+        self.members.subscribe()
+    }
+
+    /// Publishes the members.
     pub fn set_members(&self, members: Arc<[Member]>) {
-        *self
-            .members
-            .write()
-            .expect("a writer of the board never panics") = members;
+        self.members.send_replace(members);
     }
 
     /// The masters that the ledger knows.
@@ -212,7 +216,12 @@ impl Board {
                 .expect("a writer of the board never panics") =
                 now.map(|_| shoal_host::clock::calendar());
         }
+        let term = leadership
+            .as_ref()
+            .filter(|it| it.leading)
+            .map(|it| it.term);
         *shown = leadership;
+        publish(&self.leading, term);
         publish(&self.has_leader, now.is_some());
     }
 }

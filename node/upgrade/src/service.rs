@@ -13,7 +13,7 @@ use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Request};
-use shoal_master_shell::controllers::drive;
+use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::{read, update};
 use shoal_peer::Connection;
@@ -32,6 +32,22 @@ struct Service {
     api: Arc<Api>,
     master: Mailbox,
     deliveries: Semaphore,
+}
+
+/// Runs the controller of upgrades until it is dropped.
+pub async fn control(driver: Driver) {
+    let turns = counter(&catalogue::UPGRADE_TURNS, &[]);
+    let control = driver.run(
+        || Upgrades(Node::all),
+        |effect, _| match effect {
+            Effect::Granted(node) => {
+                turns.increment(1);
+                tracing::info!(node, "upgrading a node");
+            }
+            Effect::Halted(reason) => tracing::error!(reason, "the upgrade has halted"),
+        },
+    );
+    control.await;
 }
 
 /// Serves nodes until the master stops.
@@ -60,26 +76,11 @@ async fn run(
         master,
         deliveries: Semaphore::new(UPGRADE_DELIVERIES),
     });
-    let turns = counter(&catalogue::UPGRADE_TURNS, &[]);
-    let control = drive(
-        &service.master,
-        &service.api.board,
-        || Upgrades(Node::all),
-        |effect, _| match effect {
-            Effect::Granted(node) => {
-                turns.increment(1);
-                tracing::info!(node, "upgrading a node");
-            }
-            Effect::Halted(reason) => tracing::error!(reason, "the upgrade has halted"),
-        },
-    );
     let mut tasks = JoinSet::new();
-    tokio::pin!(control);
     loop {
         tokio::select! {
             Some(connection) = connections.recv() => drop(tasks.spawn(Arc::clone(&service).serve(connection))),
             Some(result) = tasks.join_next() => tracing::debug!(?result, "an upgrade connection has ended"),
-            () = &mut control => return,
             () = stop.wanted() => return,
         }
     }

@@ -68,6 +68,16 @@ impl Records {
         })
     }
 
+    /// The number of records of a type, and the revision that last wrote one. Every change to them changes this pair.
+    pub fn version<R: Record>(&self) -> (usize, u64) {
+        let keys = (R::KIND, String::new())..(R::KIND + 1, String::new());
+        self.rows
+            .range(keys)
+            .fold((0, 0), |(count, newest), (_, row)| {
+                (count + 1, newest.max(row.0.revision))
+            })
+    }
+
     /// Applies a transaction. Returns false, and changes nothing, if the store has changed since it began.
     #[must_use]
     pub fn apply(&mut self, transaction: Transaction) -> bool {

@@ -131,8 +131,8 @@ impl Master {
         self.refuse(crate::proposals::Waiter::Ask(ask), refused);
     }
 
-    /// The state as it is here.
-    pub(crate) fn view(&self) -> View {
+    /// The state that this master has applied, which may be stale.
+    pub fn view(&self) -> View {
         let age = match self.status.leader {
             Some(_) => Duration::ZERO,
             None => self.now.since(self.leader_heard),

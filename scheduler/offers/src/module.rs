@@ -140,6 +140,14 @@ impl Offers {
         self.counters.hash_changed();
     }
 
+    /// Changes with every agent's row, and with the lists of agents that are down or gone.
+    pub fn agents_hash(&self) -> StateHash {
+        self.agents
+            .hash()
+            .with(self.gone.hash())
+            .with(self.down.hash())
+    }
+
     /// The hash as it is when every row's is taken anew.
     pub fn rehash(&self) -> StateHash {
         self.agents

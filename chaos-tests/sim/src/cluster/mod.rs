@@ -104,6 +104,7 @@ enum Driver {
     Alone,
     Services,
     Controllers,
+    Shells,
     Kv,
     Sites,
     Admin,
@@ -233,6 +234,8 @@ pub struct Cluster {
     /// ZooKeeper clients, if only they use the cluster.
     kv: Option<kv::Coordination>,
     /// The leader's controllers, if masters run them.
+    shells: Option<controllers::shell::Shells>,
+    /// The workload of rollouts, secrets, keys, transfers and upgrades.
     controllers: Option<controllers::Controllers>,
     /// The features of a run of the whole system.
     whole: Option<whole::Whole>,
@@ -322,6 +325,7 @@ impl Cluster {
             alone: None,
             workload: None,
             sites: None,
+            shells: None,
             controllers: None,
             kv: None,
             whole: None,
@@ -387,6 +391,7 @@ impl Cluster {
             (Driver::Alone, self.alone.is_some()),
             (Driver::Services, self.workload.is_some()),
             (Driver::Controllers, self.controllers.is_some()),
+            (Driver::Shells, self.shells.is_some()),
             (Driver::Kv, self.kv.is_some()),
             (Driver::Sites, self.sites.is_some()),
             (Driver::Admin, self.whole.is_some()),
@@ -471,7 +476,7 @@ impl Cluster {
         counts.extend(self.alone.map(|alone| ("begun alone", alone.begun)));
         counts.extend(self.workload.map(|own| ("restores", own.restores)));
         counts.extend(self.kv.iter().flat_map(kv::Coordination::counts));
-        counts.extend(self.controllers.into_iter().flat_map(|own| own.counts));
+        counts.extend(self.shells.into_iter().flat_map(|own| own.counts));
         let of_lanes = self.lanes.checks.violation;
         let mut violation = of_lanes.or_else(|| self.watch.violation().cloned());
         let mut coverage = crate::coverage::Coverage::default();
@@ -634,6 +639,7 @@ impl Cluster {
             Driver::Alone => self.look_after_jobs(),
             Driver::Services => self.operate_services(),
             Driver::Controllers => self.operate_controllers(),
+            Driver::Shells => self.run_controllers(),
             Driver::Kv => self.operate_kv(),
             Driver::Sites => self.operate_sites(),
             Driver::Admin => self.administer(),

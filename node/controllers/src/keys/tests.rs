@@ -1,11 +1,9 @@
 //! The rotation of an old CA, whose delay is too long for the simulator.
 
-use std::sync::Arc;
-
-use shoal_api::{Index, Plants, Term};
-use shoal_master::{State, View};
+use shoal_api::Term;
 
 use super::*;
+use crate::machine::tests::view;
 use crate::{Input, Machine, Output};
 
 const CREATED: Timestamp = Timestamp::from_nanos(0);
@@ -28,21 +26,6 @@ impl KeyStore for OneCa {
     }
 }
 
-fn view(term: u64) -> View {
-    View {
-        state: Arc::new(State::new(Plants::NONE)),
-        index: Index(1),
-        time: Instant::ZERO,
-        age: Duration::ZERO,
-        leader: None,
-        term: Term(term),
-        membership: Default::default(),
-        progress: Vec::new(),
-        missing: Vec::new(),
-        replace_dead: Duration::ZERO,
-    }
-}
-
 /// A round is its hour, the age of the CA, the term that the master leads in, and the term of its view. Returns the
 /// hours in which the CA was rotated.
 fn rotations(rounds: &[(u64, Duration, u64, u64)]) -> Vec<u64> {
@@ -50,7 +33,7 @@ fn rotations(rounds: &[(u64, Duration, u64, u64)]) -> Vec<u64> {
     for (hour, age, led, seen) in rounds.iter().copied() {
         let now = Instant::ZERO + Duration::from_hours(hour);
         machine.step(now, Input::Leading(Some(Term(led))));
-        machine.step(now, Input::Wake(Records::default(), CREATED + age));
+        machine.step(now, Input::Wake(Box::new(view(seen)), CREATED + age));
         while let Some(output) = machine.poll_output() {
             match output {
                 Output::Request(request) if matches!(request.unfenced(), Request::Read) => {

@@ -150,7 +150,7 @@ fn the_version_that_worked_is_kept_until_a_rotation_succeeds_in_order() {
         assert_eq!(world.restored(), [Some(1), None]);
         assert_eq!(world.reconcile(), [""; 0]);
         assert_eq!(world.restored(), [Some(1), Some(1)]);
-        assert!(!SecretRestarts::default().has_work(&world.records, now().wall));
+        assert!(!has_work(&world.records));
     }
     world.replace(3);
     for name in ["/db", "/app"] {

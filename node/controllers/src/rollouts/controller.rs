@@ -7,17 +7,17 @@ use std::time::Duration;
 use prost::Message as _;
 use shoal_api::Timestamp;
 use shoal_builtin::services::ServiceChange;
-use shoal_ledger::records::{Records, Transaction};
+use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, State, View};
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{RolloutState, SiteRollout};
 
 use super::act::{self, Member, Next, Pull};
-use super::decide::{self, Action, Outcome};
+use super::decide::{self, Action, Health, Outcome};
 use super::observe;
-use super::record::{Rollout, Site};
+use super::record::{Phase, Rollout, Site};
 use crate::limits::{ROLLOUT_COMMIT_BYTES, ROLLOUT_ERROR_BYTES, ROLLOUT_TICK};
-use crate::{Controller, Round};
+use crate::{Controller, Deadlines, Inputs, Round, windows};
 
 /// A rollout, a site and its action.
 pub type Key = (String, String, Action);
@@ -76,12 +76,31 @@ impl<P: PortCheck> Controller for Rollouts<P> {
     type Effect = Effect;
     type Report = (Key, Outcome);
 
-    fn has_work(&self, records: &Records, _: Timestamp) -> bool {
-        records.list::<Rollout>().next().is_some()
+    fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
+        let state = &view.state;
+        let inputs = Inputs::default()
+            .module(&state.services)
+            .module(&state.jobs);
+        let inputs = inputs
+            .tables(state.offers.agents_hash())
+            .value((state.records.revision(), state.level().0));
+        (state.records.version::<Rollout>().0 > 0).then_some(inputs)
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
-        let mut steps = advance_all(&round.view, round.calendar, &self.outcomes);
+        let mut steps = advance_all(&round.view, round.calendar, &self.outcomes, &mut round.wake);
+        let behind = steps.iter().flat_map(|step| {
+            let sites = step.after.sites.iter();
+            sites
+                .filter(|(_, it)| it.version < step.after.target.number)
+                .map(|(name, _)| name.as_str())
+        });
+        windows::watch(
+            &mut round.wake,
+            &round.view.state.records,
+            behind,
+            round.calendar,
+        );
         let mut writes = Transaction::new(&round.view.state.records);
         for it in &mut steps {
             stage(&mut writes, &it.target.name, &it.before, &mut it.after);
@@ -146,18 +165,21 @@ impl<P: PortCheck> Rollouts<P> {
                     self.outcomes.insert(key, outcome);
                     continue;
                 }
-                match self.next(round, step, name, action) {
-                    Ok(Next::Wait) => {}
-                    Ok(Next::Ask(request)) => {
+                let next = self.next(round, step, name, action);
+                match next.unwrap_or_else(|why| Next::Done(Err(why))) {
+                    Next::Wait => {}
+                    Next::Ask(request) => {
                         let purpose = Purpose::Act(key, step.target.member(name));
                         round.requests.push_back((*request, purpose));
                     }
-                    Ok(Next::Pull(pull)) => {
+                    Next::Pull(pull) => {
                         self.outcomes.insert(key.clone(), None);
                         round.effects.push(Effect::Pull(key, pull));
                     }
-                    Ok(Next::Done(outcome)) => self.finish(key, outcome),
-                    Err(why) => self.finish(key, Err(why)),
+                    Next::Done(outcome) => {
+                        self.finish(key, outcome);
+                        round.wake.soon();
+                    }
                 }
             }
         }
@@ -223,6 +245,7 @@ fn advance_all(
     view: &View,
     calendar: Timestamp,
     outcomes: &BTreeMap<Key, Option<Outcome>>,
+    wake: &mut Deadlines,
 ) -> Vec<Step> {
     let darkness = observe::darkness(&view.state);
     let steps = view
@@ -243,6 +266,15 @@ fn advance_all(
             }
             let mut after = before.clone();
             decide::advance(&mut after, &policy, &seen);
+            // The health of a new version depends on how long it has run.
+            let is_timed = |(name, site): (&String, &Site)| {
+                let is_watched = matches!(site.phase(), Phase::Watching | Phase::Failed)
+                    && site.written.is_some();
+                is_watched && !site.is_dark && seen[name].health == Health::Unproven
+            };
+            if after.sites.iter().any(is_timed) {
+                wake.soon();
+            }
             Some(Step {
                 target,
                 before,
@@ -276,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_full_transaction_defers_the_remaining_rollouts() {
-        let mut transaction = Transaction::new(&Records::default());
+        let mut transaction = Transaction::new(&Default::default());
         let before = Rollout::default();
         let versions = ["a", "b", "c"].map(|name| {
             let mut after = before.clone();

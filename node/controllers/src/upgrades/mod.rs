@@ -12,13 +12,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use shoal_api::{FormatLevel, Timestamp};
-use shoal_ledger::records::{Records, Transaction};
+use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, View};
 
-use self::fleet::Node;
+use self::fleet::{Node, Phase, Role};
 use self::record::{NodeRecord, Turn, Upgrade};
 use crate::limits::{UPGRADE_ANSWER, UPGRADE_TICK};
-use crate::{Controller, Round};
+use crate::{Controller, Inputs, Round, windows};
 
 /// The first level with these records.
 pub const LEVEL: FormatLevel = FormatLevel(3);
@@ -42,12 +42,19 @@ impl Controller for Upgrades {
     type Effect = Effect;
     type Report = Infallible;
 
-    fn has_work(&self, records: &Records, _: Timestamp) -> bool {
-        let upgrade = records.get(Upgrade::NAME).filter(Upgrade::is_active);
-        upgrade.is_some_and(|upgrade| {
-            records
-                .list::<NodeRecord>()
-                .any(|(_, it)| it.reached != upgrade.release.id)
+    fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
+        let records = &view.state.records;
+        let upgrade = records.get(Upgrade::NAME).filter(Upgrade::is_active)?;
+        let has_work = records
+            .list::<NodeRecord>()
+            .any(|(_, it)| it.reached != upgrade.release.id);
+        has_work.then(|| {
+            let inputs = Inputs::default().tables(view.state.offers.agents_hash());
+            inputs.value((
+                records.revision(),
+                &view.membership.voters,
+                &view.membership.learners,
+            ))
         })
     }
 
@@ -94,6 +101,7 @@ impl Controller for Upgrades {
                 .requests
                 .push_back((Request::ChangeRecords(writes), effects));
         }
+        set_deadlines(round, &upgrade, &nodes);
     }
 
     fn answered(&mut self, round: &mut Round<Self>, effects: Vec<Effect>, answer: Answer) {
@@ -105,6 +113,26 @@ impl Controller for Upgrades {
     fn reset(&mut self) -> Vec<Effect> {
         Vec::new()
     }
+}
+
+/// Asks for rounds for what changes without an entry: the end of a turn, update windows and the health of masters.
+fn set_deadlines(round: &mut Round<Upgrades>, upgrade: &Upgrade, nodes: &[Node]) {
+    for (node, phase) in fleet::phases(upgrade, nodes) {
+        let is_waiting = matches!(
+            phase,
+            Phase::Deferred(_) | Phase::Downloading | Phase::Ready
+        );
+        if phase == Phase::Upgrading || node.role != Role::Agent && (is_waiting || !node.is_up) {
+            round.wake.soon();
+        }
+    }
+    let sites = nodes.iter().filter_map(|it| it.site.as_deref());
+    windows::watch(
+        &mut round.wake,
+        &round.view.state.records,
+        sites,
+        round.calendar,
+    );
 }
 
 #[cfg(test)]

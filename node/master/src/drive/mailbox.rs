@@ -14,7 +14,7 @@ use shoal_api::executor::Words;
 use shoal_api::member::MemberEvent;
 use shoal_api::notice::Notice;
 use shoal_api::session::{AgentMessage, MasterMessage};
-use shoal_api::{FrameworkId, Index, NodeId, Protocol, RaftId, Role, StreamId};
+use shoal_api::{FrameworkId, Index, NodeId, Protocol, RaftId, Role, StreamId, Term};
 use shoal_host::backlog::Backlog;
 use shoal_master::{Answer, Conn, KvRequest, PeerMessage, Refused, Request};
 use shoal_quorum::Ticket;
@@ -212,6 +212,8 @@ impl<T> Inbound<T> {
 pub struct Mailbox {
     mail: mpsc::Sender<Mail>,
     conns: Arc<AtomicU64>,
+    /// The term with which every request is fenced.
+    fence: Option<Term>,
     /// Held during each [`crate::records::update`].
     pub(crate) record_writers: Arc<tokio::sync::Mutex<()>>,
 }
@@ -233,6 +235,7 @@ pub fn mailbox() -> (Mailbox, mpsc::UnboundedSender<Reply>, Waiting) {
     let mailbox = Mailbox {
         mail,
         conns: Arc::new(AtomicU64::new(1)),
+        fence: None,
         record_writers: Arc::default(),
     };
     let waiting = Waiting {
@@ -243,6 +246,14 @@ pub fn mailbox() -> (Mailbox, mpsc::UnboundedSender<Reply>, Waiting) {
 }
 
 impl Mailbox {
+    /// A mailbox whose requests succeed only while this master leads in `term`.
+    pub(crate) fn fenced(&self, term: Term) -> Mailbox {
+        Mailbox {
+            fence: Some(term),
+            ..self.clone()
+        }
+    }
+
     /// A number for a connection, never used again.
     pub fn conn(&self) -> Conn {
         Conn(self.conns.fetch_add(1, Ordering::Relaxed))
@@ -258,7 +269,10 @@ impl Mailbox {
     pub async fn ask(&self, request: Request) -> Answer {
         let (reply, answer) = oneshot::channel();
         let asking = async {
-            let request = Box::new(request);
+            let request = Box::new(match self.fence {
+                Some(term) => Request::Fenced(term, Box::new(request)),
+                None => request,
+            });
             if !self.send(Mail::Request { request, reply }).await {
                 return Some(Answer::Refused(Refused::Unavailable));
             }

@@ -48,8 +48,6 @@ pub const PULL_ATTEMPTS: usize = 10;
 pub const PULL_RETRY: Duration = Duration::from_secs(5);
 /// Definitions with `sites` in one file of `plan-toml`, each rendered for all its sites. More: an error. Ours.
 pub const EDITOR_MULTI_SITE: usize = 10;
-/// Agents that download for one service at a time. The others follow. Ours.
-pub const PREFETCHING_AGENTS: usize = 64;
 
 /// The lowest bandwidth limit of a site, in bytes per second. Less: refused. Ours: servers drop slower clients.
 pub const SITE_BANDWIDTH_MINIMUM: u64 = 8 << 10;

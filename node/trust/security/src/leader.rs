@@ -10,10 +10,8 @@ use shoal_gossip_shell::tags;
 use shoal_host::clock;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Request, View};
-use shoal_master_shell::controllers::drive;
-use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::records;
-use shoal_master_shell::status_cache::Board;
 use shoal_offers::AgentOrder;
 use tokio::time::timeout;
 
@@ -21,29 +19,28 @@ use crate::master::Master;
 use crate::trust::publisher::Feed;
 use crate::{eviction, rotation};
 
-/// Runs on every master until it is dropped, and acts while that master leads.
-pub async fn run(master: &Master, feed: Feed) {
-    let Master { mailbox, board, .. } = master;
-    let keys = || KeyRotation::new(rotation::Store(master.cluster_key.clone()));
-    let rotating = drive(mailbox, board, keys, |step, _| match step {
+/// Runs the controller for keys until it is dropped.
+pub async fn rotate(driver: Driver, key: shoal_pki::ClusterKey) {
+    let keys = || KeyRotation::new(rotation::Store(key.clone()));
+    let rotating = driver.run(keys, |step, _| match step {
         Ok(Step::AdvanceGossipKeys) => tracing::info!("advanced the gossip key rotation"),
         Ok(Step::RetireBefore(_)) => tracing::info!("retired the previous CA"),
         Ok(Step::RotateCa) => tracing::info!("rotated the CA because of its age"),
         Err(error) => tracing::error!(%error, "cannot rotate the cluster's keys"),
     });
-    tokio::join!(rotating, restart(mailbox, board), evict(master, feed));
+    rotating.await;
 }
 
-/// Runs only the controller for secrets, which needs no CA.
-pub async fn restart(mailbox: &Mailbox, board: &Board) {
-    let restarting = drive(mailbox, board, SecretRestarts::default, |service, _| {
+/// Runs the controller for secrets until it is dropped.
+pub async fn restart(driver: Driver) {
+    let restarting = driver.run(SecretRestarts::default, |service, _| {
         tracing::info!(service, "a secret changed; started a rolling restart");
         counter(&catalogue::SECRET_ROLLOUTS, &[]).increment(1);
     });
     restarting.await;
 }
 
-async fn evict(master: &Master, mut feed: Feed) {
+pub(crate) async fn evict(master: &Master, mut feed: Feed) {
     loop {
         drop(timeout(LEADER_TICK, feed.changed()).await);
         let is_leading = master.board.leadership().is_some_and(|it| it.leading);

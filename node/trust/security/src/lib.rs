@@ -8,7 +8,7 @@ pub mod damage;
 pub mod enroll;
 pub mod eviction;
 pub mod join_token;
-mod leader;
+pub mod leader;
 pub mod limits;
 pub mod master;
 pub mod offline;

@@ -3,22 +3,18 @@
 //! An agent's id is taken from its handshake, unverified. Every local process can read the secrets through the API
 //! of such a master anyway.
 
-use std::sync::Arc;
-
 use shoal_auth::purpose::Purpose;
 use shoal_host::stop::Stop;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_master_shell::status_cache::Board;
 use shoal_peer::Connection;
 use shoal_pki::ClusterKey;
 use tokio::sync::mpsc;
 
-use crate::{leader, secrets};
+use crate::secrets;
 
-/// Delivers secrets to agents, and restarts the services of a changed secret, until `stop` is set.
+/// Delivers secrets to agents until `stop` is set.
 pub fn start(
     mailbox: Mailbox,
-    board: Arc<Board>,
     key: ClusterKey,
     mut connections: mpsc::Receiver<Connection>,
     mut stop: Stop,
@@ -36,7 +32,6 @@ pub fn start(
         };
         tokio::select! {
             () = accepting => {}
-            () = leader::restart(&mailbox, &board) => {}
             () = stop.wanted() => {}
         }
     });

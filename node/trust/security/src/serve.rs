@@ -29,7 +29,7 @@ pub fn start(
             tokio::select! {
                 () = accepting => {}
                 () = publisher::run(&master, &local, published) => {}
-                () = leader::run(&master, feed.clone()) => {}
+                () = leader::evict(&master, feed.clone()) => {}
             }
         };
         tokio::select! {

@@ -3,10 +3,12 @@
 //! An operator rolls out a service and a job, changes a secret and rotates keys while leaders change. After the faults
 //! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
 
+mod effects;
+mod list;
 mod operator;
 mod passes;
 pub(crate) mod records;
-mod shell;
+pub(super) mod shell;
 pub(crate) mod upgrades;
 
 use std::collections::BTreeMap;
@@ -17,7 +19,6 @@ use shoal_api::{Attribute, AttributeValue, Dice, Instant};
 use shoal_builtin::services::SecretFallback;
 use shoal_controllers::restarts::Pending;
 use shoal_controllers::rollouts::record::Rollout;
-use shoal_master::{Answer, Ask};
 use shoal_spec::site_rollouts::RolloutState;
 
 use super::builtin::any;
@@ -31,7 +32,7 @@ use crate::network::{Death, Host, Weather, between};
 use crate::plant::Plant;
 use operator::Operator;
 use records::{Keys, ROLLOUTS};
-use shell::Shell;
+use shell::Shells;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// How often the controllers receive their inputs.
@@ -46,12 +47,6 @@ pub(super) struct Controllers {
     operator: Operator,
     passes: passes::Passes,
     upgrades: upgrades::Models,
-    /// By master. Absent while it is being stepped.
-    shells: [Option<Shell>; MASTERS],
-    /// The outstanding requests of controllers.
-    answers: BTreeMap<Ask, Option<Answer>>,
-    /// How often each kind of effect occurred.
-    pub(super) counts: BTreeMap<&'static str, u64>,
 }
 
 /// Adds changes of the leader, dark sites and jumps of the masters' calendars.
@@ -112,12 +107,10 @@ impl Cluster {
         world.controllers = Some(Controllers {
             operator: Operator::new(dice.child("operator")),
             dice,
-            shells: Default::default(),
             passes: passes::Passes::default(),
             upgrades: BTreeMap::new(),
-            answers: BTreeMap::new(),
-            counts: BTreeMap::new(),
         });
+        world.shells = Some(Shells::new(seed, faulty));
         world.watch = Watch::of_controllers();
         world.begin();
         world
@@ -173,12 +166,6 @@ impl Cluster {
             let to = Host(own.dice.below(MASTERS as u64) as usize);
             let request = Box::new(shoal_master::Request::ChangeServices(command));
             self.send_datagram(DESK, to, Packet::Order(Order::Drains(request)));
-        }
-        for host in (0..MASTERS).map(Host) {
-            let state = self.hosts.get(host);
-            if state.up && state.paused_until <= now {
-                self.run_controllers(host);
-            }
         }
         if let Some(own) = &mut self.controllers
             && own.dice.chance(100)

@@ -1,147 +1,215 @@
-//! Drives the controllers of one master. During the faults it also refuses requests, loses answers and fails pulls.
+//! Drives the controllers of every master. During the faults it also refuses requests and loses answers.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
-use shoal_api::{Instant, Term};
+use shoal_api::{Dice, Instant, Term};
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{ServiceChange, Wanted};
-use shoal_controllers::keys::{KeyRotation, Step};
-use shoal_controllers::restarts::SecretRestarts;
-use shoal_controllers::rollouts::{Effect, Key, PortCheck, Rollouts};
-use shoal_controllers::transfers::{self, Transfers};
-use shoal_controllers::upgrades::{self, Upgrades};
-use shoal_controllers::{Controller, Input, Machine, Output};
-use shoal_master::{Answer, Ask, Refused, Request, State};
+use shoal_builtin::services::Wanted;
+use shoal_controllers::{Controller, Input, Kind, Machine, Output};
+use shoal_master::{Answer, Ask, Refused, Request, View};
 
-use super::SECOND;
-use super::records::Store;
-use crate::cluster::Cluster;
-use crate::cluster::services::Phase;
+use super::{SECOND, TICK};
+use crate::cluster::{Cluster, Driver, Event, MASTERS};
 use crate::network::{Host, between};
 use crate::plant::Plant;
 
-/// The controllers of one master's process.
-#[derive(Debug)]
-pub(super) struct Shell {
-    life: u64,
-    rollouts: Driven<Rollouts<NoPorts>>,
-    restarts: Driven<SecretRestarts>,
-    keys: Driven<KeyRotation<Store>>,
-    transfers: Driven<Transfers>,
-    upgrades: Driven<Upgrades>,
-    /// When each running pull ends.
-    pulls: BTreeMap<Key, Instant>,
+/// A controller with a model of its effects.
+pub(in crate::cluster) trait Simulated: Controller + 'static {
+    /// Performs an effect on the master `tasks.host`.
+    fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Self::Report>);
+
+    /// The reports that arrive other than from [`Tasks`].
+    fn reports(_world: &mut Cluster, _host: Host) -> Vec<Self::Report> {
+        Vec::new()
+    }
 }
 
-#[derive(Debug)]
-struct Driven<C: Controller> {
-    machine: Machine<C>,
-    /// The outstanding request, and when it times out.
-    asked: Option<(Ask, Instant)>,
-    /// The revision of the records at the last wake.
-    revision: u64,
+/// The effects of one term that take time.
+pub(in crate::cluster) struct Tasks<R> {
+    pub host: Host,
+    /// The fence for the requests of these tasks.
+    pub term: Option<Term>,
+    running: Vec<(Instant, Finish<R>)>,
 }
 
-impl<C: Controller> Driven<C> {
-    fn new(controller: C) -> Driven<C> {
-        Driven {
-            machine: Machine::new(controller),
-            asked: None,
-            revision: 0,
+type Finish<R> = Box<dyn FnOnce(&mut Cluster) -> R>;
+
+impl<R> Tasks<R> {
+    /// Calls `finish` after a random time of at most `longest`, unless the term ends first.
+    pub fn spawn(
+        &mut self,
+        world: &mut Cluster,
+        longest: Duration,
+        finish: impl FnOnce(&mut Cluster) -> R + 'static,
+    ) {
+        let end = world.queue.now() + between(&mut world.shells().dice, longest / 10, longest);
+        self.running.push((end, Box::new(finish)));
+    }
+}
+
+/// The controllers of all masters.
+#[derive(Debug)]
+pub(in crate::cluster) struct Shells {
+    pub dice: Dice,
+    /// When the faults end.
+    calm: Instant,
+    /// By master. Absent while it is being stepped.
+    masters: [Option<Shell>; MASTERS],
+    /// The outstanding requests of controllers.
+    answers: BTreeMap<Ask, Option<Answer>>,
+    /// How often each kind of effect occurred.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The rounds that each controller has started.
+    pub rounds: BTreeMap<Kind, u64>,
+}
+
+impl Shells {
+    /// Shells that inject faults for the duration `faulty`.
+    pub fn new(seed: u64, faulty: Duration) -> Shells {
+        Shells {
+            dice: Dice::new(seed).child("shells"),
+            calm: Instant::ZERO + faulty,
+            masters: Default::default(),
+            answers: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            rounds: BTreeMap::new(),
         }
     }
 }
 
-/// No service of this world publishes a port.
+/// The controllers of one master's process, in the order of [`Kind::ALL`].
 #[derive(Debug)]
-struct NoPorts;
+struct Shell {
+    life: u64,
+    controllers: Vec<Box<dyn Running>>,
+}
 
-impl PortCheck for NoPorts {
-    fn conflict(&self, _: &State, _: &[ServiceChange]) -> Option<String> {
-        None
+/// A controller of any type.
+pub(super) trait Running {
+    /// `view` caches the master's state for the other controllers of this tick.
+    fn tick(&mut self, world: &mut Cluster, kind: Kind, view: &mut Option<View>);
+}
+
+impl fmt::Debug for dyn Running {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Running")
+    }
+}
+
+struct Driven<C: Controller> {
+    machine: Machine<C>,
+    tasks: Tasks<C::Report>,
+    /// The outstanding request, and when it times out.
+    asked: Option<(Ask, Instant)>,
+    /// The time of the last wake, and the revision of the records then.
+    woken: (Instant, u64),
+}
+
+/// Starts a controller on a master.
+pub(super) fn drive(host: Host, controller: impl Simulated) -> Box<dyn Running> {
+    Box::new(Driven {
+        machine: Machine::new(controller),
+        tasks: Tasks {
+            host,
+            term: None,
+            running: Vec::new(),
+        },
+        asked: None,
+        woken: (Instant::ZERO, 0),
+    })
+}
+
+impl<C: Simulated> Running for Driven<C> {
+    fn tick(&mut self, world: &mut Cluster, kind: Kind, view: &mut Option<View>) {
+        let (host, time) = (self.tasks.host, world.queue.now());
+        let (mut now, calendar) = (
+            world.hosts.clock(host, time),
+            world.hosts.calendar(host, time),
+        );
+        if world.plant == Some(Plant::ControllersUseCalendar) {
+            now = Instant::from_nanos(calendar.as_nanos().cast_unsigned());
+        }
+        let due = Vec::from_iter(self.tasks.running.extract_if(.., |it| it.0 <= time));
+        let reports = C::reports(world, host).into_iter();
+        for report in reports.chain(due.into_iter().map(|(_, finish)| finish(world))) {
+            self.machine.step(now, Input::Report(report));
+        }
+        let Some(master) = &world.masters[host.0].machine else {
+            return;
+        };
+        let (status, revision) = (master.leadership(), master.state().records.revision());
+        let is_missed =
+            world.plant == Some(Plant::ControllersMissFailover) && status.term > Term(2);
+        let term = (status.leading && !is_missed).then_some(status.term);
+        if std::mem::replace(&mut self.tasks.term, term) != term {
+            self.tasks.running.clear();
+            self.machine.step(now, Input::Leading(term));
+        }
+        if let Some((ask, timeout)) = self.asked {
+            if let Some(answer) = world.take_answer(ask, timeout) {
+                self.asked = None;
+                self.machine.step(now, Input::Answer(answer));
+            }
+        } else if let Some(deadline) = self.machine.next_deadline()
+            && (deadline <= now || self.woken.0 + C::INTERVAL <= time || self.woken.1 != revision)
+        {
+            self.woken = (time, revision);
+            let view = view.get_or_insert_with(|| master.view()).clone();
+            self.machine
+                .step(now, Input::Wake(Box::new(view), calendar));
+        }
+        while let Some(output) = self.machine.poll_output() {
+            match output {
+                Output::Effect(effect) => C::perform(world, effect, &mut self.tasks),
+                Output::Request(request) => {
+                    let is_round = matches!(request.unfenced(), Request::Read);
+                    *world.shells().rounds.entry(kind).or_default() += u64::from(is_round);
+                    self.asked = Some((world.submit(host, *request), time + 30 * SECOND));
+                }
+            }
+        }
     }
 }
 
 impl Cluster {
-    pub(super) fn run_controllers(&mut self, host: Host) {
-        let (now, life) = (self.queue.now(), self.hosts.get(host).life);
-        let shell = self.controllers().shells[host.0]
-            .take()
-            .filter(|it| it.life == life);
-        let mut shell = shell.unwrap_or_else(|| Shell {
-            life,
-            rollouts: Driven::new(Rollouts::new(NoPorts)),
-            restarts: Driven::new(SecretRestarts::default()),
-            keys: Driven::new(KeyRotation::new(Store(self.hosts.calendar(host, now)))),
-            transfers: Driven::new(Transfers::default()),
-            upgrades: Driven::new(super::upgrades::controller(self.plant)),
-            pulls: BTreeMap::new(),
-        });
-        for (key, _) in shell.pulls.extract_if(.., |_, end| *end <= now) {
-            let outcome = match self.injects(50) {
-                true => Err("the registry is down".to_owned()),
-                false => Ok(0),
-            };
-            shell
-                .rollouts
-                .machine
-                .step(self.hosts.clock(host, now), Input::Report((key, outcome)));
-        }
-        for effect in self.step_controller(host, &mut shell.rollouts) {
-            match effect {
-                Effect::Pull(key, _) => {
-                    let lasts = between(&mut self.controllers().dice, SECOND / 10, SECOND);
-                    shell.pulls.insert(key, now + lasts);
-                    self.count_effect("pulls");
-                }
-                Effect::Cancel(key) => _ = shell.pulls.remove(&key),
-                Effect::Failed(..) => self.count_effect("failed sites"),
-                Effect::Entered(.., state) => self.count_effect(state.as_str()),
-                Effect::Removed(..) | Effect::Progress(_) => {}
-            }
-        }
-        for _ in self.step_controller(host, &mut shell.restarts) {
-            self.count_effect("secret restarts");
-        }
-        for step in self.step_controller(host, &mut shell.keys) {
-            self.count_effect(match step.expect("the store does not fail") {
-                Step::AdvanceGossipKeys => "key stages",
-                Step::RetireBefore(_) => "retired CAs",
-                Step::RotateCa => panic!("a new CA was rotated because of its age"),
-            });
-        }
-        for effect in self.step_controller(host, &mut shell.upgrades) {
-            self.count_effect(match effect {
-                upgrades::Effect::Granted(_) => "upgrade turns",
-                upgrades::Effect::Halted(_) => "halted upgrades",
-            });
-        }
-        self.run_transfers(host, &mut shell.transfers);
-        self.controllers().shells[host.0] = Some(shell);
+    pub(in crate::cluster) fn shells(&mut self) -> &mut Shells {
+        self.shells.as_mut().expect("this world runs controllers")
     }
 
-    fn run_transfers(&mut self, host: Host, driven: &mut Driven<Transfers>) {
-        let now = self.hosts.clock(host, self.queue.now());
-        for report in self.end_passes(host) {
-            driven.machine.step(now, Input::Report(report));
-        }
-        for effect in self.step_controller(host, driven) {
-            match effect {
-                transfers::Effect::Run(pass) => self.begin_pass(host, *pass),
-                transfers::Effect::Ended(it)
-                    if it.phase() == shoal_builtin::services::transfers::Phase::Done =>
-                {
-                    self.count_effect("finished moves")
-                }
-                transfers::Effect::Ended(_) | transfers::Effect::Abort(_) => {}
+    /// Gives every controller of every running master its inputs.
+    pub(in crate::cluster) fn run_controllers(&mut self) {
+        let now = self.queue.now();
+        self.queue.push(now + TICK, Event::Operate(Driver::Shells));
+        for host in (0..MASTERS).map(Host) {
+            let state = self.hosts.get(host);
+            if !state.up || now < state.paused_until {
+                continue;
             }
+            let life = state.life;
+            let shell = self.shells().masters[host.0]
+                .take()
+                .filter(|it| it.life == life);
+            let mut shell = shell.unwrap_or_else(|| Shell {
+                life,
+                controllers: Kind::ALL
+                    .iter()
+                    .map(|kind| self.start_controller(*kind, host))
+                    .collect(),
+            });
+            let mut view = None;
+            for (kind, controller) in Kind::ALL.iter().zip(&mut shell.controllers) {
+                controller.tick(self, *kind, &mut view);
+            }
+            self.shells().masters[host.0] = Some(shell);
         }
     }
 
     /// Keeps an answer for the next tick, if a controller waits for it.
     pub(in crate::cluster) fn controller_answered(&mut self, ask: Ask, answer: &Answer) {
         if let Some(slot) = self
-            .controllers
+            .shells
             .as_mut()
             .and_then(|own| own.answers.get_mut(&ask))
         {
@@ -149,64 +217,27 @@ impl Cluster {
         }
     }
 
-    pub(super) fn count_effect(&mut self, name: &'static str) {
-        *self.controllers().counts.entry(name).or_default() += 1;
+    pub(in crate::cluster) fn count_effect(&mut self, name: &'static str) {
+        *self.shells().counts.entry(name).or_default() += 1;
     }
 
-    pub(super) fn injects(&mut self, per_mille: u16) -> bool {
-        let own = self.controllers();
-        own.operator.phase == Phase::Operating && own.dice.chance(per_mille)
+    /// Whether to inject a fault of this probability. Never after the faults have ended.
+    pub(in crate::cluster) fn injects(&mut self, per_mille: u16) -> bool {
+        self.queue.now() < self.shells().calm && self.shells().dice.chance(per_mille)
     }
 
-    fn step_controller<C: Controller>(
-        &mut self,
-        host: Host,
-        driven: &mut Driven<C>,
-    ) -> Vec<C::Effect> {
-        let Some(master) = &self.masters[host.0].machine else {
-            return Vec::new();
-        };
-        let (time, machine) = (self.queue.now(), &mut driven.machine);
-        let (mut now, calendar) = (
-            self.hosts.clock(host, time),
-            self.hosts.calendar(host, time),
-        );
-        if self.plant == Some(Plant::ControllersUseCalendar) {
-            now = Instant::from_nanos(calendar.as_nanos().cast_unsigned());
+    /// The answer to a request, once it has arrived or timed out.
+    fn take_answer(&mut self, ask: Ask, timeout: Instant) -> Option<Answer> {
+        if self.shells().answers[&ask].is_none() && self.queue.now() < timeout {
+            return None;
         }
-        let (status, records) = (master.leadership(), &master.state().records);
-        let is_missed = self.plant == Some(Plant::ControllersMissFailover) && status.term > Term(2);
-        machine.step(
-            now,
-            Input::Leading((status.leading && !is_missed).then_some(status.term)),
-        );
-        if let Some((ask, timeout)) = driven.asked {
-            let answers = &mut self.controllers().answers;
-            if answers[&ask].is_some() || timeout <= time {
-                let answer = answers.remove(&ask).flatten().filter(|_| !self.injects(50));
-                let mut answer = answer.unwrap_or(Answer::Refused(Refused::Unanswered));
-                if self.plant == Some(Plant::ControllersIgnoreConflicts)
-                    && matches!(answer, Answer::Refused(Refused::Conflict))
-                {
-                    answer = Answer::Done;
-                }
-                driven.asked = None;
-                machine.step(now, Input::Answer(answer));
-            }
-        } else if driven.revision != records.revision() || machine.next_deadline() <= Some(now) {
-            driven.revision = records.revision();
-            machine.step(now, Input::Wake(records.clone(), calendar));
-        }
-        let mut effects = Vec::new();
-        while let Some(output) = machine.poll_output() {
-            match output {
-                Output::Effect(effect) => effects.push(effect),
-                Output::Request(request) => {
-                    driven.asked = Some((self.submit(host, *request), time + 30 * SECOND))
-                }
-            }
-        }
-        effects
+        let answer = self.shells().answers.remove(&ask).flatten();
+        let answer = answer
+            .filter(|_| !self.injects(50))
+            .unwrap_or(Answer::Refused(Refused::Unanswered));
+        let is_ignored = self.plant == Some(Plant::ControllersIgnoreConflicts)
+            && matches!(answer, Answer::Refused(Refused::Conflict));
+        Some(if is_ignored { Answer::Done } else { answer })
     }
 
     fn submit(&mut self, host: Host, request: Request) -> Ask {
@@ -221,7 +252,7 @@ impl Cluster {
             true => Answer::Done,
             false => Answer::Refused(Refused::Busy),
         };
-        self.controllers()
+        self.shells()
             .answers
             .insert(ask, is_refused.then_some(answer));
         if !is_refused {

@@ -6,24 +6,22 @@ use std::sync::Arc;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::services::ServiceChange;
 use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
-use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_master::State;
-use shoal_master_shell::controllers::drive;
-use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::controllers::Driver;
 use shoal_serve_core::publishing;
 use shoal_serve_core::state::Api;
 use shoal_spec::site_rollouts::{RolloutState, SiteRollout, SiteState};
 
-use super::{prefetch, pull};
+use super::pull;
 
-/// Runs on every master until it stops, and acts while that master leads.
-pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
+/// Runs until it is dropped.
+pub async fn run(driver: Driver, api: Arc<Api>) {
     let new = || Rollouts::new(Ports(Arc::clone(&api)));
     let mut pulls = BTreeMap::new();
-    let driving = drive(&master, &api.board, new, |effect, tasks| match effect {
+    let driving = driver.run(new, |effect, tasks| match effect {
         Effect::Pull(key, pull) => {
-            let pulled = pull::run(*pull, Arc::clone(&api), master.clone());
+            let pulled = pull::run(*pull, Arc::clone(&api), tasks.master.clone());
             pulls.insert(key.clone(), tasks.spawn(async { (key, pulled.await) }));
         }
         Effect::Cancel(key) => pulls.remove(&key).iter().for_each(|task| task.abort()),
@@ -43,11 +41,7 @@ pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
         }
         Effect::Progress(rollouts) => export(&rollouts),
     });
-    tokio::select! {
-        () = driving => {}
-        () = prefetch::run(&api, &master) => {}
-        () = stop.wanted() => {}
-    }
+    driving.await;
 }
 
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 mod apply;
 pub mod leader;
 mod permit;
-mod prefetch;
+pub mod prefetch;
 mod preview;
 mod pull;
 mod routes;

@@ -79,7 +79,7 @@ pub use runs::read_run;
 pub use status::{metrics, watch};
 pub use trash::patiently;
 pub use usage::used_on;
-pub use volume_data::leader::run as run_volume_copies;
+pub use volume_data::leader::{run as run_volume_copies, run_transfers};
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

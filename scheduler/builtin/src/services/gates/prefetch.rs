@@ -148,6 +148,11 @@ impl Services {
             .filter(|it| it.serves() || it.fate == Fate::Stays && it.lost.is_some())
     }
 
+    /// Whether any deployment waits for downloads.
+    pub fn is_prefetching(&self) -> bool {
+        self.gates.iter().any(|(_, gate)| gate.0.is_prefetching)
+    }
+
     /// The prefetches that deployments wait for, except those of dark sites.
     pub fn prefetches(&self, now: Context<'_>) -> Vec<Prefetch> {
         let gates = self.gates.iter().filter(|(service, gate)| {

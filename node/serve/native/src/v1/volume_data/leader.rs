@@ -9,7 +9,7 @@ use shoal_controllers::transfers::{Effect, Pass, Report, Transfers};
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::Request;
-use shoal_master_shell::controllers::drive;
+use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::read;
 use shoal_serve_core::downloads;
@@ -22,23 +22,35 @@ use super::records::{Part, SnapshotRecord};
 use super::schedule;
 use crate::limits::{VOLUME_PREFETCH, VOLUME_PROGRESS};
 
-/// Runs on every master until it stops. While that master leads, it performs transfers and scheduled snapshots.
+/// Takes the scheduled snapshots while this master leads.
 pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
+    let copier = Copier {
+        tunnels: api.tunnels.clone(),
+        master,
+    };
+    tokio::select! {
+        () = schedule::run(&api.board, &copier) => {}
+        () = stop.wanted() => {}
+    }
+}
+
+/// Runs until it is dropped.
+pub async fn run_transfers(driver: Driver, api: Arc<Api>) {
     for kind in ["transfer", "snapshot", "import", "edit"] {
         for result in ["ok", "failed"] {
             counter(&catalogue::VOLUME_COPIES, &[kind, result]).increment(0);
         }
     }
-    let copier = Copier {
-        tunnels: api.tunnels.clone(),
-        master: master.clone(),
-    };
     let mut passes = BTreeMap::new();
-    let driving = drive(&master, &api.board, Transfers::default, |effect, tasks| {
+    let driving = driver.run(Transfers::default, |effect, tasks| {
+        let copier = Copier {
+            tunnels: api.tunnels.clone(),
+            master: tasks.master.clone(),
+        };
         let superseded = match effect {
             Effect::Run(pass) => passes.insert(
                 pass.transfer,
-                tasks.spawn(perform(Arc::clone(&api), copier.clone(), *pass)),
+                tasks.spawn(perform(Arc::clone(&api), copier, *pass)),
             ),
             Effect::Abort(id) => passes.remove(&id),
             Effect::Ended(it) => {
@@ -54,11 +66,7 @@ pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
         };
         superseded.iter().for_each(|task| task.abort());
     });
-    tokio::select! {
-        () = driving => {}
-        () = schedule::run(&api.board, &copier) => {}
-        () = stop.wanted() => {}
-    }
+    driving.await;
 }
 
 async fn perform(api: Arc<Api>, copier: Copier, pass: Pass) -> Report {

@@ -1,0 +1,117 @@
+//! The effects of rollouts, prefetches, promotions, restarts, key rotations, upgrades and transfers.
+
+use shoal_builtin::services::ServiceChange;
+use shoal_builtin::services::transfers::Phase;
+use shoal_controllers::keys::{KeyRotation, Step};
+use shoal_controllers::prefetches::{self, Prefetches};
+use shoal_controllers::promotions::{Liveness, Promotions};
+use shoal_controllers::restarts::SecretRestarts;
+use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
+use shoal_controllers::transfers::{self, Transfers};
+use shoal_controllers::upgrades::{self, Upgrades};
+use shoal_master::State;
+
+use super::SECOND;
+use super::records::Store;
+use super::shell::{Simulated, Tasks};
+use crate::cluster::Cluster;
+use crate::network::Host;
+
+/// No service of this world publishes a port.
+#[derive(Debug)]
+pub(super) struct NoPorts;
+
+impl PortCheck for NoPorts {
+    fn conflict(&self, _: &State, _: &[ServiceChange]) -> Option<String> {
+        None
+    }
+}
+
+impl Simulated for Rollouts<NoPorts> {
+    fn perform(world: &mut Cluster, effect: Effect, tasks: &mut Tasks<Self::Report>) {
+        match effect {
+            Effect::Pull(key, _) => {
+                world.count_effect("pulls");
+                tasks.spawn(world, SECOND, |world| match world.injects(50) {
+                    true => (key, Err("the registry is down".to_owned())),
+                    false => (key, Ok(0)),
+                });
+            }
+            Effect::Failed(..) => world.count_effect("failed sites"),
+            Effect::Entered(.., state) => world.count_effect(state.as_str()),
+            Effect::Cancel(_) | Effect::Removed(..) | Effect::Progress(_) => {}
+        }
+    }
+}
+
+impl Simulated for Prefetches {
+    fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Self::Report>) {
+        if let prefetches::Effect::Download { number, .. } = effect {
+            world.count_effect("prefetches");
+            tasks.spawn(world, 2 * SECOND, move |world| {
+                let error = world.injects(200).then(|| "the server is down".to_owned());
+                (
+                    number,
+                    (!world.injects(100)).then(|| error.map_or(Ok(()), Err)),
+                )
+            });
+        }
+    }
+}
+
+/// Gossip that has noticed no failure, so that only the progress of replication protects the quorum.
+#[derive(Debug)]
+pub(super) struct AllAlive;
+
+impl Liveness for AllAlive {
+    fn is_usable(&self, _: shoal_api::NodeId) -> bool {
+        true
+    }
+}
+
+impl Simulated for Promotions<AllAlive> {
+    fn perform(world: &mut Cluster, _: Self::Effect, _: &mut Tasks<Self::Report>) {
+        world.count_effect("promotions");
+    }
+}
+
+impl Simulated for SecretRestarts {
+    fn perform(world: &mut Cluster, _: String, _: &mut Tasks<Self::Report>) {
+        world.count_effect("secret restarts");
+    }
+}
+
+impl Simulated for KeyRotation<Store> {
+    fn perform(world: &mut Cluster, step: Self::Effect, _: &mut Tasks<Self::Report>) {
+        world.count_effect(match step.expect("the store does not fail") {
+            Step::AdvanceGossipKeys => "key stages",
+            Step::RetireBefore(_) => "retired CAs",
+            Step::RotateCa => panic!("a new CA was rotated because of its age"),
+        });
+    }
+}
+
+impl Simulated for Upgrades {
+    fn perform(world: &mut Cluster, effect: Self::Effect, _: &mut Tasks<Self::Report>) {
+        world.count_effect(match effect {
+            upgrades::Effect::Granted(_) => "upgrade turns",
+            upgrades::Effect::Halted(_) => "halted upgrades",
+        });
+    }
+}
+
+impl Simulated for Transfers {
+    fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Self::Report>) {
+        match effect {
+            transfers::Effect::Run(pass) => world.begin_pass(tasks.host, *pass),
+            transfers::Effect::Ended(it) if it.phase() == Phase::Done => {
+                world.count_effect("finished moves")
+            }
+            transfers::Effect::Ended(_) | transfers::Effect::Abort(_) => {}
+        }
+    }
+
+    fn reports(world: &mut Cluster, host: Host) -> Vec<Self::Report> {
+        world.end_passes(host)
+    }
+}

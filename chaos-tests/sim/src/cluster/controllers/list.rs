@@ -1,0 +1,30 @@
+//! Starts each entry of the list of controllers.
+
+use shoal_controllers::Kind;
+use shoal_controllers::keys::KeyRotation;
+use shoal_controllers::prefetches::Prefetches;
+use shoal_controllers::promotions::Promotions;
+use shoal_controllers::restarts::SecretRestarts;
+use shoal_controllers::rollouts::Rollouts;
+use shoal_controllers::transfers::Transfers;
+
+use super::effects::{AllAlive, NoPorts};
+use super::records::Store;
+use super::shell::{Running, drive};
+use crate::cluster::Cluster;
+use crate::network::Host;
+
+impl Cluster {
+    pub(super) fn start_controller(&mut self, kind: Kind, host: Host) -> Box<dyn Running> {
+        let calendar = self.hosts.calendar(host, self.queue.now());
+        match kind {
+            Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
+            Kind::Prefetches => drive(host, Prefetches::default()),
+            Kind::Promotions => drive(host, Promotions::new(AllAlive)),
+            Kind::Restarts => drive(host, SecretRestarts::default()),
+            Kind::Rollouts => drive(host, Rollouts::new(NoPorts)),
+            Kind::Transfers => drive(host, Transfers::default()),
+            Kind::Upgrades => drive(host, super::upgrades::controller(self.plant)),
+        }
+    }
+}

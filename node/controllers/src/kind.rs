@@ -1,0 +1,33 @@
+//! The list of controllers. The node and the simulator both start every entry.
+
+macro_rules! kinds {
+    ($($kind:ident = $name:literal,)*) => {
+        /// A controller that every master runs.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind {
+            $(#[doc = concat!("The `", $name, "` controller.")] $kind,)*
+        }
+
+        impl Kind {
+            /// All controllers.
+            pub const ALL: &[Kind] = &[$(Kind::$kind),*];
+
+            /// The name in logs and metrics.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Kind::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    Keys = "keys",
+    Prefetches = "prefetches",
+    Promotions = "promotions",
+    Restarts = "restarts",
+    Rollouts = "rollouts",
+    Transfers = "transfers",
+    Upgrades = "upgrades",
+}
