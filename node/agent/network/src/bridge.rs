@@ -175,7 +175,9 @@ impl Bridge {
 
     /// Whether it is there, and not one of somebody else.
     pub fn is_there(&self) -> bool {
-        attribute(&self.device, "address").is_some_and(|address| address == self.hardware)
+        // The network namespace that sysfs shows may have another bridge with this name.
+        let is_own = |address: Option<String>| address.as_ref() == Some(&self.hardware);
+        is_own(from_sysfs(&self.device, "address")) || is_own(from_ip(&self.device, "address"))
     }
 
     /// Removes it with all that leads to it, as far as it is there.
@@ -348,11 +350,14 @@ fn is_device(name: &str) -> bool {
     Path::new("/proc/sys/net/ipv4/conf").join(name).exists()
 }
 
-/// Asks `ip` if sysfs shows another network namespace, as it does under `unshare --net`.
-fn attribute(device: &str, key: &str) -> Option<String> {
-    if let Ok(text) = fs::read_to_string(Path::new(DEVICES).join(device).join(key)) {
-        return Some(text.trim().to_owned());
-    }
+/// A device's attribute. Under `unshare --net`, sysfs shows the devices of another network namespace.
+fn from_sysfs(device: &str, key: &str) -> Option<String> {
+    let text = fs::read_to_string(Path::new(DEVICES).join(device).join(key)).ok()?;
+    Some(text.trim().to_owned())
+}
+
+/// A device's attribute in this network namespace, at the cost of a process.
+fn from_ip(device: &str, key: &str) -> Option<String> {
     let links = run("ip", &["-json", "link", "show", "dev", device], "").ok()?;
     let links: serde_json::Value = serde_json::from_str(&links).ok()?;
     Some(links[0].get(key)?.to_string().replace('"', ""))
@@ -360,7 +365,8 @@ fn attribute(device: &str, key: &str) -> Option<String> {
 
 /// The bytes of the largest packet of a device.
 fn size_of(device: &str) -> Option<u32> {
-    attribute(device, "mtu")?.parse().ok()
+    let mtu = from_sysfs(device, "mtu").or_else(|| from_ip(device, "mtu"));
+    mtu?.parse().ok()
 }
 
 /// The columns of a route: its device, its destination and its mask. Source: `/proc/net/route`, whose numbers are in
