@@ -4,7 +4,8 @@
 //! `shoal-fixture` starts and stops the clusters. Whatever the simulator can check belongs there, because it is faster.
 
 use shoal_fixture::{
-    backup_check, cluster, http, islands, machine, nodes, process, tls_switch, turn, wait,
+    backup_check, cluster, http, islands, machine, namespace, nodes, process, tls_switch, turn,
+    wait,
 };
 
 mod blocks;

@@ -68,7 +68,8 @@ fn spaces(cluster: &Cluster) -> Vec<PathBuf> {
                     .map(|name| Path::new("/run/netns").join(name)),
             );
             let device = note["device"].as_str();
-            found.extend(device.map(|name| Path::new("/sys/class/net").join(name)));
+            // Unlike sysfs, this shows the devices of the thread's network namespace.
+            found.extend(device.map(|name| Path::new("/proc/sys/net/ipv4/conf").join(name)));
         }
     }
     assert!(

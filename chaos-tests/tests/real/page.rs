@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::cluster::{Cluster, said};
 use crate::turn::Turn;
-use crate::{http, machine};
+use crate::{http, machine, namespace};
 
 #[test]
 fn the_console_and_the_api_pass_their_suite() {
@@ -19,19 +19,14 @@ fn the_console_and_the_api_pass_their_suite() {
     }
     // Chromium aborts its requests when a network interface changes, and other tests create interfaces. So it gets a
     // network namespace of its own, or else runs while no other cluster does.
-    let script = r#"ip link set lo up && exec "$@""#;
-    let in_namespace = ["unshare", "--net", "sh", "-c", script, "sh"];
-    let probe = Command::new("env").args(in_namespace).arg("true").output();
-    let mut command = Command::new("env");
-    let turn = if probe.is_ok_and(|output| output.status.success()) {
-        command.args(in_namespace);
+    let turn = if namespace::enter() {
         Turn::take()
     } else {
         Turn::exclusive()
     };
     let ports = [6, 4].map(|nodes| machine::free_api_port(nodes).to_string());
-    let output = command
-        .args(["node", "--test-reporter=spec"])
+    let output = Command::new("node")
+        .arg("--test-reporter=spec")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/serve/console/tests/run.js"))
         .env("SHOAL_BIN", machine::shoal())
         .env("CARGO_TARGET_DIR", machine::target())

@@ -281,6 +281,7 @@ fn an_instance_comes_back_to_its_volume(cluster: &Cluster) {
 
 /// A server that gives this number, whatever expression of Prometheus it is asked for.
 fn prometheus(number: &Arc<AtomicU64>) -> String {
+    crate::namespace::enter();
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = listener.local_addr().expect("it has an address");
     let number = Arc::clone(number);
