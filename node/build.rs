@@ -16,6 +16,10 @@ fn main() {
     let is_usual = said("RUSTC_LINKER").is_empty() && !flags.contains("link");
     let has_lld = said("TARGET") == "x86_64-unknown-linux-gnu" && is_usual;
     let is_told = said("CARGO_CFG_TARGET_OS") == "linux" && flags.contains("-fuse-ld=lld");
+    // Relocating an unoptimized binary takes a large part of each start, and the tests start it thousands of times.
+    if said("PROFILE") == "debug" && has_lld && !flags.contains("crt-static") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
     // The script slows linking down, so only `dist` uses it. Cargo names a custom profile only in OUT_DIR.
     let is_dist = Path::new(&said("OUT_DIR"))
         .ancestors()
