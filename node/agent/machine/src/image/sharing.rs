@@ -122,11 +122,23 @@ mod tests {
         Ok(site)
     }
 
+    /// Encodes a state in one number, which is much faster to compare.
+    fn key(site: &Site) -> u64 {
+        let digit = |it: &Holding| 1 + it.phase as u64 * (SIZE + 1) + it.length;
+        let mut key = 0;
+        for (own, reports) in site {
+            // The position of a report determines its sender.
+            let report = |at: usize| reports.get(at).map_or(0, |it| digit(&it.1));
+            key = (key << 18) | (digit(own) << 12) | (report(0) << 6) | report(1);
+        }
+        key
+    }
+
     /// Explores every interleaving, with a break of the download at any point.
     fn explore(rule: Rule) -> Result<(), &'static str> {
         let (mut rounds, mut open) = (BTreeMap::new(), vec![Site::default()]);
         while let Some(site) = open.pop() {
-            if rounds.contains_key(&site) {
+            if rounds.contains_key(&key(&site)) {
                 continue;
             }
             for me in 0..3 {
@@ -138,17 +150,15 @@ mod tests {
                 }
             }
             let next = (0..3).try_fold(site.clone(), |site, me| advance(site, me, rule))?;
-            rounds.insert(site, next);
+            let is_done = site.iter().all(|it| it.0.phase == Phase::Complete);
+            rounds.insert(key(&site), (key(&next), is_done));
         }
         // From every state, members that take turns all finish.
         let mut states = BTreeSet::from_iter(rounds.keys());
         for _ in 0..50 {
-            states = states.into_iter().map(|it| &rounds[it]).collect();
+            states = states.into_iter().map(|it| &rounds[it].0).collect();
         }
-        let is_done = states
-            .into_iter()
-            .flatten()
-            .all(|it| it.0.phase == Phase::Complete);
+        let is_done = states.into_iter().all(|it| rounds[it].1);
         is_done.then_some(()).ok_or("a member never finishes")
     }
 
