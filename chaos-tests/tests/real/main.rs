@@ -58,6 +58,7 @@ mod services;
 mod sidecars;
 mod sites;
 mod status;
+mod suites;
 mod trash;
 mod upgrade;
 mod usage;

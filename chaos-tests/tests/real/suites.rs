@@ -1,0 +1,40 @@
+//! Short runs of the Python suites. They mostly wait, so the test runner schedules them beside other clusters.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::process::said;
+use crate::turn::Turn;
+use crate::{machine, namespace};
+
+/// Runs `chaos-tests/SUITE/run SHOAL ARGUMENTS`.
+fn run(suite: &str, tools: &[&str], arguments: &[&str]) {
+    if !namespace::enter() {
+        return shoal_testkit::skip("needs root, unshare and ip");
+    }
+    let mut tools = ["nft", "python3"].iter().chain(tools);
+    if !tools.all(|tool| shoal_testkit::require_tool(tool)) {
+        return;
+    }
+    let _turn = Turn::take();
+    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join(suite)
+        .join("run");
+    let output = Command::new(script)
+        .arg(machine::shoal())
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .expect("the script can be started");
+    assert!(output.status.success(), "{}", said(&output));
+}
+
+#[test]
+fn compose_projects_match_the_recorded_results_of_docker() {
+    run("docker", &["cc"], &[]);
+}
+
+#[test]
+fn a_dark_site_heals() {
+    run("edge", &["busybox", "curl"], &["heal", "--short"]);
+}
