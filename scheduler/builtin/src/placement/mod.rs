@@ -8,6 +8,7 @@
 //! Quota and fair shares are not part of it: the allocator applies them when it makes offers.
 
 mod filter;
+mod fixed_ports;
 mod needs;
 mod obstacle;
 mod search;
@@ -17,6 +18,7 @@ mod volumes;
 
 pub(crate) use filter::Affinity;
 pub use filter::Filter;
+pub use fixed_ports::FixedPorts;
 pub use needs::{Fit, Needs, role_in};
 pub use obstacle::{Cause, Obstacle, Scope, Unavailable, VolumeState};
 pub use search::{Candidate, Search, Target};

@@ -12,7 +12,7 @@ use shoal_api::{
     Amount, FormatLevel, InstanceId, Range, Resources, Role, RunSpec, ServiceSpec, Terms, Value,
 };
 
-use super::{ANY_INSTANCE, Obstacle, Scope};
+use super::{ANY_INSTANCE, FixedPorts, Obstacle, Scope};
 use crate::services::{choose_ports, is_open, needs_with_volumes, on_their_terms, with_ports};
 
 /// What one task requires of its agent.
@@ -30,6 +30,8 @@ pub struct Needs<'a> {
     pub service: Option<&'a ServiceSpec>,
     /// Its named volumes.
     pub volumes: Vec<&'a NamedMount>,
+    /// What its dynamic ports avoid. This never decides whether it fits, and apply leaves it unset.
+    pub avoided_ports: Option<&'a FixedPorts<'a>>,
 }
 
 /// What a task takes from an agent.
@@ -61,6 +63,7 @@ impl<'a> Needs<'a> {
             level: FormatLevel::FIRST,
             service: None,
             volumes: Vec::new(),
+            avoided_ports: None,
         }
     }
 
@@ -126,7 +129,7 @@ impl<'a> Needs<'a> {
             resources: wanted.clone(),
         })?;
         if let Some(spec) = self.service.filter(|spec| !spec.ports.is_empty()) {
-            let (ports, taken) = choose_ports(free, spec, instance)?;
+            let (ports, taken) = choose_ports(free, spec, instance, self.avoided_ports)?;
             (fit.ports, fit.resources) = (ports, with_ports(wanted, &taken)?);
         }
         Some(fit)

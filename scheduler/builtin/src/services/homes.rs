@@ -26,7 +26,7 @@ use super::row::Due;
 use super::transfers::Subject;
 use super::{Consequence, Context, Moment, ServiceRow, Services};
 use crate::fleet::Fleet;
-use crate::placement::{Candidate, Search};
+use crate::placement::{Candidate, FixedPorts, Search};
 use crate::plan::Plan;
 
 /// What reservations for a home are labelled with.
@@ -123,7 +123,7 @@ pub(super) fn can_return(
     let fits = homes.filter(|(own, _)| *own == service).map(|(_, number)| {
         let home = InstanceId { service, number };
         Resize::of(home, spec, &agent.resources, free).is_some_and(|it| free.contains(&it.growth))
-            && choose_ports(free, spec, home).is_some()
+            && choose_ports(free, spec, home, None).is_some()
     });
     fits.max()
 }
@@ -199,14 +199,13 @@ pub(crate) fn needs(
 pub(super) fn place(
     services: &Services,
     (id, row, definition): (&ServiceId, &ServiceRow, Definition<'_>),
-    (open, search): (&mut [Open<'_>], &mut Search),
+    (open, search, fixed): (&mut [Open<'_>], &mut Search, &FixedPorts<'_>),
     now: Context<'_>,
     (most, plan): (usize, &mut Plan<Claim>),
 ) -> usize {
-    let spec = definition.spec;
-    let mut rules = services.filter(row, spec, now);
+    let mut rules = services.filter(row, definition.spec, now);
     let mut homes = waiting_homes(services, row, now.fleet);
-    let offered: BTreeMap<InstanceId, usize> = offered(&homes, open, spec).into_iter().collect();
+    let offered = BTreeMap::from_iter(offered(&homes, open, definition.spec));
     // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
     homes.sort_by_key(|(home, _)| offered.contains_key(home));
     let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
@@ -250,14 +249,15 @@ pub(super) fn place(
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
                 let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
-                own.and_then(|own| come_back(service, home, own)).is_some()
+                own.is_some_and(|own| come_back(service, home, own, fixed).is_some())
             }
             None => {
-                let unused = |one: &Open<'_>| one.placement.is_empty();
-                let found = search.find(open, &mut rules, service.2, |_, one| unused(one));
+                let found =
+                    search.find(open, &mut rules, service.2, |_, it| it.placement.is_empty());
                 found.is_some_and(|(at, _)| {
-                    let (agent, info) = (open[at].target.agent, settle_in(service, &mut open[at]));
-                    info.inspect(|info| rules.add(agent, info)).is_some()
+                    let info = settle_in(service, &mut open[at], fixed);
+                    info.map(|it| rules.add(open[at].target.agent, it))
+                        .is_some()
                 })
             }
         };
@@ -324,12 +324,13 @@ fn come_back<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     home: InstanceId,
     open: &mut Open<'a>,
+    fixed: &FixedPorts<'_>,
 ) -> Option<&'a AgentInfo> {
     if !supports_level(open.target.info, definition.spec.task_level()) {
         return None;
     }
     let (spec, total) = (definition.spec, &open.target.info.resources);
-    let (ports, taken) = choose_ports(&open.target.free, spec, instance)?;
+    let (ports, taken) = choose_ports(&open.target.free, spec, instance, Some(fixed))?;
     let resize = Resize::of(home, spec, total, &open.target.free)?;
     let mut needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
     needed.add(&resize.growth).ok()?;
@@ -357,12 +358,13 @@ fn come_back<'a>(
 fn settle_in<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     open: &mut Open<'a>,
+    fixed: &FixedPorts<'_>,
 ) -> Option<&'a AgentInfo> {
     let plot = Plot::of(instance, definition.spec, &open.target.free)?;
     if !open.target.free.contains(&plot.plain) {
         return None;
     }
-    let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance)?;
+    let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance, Some(fixed))?;
     let wanted = with_ports(&plot.whole, &taken)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;

@@ -51,7 +51,7 @@ pub(super) fn containers(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &[De
 }
 
 /// Whether a container of a definition is under Docker's rules.
-pub(super) fn keeps_layers(spec: &ServiceSpec) -> bool {
+pub fn keeps_layers(spec: &ServiceSpec) -> bool {
     containers(spec).any(|(_, demands)| Settings::among(demands).docker_rules)
 }
 

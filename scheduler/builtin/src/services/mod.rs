@@ -92,6 +92,7 @@ pub use history::Revision;
 pub(crate) use homes::needs as needs_with_volumes;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
+pub use layers::keeps_layers;
 pub use migrate::MigrationEvent;
 pub use named::NamedVolumes;
 pub use observe::Seen;
@@ -484,7 +485,7 @@ impl Services {
     }
 
     /// Services with instances that may be placed now.
-    fn waiting(&self, now: Instant) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
+    pub fn waiting(&self, now: Instant) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
         let mut next = InstanceId {
             service: 0,
             number: 0,

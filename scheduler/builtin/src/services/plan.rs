@@ -20,7 +20,7 @@ use shoal_api::{
 use super::preemption::Kept;
 use super::{Context, ServiceRow, Services, homes, networks, pods};
 use crate::limits::{PLACEMENTS_MOST, PLACEMENTS_PER_OFFER, PLACEMENTS_PER_PLAN};
-use crate::placement::{Candidate, Needs, Search, Target};
+use crate::placement::{Candidate, FixedPorts, Needs, Search, Target};
 use crate::plan::{Placement, Plan};
 use crate::spread::Spread;
 
@@ -41,6 +41,16 @@ pub struct Claim {
     pub home: Option<InstanceId>,
 }
 
+impl Claim {
+    fn without_home(instance: InstanceId, ports: Vec<u16>) -> Claim {
+        Claim {
+            instance,
+            ports,
+            home: None,
+        }
+    }
+}
+
 /// An offer on its way through a plan.
 pub(super) type Open<'a> = crate::plan::Open<'a, Claim>;
 
@@ -56,6 +66,7 @@ pub fn place<'a>(
     // Of one service and one definition, all ask for the same.
     let line = services.line(now.time);
     let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
+    let fixed = FixedPorts::new(services);
     for (id, row, mut definition) in line {
         definition.delegation = services.delegation((id, row), definition.configured, *now);
         if placed >= limit {
@@ -67,7 +78,8 @@ pub fn place<'a>(
         if spec.is_resident() {
             let most = PLACEMENTS_PER_PLAN.min(limit - placed) / tasks;
             let (service, bound) = ((id, row, definition), (most, &mut plan));
-            placed += tasks * homes::place(services, service, (&mut open, &mut search), now, bound);
+            let offers = (&mut open[..], &mut search, &fixed);
+            placed += tasks * homes::place(services, service, offers, now, bound);
             continue;
         }
         if search.is_exhausted(&Needs::service(spec)) {
@@ -75,6 +87,7 @@ pub fn place<'a>(
             continue;
         }
         let (mut filter, closed) = (services.filter(row, spec, now), kept.closed_to(spec));
+        filter.needs.avoided_ports = Some(&fixed);
         let offered = open.iter().filter(|it| it.is_open_to(&spec.holding.role));
         let offered = offered.filter(|it| !closed.contains(&it.target.agent));
         let targets = offered.map(|it| &it.target);
@@ -104,11 +117,7 @@ pub fn place<'a>(
                 }
             };
             open[at].target.take(&fit, &mut filter);
-            let claim = Claim {
-                instance,
-                ports: fit.ports,
-                home: None,
-            };
+            let claim = Claim::without_home(instance, fit.ports);
             open[at].placement.unbuilt.push((claim, fit.resources));
             placed += tasks;
         }
@@ -236,17 +245,14 @@ pub(crate) fn choose_ports(
     free: &Resources,
     spec: &ServiceSpec,
     instance: InstanceId,
+    avoided: Option<&FixedPorts<'_>>,
 ) -> Option<(Vec<u16>, Vec<u16>)> {
     let ranges = match free.get("ports") {
         Some(Value::Ranges(ranges)) => &ranges[..],
         Some(Value::Scalar(_) | Value::Set(_)) | None => &[],
     };
-    let fixed = spec.ports.iter().filter_map(|port| match port.outside() {
-        Outside::Number(port) => Some(port),
-        Outside::Any | Outside::Nothing => None,
-    });
     // A TCP and a UDP mapping can share one host port.
-    let mut taken = Vec::from_iter(fixed.collect::<BTreeSet<u16>>());
+    let mut taken = Vec::from_iter(FixedPorts::of(spec).collect::<BTreeSet<u16>>());
     let is_free = |port: u16| {
         let port = u64::from(port);
         ranges
@@ -259,7 +265,9 @@ pub(crate) fn choose_ports(
     let total: u64 = ranges.iter().map(|range| range.end - range.begin + 1).sum();
     // Another place to begin for each instance, so that a port that was used just now is not used again at once.
     let start = instance.number.wrapping_mul(0x9e37_79b9) % total.max(1);
-    let mut candidates = (0..total).filter_map(|at| nth(ranges, (start + at) % total));
+    let all = (0..total).filter_map(|at| nth(ranges, (start + at) % total));
+    let is_preferred = |port: &u16| avoided.is_none_or(|it| !it.contains(*port));
+    let mut candidates = all.clone().filter(is_preferred).chain(all);
     let mut ports = Vec::with_capacity(spec.ports.len());
     for port in &spec.ports {
         ports.push(match port.outside() {

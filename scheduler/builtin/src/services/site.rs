@@ -17,10 +17,9 @@ use super::plan::{self, Definition};
 use super::rolling::{Actions, Member};
 use super::row::Mark;
 use super::settle::is_inactive;
-use super::{
-    Consequence, Context, Moment, ServiceChange, ServiceRow, Services, Stage, Wanted, reserved,
-};
+use super::{Consequence, Context, Moment, ServiceChange, ServiceRow, Services, Stage, Wanted};
 use crate::limits::SITE_SERVICES;
+use crate::placement::{FixedPorts, Needs};
 
 /// The environment variable that is set in a standby.
 const STANDBY_VARIABLE: &str = "SHOAL_STANDBY";
@@ -203,6 +202,8 @@ pub struct Standby<'a> {
     pub delegation: Option<super::Delegation<'a>>,
     /// Selects the current definition, or the one that an update replaces.
     pub config: u64,
+    /// What its dynamic ports avoid.
+    pub avoided_ports: &'a FixedPorts<'a>,
 }
 
 impl Standby<'_> {
@@ -230,9 +231,18 @@ impl Standby<'_> {
             delegation: self.delegation,
             ledger: None,
         };
-        let (ports, taken) = reserved::fit(free, definition.spec, instance)?;
-        super::fallback::launch(definition, &ports, agent.1, |definition, ports| {
-            let launch = plan::build(id, definition, instance, ports, taken.clone(), agent)?;
+        let mut needs = Needs::service(spec);
+        needs.avoided_ports = Some(self.avoided_ports);
+        let fit = needs.fit(free, instance)?;
+        super::fallback::launch(definition, &fit.ports, agent.1, |definition, ports| {
+            let launch = plan::build(
+                id,
+                definition,
+                instance,
+                ports,
+                fit.resources.clone(),
+                agent,
+            )?;
             self.convert(launch, definition)
         })
     }

@@ -7,6 +7,7 @@ mod lanes;
 mod overrides;
 mod pins;
 mod plans;
+mod ports;
 mod sites;
 mod standbys;
 

@@ -8,11 +8,13 @@ use shoal_api::call::{AgentName, Filters, Launch};
 use shoal_api::offer::Offer;
 use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{AgentId, FrameworkId, Instant, Role, StreamId, TaskId, TaskKey, TaskSpec};
-use shoal_builtin::services::Standby;
+use shoal_builtin::placement::FixedPorts;
+use shoal_builtin::services::{Move, Standby};
 use shoal_ledger::ModuleNumber;
 use shoal_offers::OffersCommand;
 
-use super::{Site, lanes, standbys};
+use super::{Site, lanes, ports, standbys};
+use crate::drains::DrainCommand;
 use crate::limits::{PIN_KILLS, PIN_RETRY_MAX, PIN_RETRY_MIN, SITE_RESCUE_AFTER};
 use crate::master::Master;
 use crate::proposals::Decision;
@@ -46,6 +48,8 @@ pub(super) enum Missing {
 pub(super) struct Changes {
     pub(super) launch: Vec<(AgentId, Role, Missing)>,
     pub(super) kill: Vec<TaskKey>,
+    /// Instances that give way to a fixed port.
+    pub(super) moves: Vec<Move>,
 }
 
 /// The leader's state of the framework.
@@ -69,7 +73,13 @@ impl Missing {
     }
 
     /// Its task out of an offer, whose resources it reduces. `serial` makes the id unique.
-    fn launch(&self, state: &State, offer: &mut Offer, serial: u64) -> Option<Launch> {
+    fn launch(
+        &self,
+        state: &State,
+        offer: &mut Offer,
+        serial: u64,
+        avoided_ports: &FixedPorts<'_>,
+    ) -> Option<Launch> {
         let launch = match self {
             Missing::Standby {
                 service,
@@ -95,6 +105,7 @@ impl Missing {
                     service,
                     index,
                     serial,
+                    avoided_ports,
                 };
                 standby.launch((offer.agent, &agent.info), &offer.resources)?
             }
@@ -150,6 +161,7 @@ impl Master {
             standbys::compare(state, site, self.wall, &mut changes);
         }
         lanes::compare(state, &mut changes);
+        ports::reclaim_for_instances(state, self.wall, &mut changes);
         let (pins, now) = (&mut lead.edge.pins, self.now);
         pins.missing.clear();
         (pins.launched).retain(|_, (_, until)| now < *until + PIN_RETRY_MAX);
@@ -163,6 +175,11 @@ impl Master {
         let roles: BTreeSet<Role> = roles.collect();
         lead.round.is_due = true;
         self.ask_for_pin_offers(roles, !changes.kill.is_empty());
+        if !changes.moves.is_empty() {
+            changes.moves.truncate(crate::limits::REBALANCE_MOVES);
+            let moves = DrainCommand::Rebalance(changes.moves);
+            self.decide(LedgerCommand::Drains(moves), Decision::Other);
+        }
         for key in changes.kill.into_iter().take(PIN_KILLS) {
             let kill = OffersCommand::Kill {
                 framework: key.framework,
@@ -196,13 +213,14 @@ impl Master {
             return;
         };
         let (pins, mut commands, mut declined) = (&mut lead.edge.pins, Vec::new(), Vec::new());
+        let fixed = FixedPorts::new(&self.state.services);
         for row in self.state.offers.offers_of(&framework) {
             let mut offer = row.offer.clone();
             let missing = pins.missing.remove(&(offer.agent, offer.role.clone()));
             let mut launches = Vec::new();
             for pin in missing.unwrap_or_default() {
                 let serial = offer.id.number;
-                let Some(launch) = pin.launch(&self.state, &mut offer, serial) else {
+                let Some(launch) = pin.launch(&self.state, &mut offer, serial, &fixed) else {
                     continue;
                 };
                 launches.push(launch);

@@ -171,6 +171,7 @@ impl<'a> Service<'a> {
             .all(|one| one.row.reported != TaskState::Staging);
         while taken.len() < wanted {
             let Some(agent) = self.best_agent(&taken) else {
+                self.reclaim_ports(&taken, changes);
                 break;
             };
             let pin = Missing::Standby {
@@ -188,6 +189,14 @@ impl<'a> Service<'a> {
         changes
             .kill
             .extend(surplus.iter().map(|one| one.key.clone()));
+    }
+
+    /// Frees the fixed ports of one more standby.
+    fn reclaim_ports(&self, standbys: &[AgentId], changes: &mut Changes) {
+        let filter = self.filter(standbys);
+        let members = Vec::from_iter(self.site.members.iter().map(|(agent, _)| *agent));
+        let obstacles = |it: &Target<'_>| filter.check(ANY_INSTANCE, it).err().unwrap_or_default();
+        super::ports::reclaim(self.state, &members, obstacles, changes);
     }
 
     /// A disconnected agent may have started its standby since its last report.

@@ -123,7 +123,11 @@ impl Shop {
     }
 
     fn deploy(&mut self, wanted: Wanted) {
-        let service = ServiceId::new("/till").unwrap();
+        self.deploy_at("/till", wanted);
+    }
+
+    fn deploy_at(&mut self, path: &str, wanted: Wanted) {
+        let service = ServiceId::new(path).unwrap();
         let known = self.state().services.service(&service);
         let change = ServiceChange {
             known: known.map(|row| row.version),
@@ -239,6 +243,49 @@ fn an_idle_standby_yields_its_fixed_port_to_an_update() {
     shop.deploy(Wanted::Spec(Box::new(fixed(2))));
     shop.run(30);
     assert_eq!(shop.picture(), ["I", "I", "S"]);
+}
+
+fn with_ports(instances: u32, fixed: bool, ports: impl IntoIterator<Item = u16>) -> Wanted {
+    let ports = ports.into_iter().map(|port| ServicePort {
+        port,
+        name: None,
+        fixed,
+        mapping: None,
+    });
+    Wanted::Spec(Box::new(ServiceSpec {
+        instances,
+        ports: ports.collect(),
+        ..till(1)
+    }))
+}
+
+/// The first port of each instance and standby of a service.
+fn ports_of(shop: &Shop, path: &str) -> Vec<u16> {
+    let tasks = (0..3).flat_map(|at| shop.tasks(at));
+    let tasks = tasks.filter_map(|it| it.row.assignment.spec.site_task());
+    let own = tasks.filter(|it| it.service.as_str() == path);
+    own.map(|it| it.ports[0].1).collect()
+}
+
+#[test]
+fn dynamic_ports_avoid_declared_ports_while_others_are_free() {
+    let mut shop = Shop::new();
+    shop.deploy(with_ports(0, true, 31_000..32_000));
+    shop.deploy_at("/first", with_ports(2, false, [0]));
+    assert_eq!(ports_of(&shop, "/first"), [32_000; 3]);
+    shop.deploy_at("/second", with_ports(2, false, [0]));
+    assert_eq!(ports_of(&shop, "/second").len(), 3);
+}
+
+#[test]
+fn instances_and_standbys_release_dynamic_ports_that_are_declared_later() {
+    let mut shop = Shop::new();
+    shop.deploy_at("/first", with_ports(2, false, [0]));
+    let taken = ports_of(&shop, "/first");
+    shop.deploy(with_ports(2, true, taken.clone()));
+    shop.run(45);
+    assert_eq!(ports_of(&shop, "/till"), [taken[0]; 3]);
+    assert_eq!(ports_of(&shop, "/first").len(), 3);
 }
 
 #[test]

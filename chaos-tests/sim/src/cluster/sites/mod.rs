@@ -144,11 +144,6 @@ impl Sites {
             let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
             let till = any(dice, shapes);
             let controlled = any(dice, [Shape::Worker, Shape::DynamicPort]);
-            // A dynamic port may be the one that `till` requires, and its instances and standbys must always fit.
-            let controlled = match till == Shape::FixedPort {
-                true => Shape::Worker,
-                false => controlled,
-            };
             let shapes = [
                 ("till", till),
                 ("sync", Shape::Worker),
