@@ -81,7 +81,7 @@ pub fn spawn_and_wait_rate(during: Duration) -> Result<f64, Failure> {
     let started = Instant::now();
     let run = move || -> std::io::Result<u64> {
         let mut count = 0;
-        while started.elapsed() < during {
+        while count == 0 || started.elapsed() < during {
             nothing().status()?;
             count += 1;
         }

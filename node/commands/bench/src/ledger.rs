@@ -230,7 +230,9 @@ pub(super) async fn measure(
     let mut ready: VecDeque<(ModuleNumber, Bytes)> = VecDeque::new();
     loop {
         let now = Instant::now();
-        if now >= until && flying.is_empty() {
+        // One slow sync can outlast a short measurement.
+        let is_over = now >= until && !latencies.is_empty();
+        if is_over && flying.is_empty() {
             break;
         }
         let mut commands = Vec::new();
@@ -239,7 +241,7 @@ pub(super) async fn measure(
             making = Some(command.request.counter);
             commands.push(command);
         }
-        while now < until && flying.len() < in_flight as usize {
+        while !is_over && flying.len() < in_flight as usize {
             let Some(encoded) = ready.pop_front().or_else(|| player.encode_accept()) else {
                 break;
             };
@@ -273,9 +275,6 @@ pub(super) async fn measure(
                 }
             }
         }
-    }
-    if latencies.is_empty() {
-        return Err(failed("no accept was committed during the measurement"));
     }
     Ok(Counted {
         rate: latencies.len() as f64 / counts_from.elapsed().as_secs_f64(),
