@@ -346,8 +346,8 @@ fn banned_words_do_not_occur() {
         let shown = path.display().to_string();
         let rust = extension(&path) == "rs";
         let tests = test_lines(&path, &text);
-        for (number, line) in text.lines().enumerate() {
-            for banned in &BANNED {
+        for banned in BANNED.iter().filter(|it| text.contains(it.word)) {
+            for (number, line) in text.lines().enumerate() {
                 let exempt = EXEMPT.iter().any(|(file, word, _)| {
                     *file == shown && (word.is_empty() || *word == banned.word)
                 });
