@@ -384,7 +384,7 @@ impl News {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum JobRefusal {
     /// There is no such job.
-    #[error("Job '{0}' not found")]
+    #[error("job '{0}' does not exist")]
     NotFound(JobName),
     /// It waits for jobs that are not there.
     #[error("job '{job}' does not have all parents defined: '{parent}' is missing")]

@@ -649,16 +649,16 @@ pub struct Deployed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum ServiceRefusal {
     /// There is no such service.
-    #[error("App '{0}' does not exist")]
+    #[error("service {0} does not exist")]
     NotFound(ServiceId),
     /// There is no such deployment.
-    #[error("DeploymentPlan {0} does not exist")]
+    #[error("deployment {0} does not exist")]
     NoDeployment(DeploymentId),
     /// Somebody else changed it at the same time.
     #[error("service '{0}' was just changed by another request")]
     Changed(ServiceId),
     /// A service and a group of others would have one path.
-    #[error("Groups and Applications may not have the same identifier: {0}")]
+    #[error("{0} cannot be both a service and a group of services; rename one of them")]
     Clash(ServiceId),
     /// A deployment that goes on by itself is to go on, or one that has stopped is to stop.
     #[error("deployment {0} {state}", state = deployment_state(.1))]
@@ -667,7 +667,7 @@ pub enum ServiceRefusal {
     #[error("deployments are in progress for the same services")]
     Locked(Vec<DeploymentId>),
     /// Services wait for each other.
-    #[error("Dependency graph has cyclic dependencies: {0}")]
+    #[error("services have cyclic dependencies: {0}")]
     Cycle(Arc<str>),
     /// There are too many of something.
     #[error("the existing {what} plus those of this change would exceed the limit of {limit}")]
@@ -678,7 +678,7 @@ pub enum ServiceRefusal {
         limit: u64,
     },
     /// An app would become a pod, or a pod an app.
-    #[error("Applications and Pods may not share the same id: {0}")]
+    #[error("only a native file can add the first sidecar to service {0}, or remove its last")]
     OtherKind(ServiceId),
     /// Marathon's API, or a ledger below level 3, cannot change what is reserved for an instance.
     #[error(

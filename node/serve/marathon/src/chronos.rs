@@ -435,6 +435,9 @@ impl Call<'_> {
                 let why = format!("the cluster has {most} jobs, which is the limit");
                 Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)))
             }
+            Answer::Refused(Refused::Job(JobRefusal::NotFound(job))) => {
+                Err(self.bad(&format!("Job '{job}' not found")))
+            }
             Answer::Refused(Refused::Job(refusal)) => Err(self.bad(&refusal.to_string())),
             Answer::Refused(refused) => Err(Box::new(reply::text(
                 shoal_serve_core::responses::status_of(&refused),

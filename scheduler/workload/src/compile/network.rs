@@ -74,7 +74,7 @@ pub(super) fn ports(
             check_tls_secret(&key, written);
             let port = port(name, written, NetworkMode::of(&service.network.0));
             if written.service_port.is_some() {
-                let why = "is for load balancers that list Marathon's apps, and they do not see sidecars; use `publish`";
+                let why = "is for external load balancers, which do not see a service with sidecars; use `publish`";
                 key.refuse_if(service.is_pod(), "service_port", why);
                 let why = "cannot be combined with a fixed `host` port on the host network";
                 key.refuse_if(has_fixed && port.mapping.is_none(), "service_port", why);

@@ -346,20 +346,28 @@ fn refused(problem: &Problem) -> Box<Reply> {
     Box::new(reply::json(status, &problem.to_json()))
 }
 
+/// A refusal in Marathon's words, which its clients match.
 fn by_ledger(refusal: &ServiceRefusal) -> Reply {
+    let missing = |what: String| told(StatusCode::NOT_FOUND, &format!("{what} does not exist"));
+    let invalid = |why: String| told(StatusCode::UNPROCESSABLE_ENTITY, &why);
     match refusal {
-        ServiceRefusal::NotFound(_) | ServiceRefusal::NoDeployment(_) => {
-            told(StatusCode::NOT_FOUND, &refusal.to_string())
-        }
+        ServiceRefusal::NotFound(id) => missing(format!("App '{id}'")),
+        ServiceRefusal::NoDeployment(id) => missing(format!("DeploymentPlan {id}")),
         ServiceRefusal::Changed(_) | ServiceRefusal::NotSo(..) => {
             told(StatusCode::CONFLICT, &refusal.to_string())
         }
-        ServiceRefusal::Cycle(_)
-        | ServiceRefusal::Clash(_)
-        | ServiceRefusal::OtherKind(_)
-        | ServiceRefusal::Resident(_)
-        | ServiceRefusal::Exclusive(_)
-        | ServiceRefusal::Volume(_) => told(StatusCode::UNPROCESSABLE_ENTITY, &refusal.to_string()),
+        ServiceRefusal::Cycle(path) => {
+            invalid(format!("Dependency graph has cyclic dependencies: {path}"))
+        }
+        ServiceRefusal::Clash(id) => invalid(format!(
+            "Groups and Applications may not have the same identifier: {id}"
+        )),
+        ServiceRefusal::OtherKind(id) => invalid(format!(
+            "Applications and Pods may not share the same id: {id}"
+        )),
+        ServiceRefusal::Resident(_) | ServiceRefusal::Exclusive(_) | ServiceRefusal::Volume(_) => {
+            invalid(refusal.to_string())
+        }
         ServiceRefusal::TooMany { .. } => told(StatusCode::FORBIDDEN, &refusal.to_string()),
         ServiceRefusal::Locked(deployments) => {
             let ids = deployments.iter().map(|id| json!({ "id": id.to_string() }));
