@@ -267,11 +267,11 @@ mod rollback_tests;
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
     use shoal_api::Instant;
     use shoal_api::service::DeploymentId;
     use shoal_builtin::services::{Cancel, Moment};
-    use shoal_marathon::App;
+    use shoal_workload::compile;
 
     use super::*;
 
@@ -281,12 +281,12 @@ mod tests {
         made.unwrap().map(|made| made.deployment)
     }
 
-    fn deploy(services: &mut Services, id: &str, secret: &str, shoal: &Value) -> DeploymentId {
-        let app = json!({
-            "id": id, "cmd": "serve", "shoal": shoal,
-            "secrets": { "s": { "source": secret } }, "env": { "S": { "secret": "s" } },
-        });
-        let App { id, spec } = App::read_named(app.as_object().unwrap()).unwrap();
+    fn deploy(services: &mut Services, id: &str, secret: &str, is_native: bool) -> DeploymentId {
+        let keys = json!({ "command": "serve", "env": { "S": { "secret": secret } } });
+        let (id, mut spec) = compile::service(id, &serde_json::from_value(keys).unwrap()).unwrap();
+        if !is_native {
+            spec.definition = r#"{"cmd":"serve"}"#.into();
+        }
         let change = ServiceChange {
             service: id,
             known: None,
@@ -317,9 +317,9 @@ mod tests {
     #[test]
     fn only_native_services_that_use_the_secret_are_restarted() {
         let (mut services, mut records) = (Services::default(), Records::default());
-        deploy(&mut services, "/web", "db", &json!({}));
-        deploy(&mut services, "/other", "key", &json!({}));
-        deploy(&mut services, "/marathon", "db", &Value::Null);
+        deploy(&mut services, "/web", "db", true);
+        deploy(&mut services, "/other", "key", true);
+        deploy(&mut services, "/marathon", "db", false);
         set(&services, &mut records);
         let names: Vec<&str> = records.list::<Pending>().map(|(name, _)| name).collect();
         assert_eq!(names, ["/web"]);
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn a_restart_follows_a_deployment_and_does_not_lose_a_later_change() {
         let (mut services, mut records) = (Services::default(), Records::default());
-        let deployment = deploy(&mut services, "/web", "db", &json!({}));
+        let deployment = deploy(&mut services, "/web", "db", true);
         let first = confirm(&services, &set(&services, &mut records));
         assert!(matches!(
             next(&services, &records, "/web", &first),

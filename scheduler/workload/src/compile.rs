@@ -26,7 +26,7 @@ mod volumes;
 pub use job::{CompiledJob, VALIDATED_AT, job};
 pub use key::KeyError;
 pub use lane::lane;
-pub use service::{service, together};
+pub use service::{CompiledService, service, together};
 pub use volumes::{components, mount_point};
 
 use crate::Workload;

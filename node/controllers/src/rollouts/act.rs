@@ -5,15 +5,14 @@ use std::sync::Arc;
 use shoal_api::job::JobName;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, FormatLevel, Image, ServiceId, ServiceRefusal, Timestamp};
-use shoal_builtin::jobs::WriteMode;
+use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
-use shoal_chronos::Job;
-use shoal_marathon::App;
 use shoal_master::{Answer, Refused, Request, State, View};
 use shoal_spec::export::is_same_job;
 use shoal_spec::read::{Kind, Rendered};
 use shoal_spec::store;
+use shoal_workload::compile::{CompiledJob, CompiledService};
 use shoal_workload::{KeyError, Workload};
 
 use super::controller::PortCheck;
@@ -24,9 +23,9 @@ use super::observe::{locking, matching};
 #[derive(Debug)]
 pub enum Member {
     /// A service.
-    Service(Box<App>),
+    Service(Box<CompiledService>),
     /// A job.
-    Job(Box<Job>),
+    Job(Box<CompiledJob>),
 }
 
 impl Member {
@@ -50,7 +49,7 @@ impl Member {
 }
 
 /// The change that gives a service this definition.
-pub fn change_to(view: &View, App { id, mut spec }: App) -> ServiceChange {
+pub fn change_to(view: &View, CompiledService { id, mut spec }: CompiledService) -> ServiceChange {
     let row = view.state.services.service(&id);
     if let Some(row) = row {
         shoal_spec::export::keep_equivalent(&id, &row.spec, &mut spec);
@@ -71,7 +70,7 @@ pub(super) enum Next {
     Done(Outcome),
 }
 
-pub(super) fn write_job(state: &State, job: Job, now: Timestamp) -> Next {
+pub(super) fn write_job(state: &State, job: CompiledJob, now: Timestamp) -> Next {
     let jobs = &state.jobs;
     if jobs
         .job(&job.name)
@@ -83,14 +82,16 @@ pub(super) fn write_job(state: &State, job: Job, now: Timestamp) -> Next {
     if let Some(Err(why)) = site.map(|own| jobs.check_site_size(&job.name, &own.site)) {
         return Next::Done(Err(why));
     }
-    match jobs.write_command(job.into_write(WriteMode::Apply, now), state.level(), now) {
+    let mut write = JobWrite::new(job.name, job.spec, Past::default(), WriteMode::Apply, now);
+    write.demands = job.demands;
+    match jobs.write_command(write, state.level(), now) {
         Some(command) => Next::Ask(Box::new(Request::ChangeJobs(command))),
         None => Next::Done(Ok(0)),
     }
 }
 
 /// Whether a definition for many sites that the service depends on has yet to reach this site.
-pub(super) fn awaits_dependency(state: &State, app: &App, site: &str) -> bool {
+pub(super) fn awaits_dependency(state: &State, app: &CompiledService, site: &str) -> bool {
     let (services, starts) = (
         &state.services,
         app.spec.supervision().ordered.unwrap_or_default(),
@@ -112,7 +113,7 @@ pub(super) fn awaits_dependency(state: &State, app: &App, site: &str) -> bool {
     state.level() >= FormatLevel(3) && all.any(|it| it.is_due_at(site))
 }
 
-pub(super) fn write_service(view: &View, app: App, ports: &impl PortCheck) -> Next {
+pub(super) fn write_service(view: &View, app: CompiledService, ports: &impl PortCheck) -> Next {
     let (services, changes) = (&view.state.services, [change_to(view, app)]);
     let [change] = &changes;
     if let Some((row, spec)) = services.service(&change.service).zip(change.wanted.spec()) {

@@ -10,10 +10,10 @@ use shoal_api::{AgentId, AgentInfo, ServiceId, Timestamp};
 use shoal_builtin::Services;
 use shoal_builtin::limits::{CRASH_LOOP_FAILURES, CREATION_WATCH};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
-use shoal_marathon::STANDARD_WATCH;
 use shoal_master::{State, View};
 use shoal_spec::model::{Constraint, Sites};
 use shoal_spec::read::{Kind, MultiSite};
+use shoal_workload::defaults::UPDATE_WATCH;
 
 use super::decide::{Health, Object, Observation};
 use super::record::{Phase, Rollout};
@@ -53,7 +53,7 @@ pub(super) fn matching<'a>(
     state: &'a State,
     words: &[Vec<String>],
 ) -> Vec<(AgentId, &'a AgentInfo)> {
-    let parse = |words: &Vec<String>| shoal_marathon::constraint(&words.clone().into()).ok();
+    let parse = |words: &Vec<String>| Some(Constraint::from_words(words)?.compile());
     let constraints: Option<Vec<_>> = words.iter().map(parse).collect();
     let takes = constraints.as_deref().map(shoal_builtin::agent_filter);
     let agents = state.offers.agents().map(|(id, row)| (id, &*row.info));
@@ -205,7 +205,7 @@ fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
     let watch = if goal.failures == 0 {
         CREATION_WATCH
     } else {
-        STANDARD_WATCH
+        UPDATE_WATCH
     };
     let uptime = services.uptime(row, view.time);
     // Downloads do not count. An agent fails one that stalls.

@@ -16,7 +16,7 @@ use shoal_api::service::{Backoff, Constraint, Field, Rule, TaskTemplate};
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Command, Resources, Timestamp};
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
-use shoal_workload::compile::context;
+use shoal_workload::compile::{CompiledJob, context};
 
 use crate::limits::{ARGUMENT_BYTES, URIS};
 use crate::{container, extension, image, interval, secret};
@@ -43,6 +43,22 @@ pub struct Job {
     pub past: Past,
     /// The networks and mounts of its container.
     pub demands: Vec<Demand>,
+}
+
+impl From<CompiledJob> for Job {
+    fn from(job: CompiledJob) -> Job {
+        let next = match &job.spec.trigger {
+            Trigger::Schedule(schedule) => Some(schedule.first),
+            Trigger::Parents(_) => None,
+        };
+        Job {
+            name: job.name,
+            spec: job.spec,
+            next,
+            past: Past::default(),
+            demands: job.demands,
+        }
+    }
 }
 
 impl Job {

@@ -13,6 +13,7 @@ use shoal_api::service::{
 };
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
+use shoal_workload::compile::CompiledService;
 use shoal_workload::compile::context;
 use shoal_workload::model::Service;
 
@@ -43,6 +44,12 @@ pub struct App {
     pub id: ServiceId,
     /// All of it.
     pub spec: ServiceSpec,
+}
+
+impl From<CompiledService> for App {
+    fn from(CompiledService { id, spec }: CompiledService) -> App {
+        App { id, spec }
+    }
 }
 
 /// What a client sends of an app, put over what there is: each field that is given replaces the old one.

@@ -9,11 +9,9 @@ mod merge;
 mod tests;
 
 pub use merge::{chronos_update, marathon_update};
-use shoal_api::job::Trigger;
 use shoal_api::lane::LaneSpec;
 use shoal_api::{FormatLevel, Timestamp};
-use shoal_marathon::App;
-use shoal_workload::compile::{self, CompiledJob};
+use shoal_workload::compile::{self, CompiledJob, CompiledService};
 use shoal_workload::{KeyError, Workload};
 
 use crate::model::{Job, Lane, Service, keys_above};
@@ -54,13 +52,17 @@ fn check_keys(workload: &impl serde::Serialize, level: FormatLevel) -> Result<()
 ///
 /// # Errors
 /// The keys that are invalid, or that the level is too low.
-pub fn service(name: &str, service: &Service, level: FormatLevel) -> Result<App, Vec<KeyError>> {
+pub fn service(
+    name: &str,
+    service: &Service,
+    level: FormatLevel,
+) -> Result<CompiledService, Vec<KeyError>> {
     let (id, mut spec) = compile::service(name, service)?;
     check_keys(service, level)?;
     if level < LEVEL {
         spec = level2::service(name, service).ok_or_else(needs_level)?;
     }
-    Ok(App { id, spec })
+    Ok(CompiledService { id, spec })
 }
 
 /// A job as a ledger of this level stores it.
@@ -72,27 +74,15 @@ pub fn job(
     job: &Job,
     level: FormatLevel,
     now: Timestamp,
-) -> Result<shoal_chronos::Job, Vec<KeyError>> {
-    let CompiledJob {
-        name,
-        spec,
-        demands,
-    } = compile::job(name, job, now)?;
+) -> Result<CompiledJob, Vec<KeyError>> {
+    let mut compiled = compile::job(name, job, now)?;
     check_keys(job, level)?;
     if level < LEVEL {
-        return level2::job(name.as_str(), job, now).ok_or_else(needs_level);
+        compiled.spec = level2::job(compiled.name.as_str(), job, now)
+            .ok_or_else(needs_level)?
+            .spec;
     }
-    let next = match &spec.trigger {
-        Trigger::Schedule(schedule) => Some(schedule.first),
-        Trigger::Parents(_) => None,
-    };
-    Ok(shoal_chronos::Job {
-        name,
-        spec,
-        next,
-        past: Default::default(),
-        demands,
-    })
+    Ok(compiled)
 }
 
 /// A lane as a ledger of this level stores it.

@@ -436,7 +436,7 @@ impl Call<'_> {
                 Err(Box::new(reply::text(StatusCode::FORBIDDEN, why)))
             }
             Answer::Refused(Refused::Job(JobRefusal::NotFound(job))) => {
-                Err(self.bad(&format!("Job '{job}' not found")))
+                Err(self.unknown(job.as_str()))
             }
             Answer::Refused(Refused::Job(refusal)) => Err(self.bad(&refusal.to_string())),
             Answer::Refused(refused) => Err(Box::new(reply::text(

@@ -25,6 +25,15 @@ use crate::model::{
     is_default,
 };
 
+/// A service as the ledger stores it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CompiledService {
+    /// Its absolute id.
+    pub id: ServiceId,
+    /// Its tasks and policies.
+    pub spec: ServiceSpec,
+}
+
 /// Compiles a service. The `source` of each template must have been replaced by its `content`.
 ///
 /// # Errors

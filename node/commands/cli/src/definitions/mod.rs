@@ -124,7 +124,9 @@ impl Definition {
     ) -> Result<shoal_chronos::Job, Failure> {
         if let Some(Workload::Job(job)) = &self.native {
             let job = store::job(&self.name, job, level, now);
-            return job.map_err(|errors| self.invalid(&KeyError::join(&errors)));
+            return job
+                .map(Into::into)
+                .map_err(|errors| self.invalid(&KeyError::join(&errors)));
         }
         let given = self.document.as_object().cloned().unwrap_or_default();
         let job = shoal_chronos::read(&given, shoal_chronos::Dialect::Three, now);

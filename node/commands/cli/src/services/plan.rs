@@ -366,7 +366,9 @@ pub(super) fn stored_apps(one: &Definition, level: FormatLevel) -> Result<Vec<Ap
         return apps_in(&one.document);
     };
     let app = shoal_spec::store::service(&one.name, service, level);
-    Ok(vec![app.map_err(|it| one.invalid(&KeyError::join(&it)))?])
+    Ok(vec![
+        app.map_err(|it| one.invalid(&KeyError::join(&it)))?.into(),
+    ])
 }
 
 fn apps_in(document: &Value) -> Result<Vec<App>, Failure> {

@@ -44,7 +44,7 @@ pub fn marathon_update(
     Some(app.map_err(Problem::Text).map(|mut app| {
         export::keep_equivalent(id, old, &mut app.spec);
         app.spec.instances = sent.instances;
-        app
+        app.into()
     }))
 }
 

@@ -324,7 +324,7 @@ fn newer_keys_of_a_job_need_level_3_and_survive_an_update_through_chronos() {
         let given = shoal_chronos::render("a", &with("new"));
         let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
         chronos_update(&store("old", LEVEL).unwrap().spec, &mut sent, VALIDATED_AT).unwrap();
-        assert_eq!(Ok(sent), store("new", LEVEL), "{key}");
+        assert_eq!(Ok(sent), store("new", LEVEL).map(Into::into), "{key}");
     }
 }
 
@@ -346,7 +346,7 @@ fn a_key_of_level_4_survives_an_update_through_marathon_or_chronos() {
     let given = shoal_chronos::render("a", &with("new"));
     let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
     chronos_update(&store("old").spec, &mut sent, VALIDATED_AT).unwrap();
-    assert_eq!(sent, store("new"));
+    assert_eq!(sent, store("new").into());
 }
 
 #[test]

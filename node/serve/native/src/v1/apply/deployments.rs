@@ -17,6 +17,7 @@ use shoal_serve_core::changes::{self, LOCKED_HINT, locking};
 use shoal_serve_core::{authorization, publishing};
 use shoal_spec::apply::{Apply, Outcome, batches, check_sidecars};
 use shoal_spec::{export, store};
+use shoal_workload::compile::CompiledService;
 
 use super::draft::{Deployment, Draft, Planner, invalid};
 use super::refusal::{Refusal, about};
@@ -78,7 +79,10 @@ impl Planner {
     }
 
     /// The change to one service. It keeps a stored definition that is equivalent, so that no instance restarts.
-    fn change_of(&self, App { id, mut spec }: App) -> Result<ServiceChange, Refusal> {
+    fn change_of(
+        &self,
+        CompiledService { id, mut spec }: CompiledService,
+    ) -> Result<ServiceChange, Refusal> {
         let old = self.view.state.services.service(&id);
         if let Some(old) = old {
             export::keep_equivalent(&id, &old.spec, &mut spec);

@@ -109,7 +109,7 @@ impl Planner {
         self.add_services(request, removed, &mut draft)?;
         for (name, job) in &request.job {
             let job = store::job(name, job, self.now.level, self.now.wall);
-            jobs.push(job.map_err(invalid("job", name))?);
+            jobs.push(job.map_err(invalid("job", name))?.into());
         }
         for job in parents_first(jobs)? {
             self.add_job(job, &mut draft)?;

@@ -4,11 +4,11 @@ use std::slice;
 
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_chronos::Job;
-use shoal_marathon::App;
 use shoal_serve_core::visibility::sees;
 use shoal_serve_core::{changes, lanes};
 use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::{export, store};
+use shoal_workload::compile::CompiledService;
 
 use super::draft::{Draft, Planner, invalid};
 use super::refusal::Refusal;
@@ -24,7 +24,7 @@ impl Planner {
             ..Draft::default()
         };
         for (name, service) in &request.service {
-            let App { id, mut spec } =
+            let CompiledService { id, mut spec } =
                 store::service(name, service, level).map_err(invalid("service", name))?;
             self.caller
                 .check_prefix(action, |it| it.covers(id.as_str()))?;
@@ -56,7 +56,7 @@ impl Planner {
                 .filter(|row| sees(&sight, &job.name, row));
             let outcome = Outcome::of(old.map(|old| export::is_same_job(&old.spec, &job.spec)));
             draft.outcomes.jobs.insert(name.clone(), outcome);
-            draft.jobs.push(job);
+            draft.jobs.push(job.into());
         }
         for (name, lane) in &request.lane {
             let spec = store::lane(name, lane, level).map_err(invalid("lane", name))?;
