@@ -105,6 +105,21 @@ pub struct JobInfo {
     pub errors: u32,
     /// The outcome of the last run or scheduled time.
     pub last: Option<String>,
+    /// Its remaining schedule, queue and result. Absent before release 0.4.0.
+    pub details: Option<JobDetails>,
+}
+
+/// The remaining schedule, the queue and the result of a job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobDetails {
+    /// Its schedule from the next time on, with the remaining repetitions. Null for a job with parents.
+    pub remaining: Option<String>,
+    /// Whether its `delivery` is `local`.
+    pub local: bool,
+    /// The number of runs that wait for resources or for an earlier run.
+    pub queued: usize,
+    /// `success` or `failure`, whichever was counted last, or else `fresh`.
+    pub result: String,
 }
 
 /// A schedule as it is stored.

@@ -12,7 +12,7 @@ pub const HISTORY_PATH: &str = "/shoal/v1/history";
 /// with `?version=TIMESTAMP` an earlier one.
 pub const DEFINITIONS_PATH: &str = "/shoal/v1/definitions";
 
-/// The definition of an app or a pod as it is stored, without the assigned ports and defaults that Marathon's API adds.
+/// The definition of a service as it is stored, without the assigned ports and defaults that Marathon's API adds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredDefinition {
     /// In Marathon's format, without the id and the number of instances.
@@ -24,6 +24,9 @@ pub struct StoredDefinition {
     /// In the native format. `definition` omits what Marathon's format cannot express.
     #[serde(default)]
     pub native: Option<shoal_spec::model::Service>,
+    /// Whether `native` expresses every stored field.
+    #[serde(default)]
+    pub native_complete: bool,
 }
 
 /// How the newest definitions of services are doing.

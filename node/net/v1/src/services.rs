@@ -11,6 +11,9 @@ use shoal_spec::site_rollouts::AppliedSites;
 use crate::placement::Forecast;
 use crate::status::ServiceSummary;
 
+/// `GET` returns a [`ServiceList`]. `POST` to `/ID/VERB` returns a [`ServiceChanged`].
+pub const PATH: &str = "/shoal/v1/services";
+
 /// The values of [`ServiceSummary::state`].
 pub const STATES: [&str; 7] = [
     "healthy",
@@ -55,6 +58,25 @@ pub struct ServiceEntry {
     pub cpus: f64,
     /// The memory of one instance, in MiB.
     pub memory: f64,
+    /// Its instance counts, last failure and dependencies. Absent before release 0.4.0.
+    pub details: Option<ServiceDetails>,
+}
+
+/// The instance counts, the last failure and the dependencies of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceDetails {
+    /// The number of instances in its current definition.
+    pub instances: u32,
+    /// Instances of any version that have started and are reachable.
+    pub running: u32,
+    /// Instances that pass their health checks. Null if it has no health check.
+    pub passing: Option<u32>,
+    /// Whether a deployment in progress changes it.
+    pub deploying: bool,
+    /// Why an instance last failed.
+    pub last_failure: Option<String>,
+    /// The absolute paths of the services, groups and jobs that it depends on.
+    pub depends_on: Vec<String>,
 }
 
 /// A request to change the number of instances.
@@ -68,7 +90,7 @@ pub struct ScaleService {
     pub force: bool,
 }
 
-/// A request to restart or remove a service.
+/// A request to restart a service, or to remove a service or a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlterService {

@@ -80,7 +80,7 @@ pub fn check_indexes(
 ) -> Result<(), &'static str> {
     let one = changes.first().filter(|_| changes.len() == 1);
     let one = one.and_then(|one| services.service(&one.service).zip(one.wanted.spec()));
-    let (row, spec) = one.ok_or("only an update of one existing app or pod can be limited")?;
+    let (row, spec) = one.ok_or("only an update of one existing service can be limited")?;
     let instances = services.instances_of(row.number);
     let mut used = (instances.filter_map(|(id, _)| services.index_of(id))).peekable();
     let is_selected = |index| ranges.iter().any(|it| (it.0..=it.1).contains(&index));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Deserialize;
+use shoal_api::ServiceRefusal;
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -49,13 +50,7 @@ pub async fn answer(
 struct Refusal {
     message: String,
     unchanged: bool,
-    deployments: Vec<Lock>,
     details: Vec<Invalid>,
-}
-
-#[derive(Deserialize)]
-struct Lock {
-    id: String,
 }
 
 #[derive(Deserialize)]
@@ -70,13 +65,18 @@ fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
     let body: Refusal = serde_json::from_slice(bytes).unwrap_or_default();
     let errors = body.details.into_iter().flat_map(|detail| detail.errors);
     let detail = errors.collect::<Vec<_>>().join("; ");
-    let (error, hint) = match body.deployments.first() {
-        Some(Lock { id }) => (format!("is locked by deployment {id}"), LOCKED_HINT),
-        None if !detail.is_empty() => ("would be invalid".to_owned(), ""),
+    // Marathon's reader validates the number of instances.
+    let detail = detail.replace(" app ", " service ");
+    let (error, hint) = match refusal.extensions().get::<ServiceRefusal>() {
+        Some(ServiceRefusal::Locked(all)) if !all.is_empty() => (
+            format!("{name:.200} is locked by deployment {}", all[0]),
+            LOCKED_HINT,
+        ),
+        Some(by_ledger) => (by_ledger.to_string(), ""),
+        None if !detail.is_empty() => (format!("service {name:.200} would be invalid"), ""),
         None if body.message.is_empty() => return refusal,
         None if body.unchanged => return Box::new(reply::unchanged(body.message, "")),
-        None => return Box::new(reply::problem(refusal.status(), body.message, "", "")),
+        None => (body.message, ""),
     };
-    let error = format!("service {name:.200} {error}");
     Box::new(reply::problem(refusal.status(), error, detail, hint))
 }

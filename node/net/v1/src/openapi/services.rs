@@ -27,6 +27,9 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("services/{service}/stop", "Remove a service")
             .takes::<AlterService>()
             .returns::<ServiceChanged>(),
+        Operation::post("groups/{group}/stop", "Remove a group and its services")
+            .takes::<AlterService>()
+            .returns::<ServiceChanged>(),
         Operation::get("specs/{name}/toml", "Get a definition as TOML")
             .query::<String>("kind", "Only a `service`, a `job` or a `lane`.")
             .query::<u64>("version", "The number of a version of a service.")

@@ -73,6 +73,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "services/{service}/rollback" DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Rollback, id);
         POST "services/{service}/promote"  DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Promote, id);
         POST "services/{service}/stop"     DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Stop, id);
+        POST "groups/{group}/stop"         DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::StopGroup, id);
     }
     Endpoint::Ours => {
         GET "events"       VIEW READ Method Writes Node All "events"    => Ours::Events;

@@ -13,6 +13,8 @@ pub enum ServiceVerb {
     Promote,
     /// Removes it.
     Stop,
+    /// Removes the group with that name, and all services in it.
+    StopGroup,
 }
 
 /// A request of an editor of definitions. None of these changes anything.

@@ -9,7 +9,7 @@ use shoal_api::ServiceId;
 use shoal_api::service::Deployed;
 use shoal_auth::authorize::Caller;
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Cancel, Revision, ServiceChange, ServiceRow, Steer, Wanted};
+use shoal_builtin::services::{Cancel, Others, Revision, ServiceChange, ServiceRow, Steer, Wanted};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
 use shoal_master::View;
@@ -21,7 +21,7 @@ use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceCha
 
 use super::change::Change;
 use super::options::{self, SKIP_UNCHANGED, SUPERSEDE};
-use super::{Call, Flag, allowed, pods, sees};
+use super::{Call, Flag, allowed, groups, pods, sees};
 
 type Changed = Result<ServiceChanged, Box<Reply>>;
 
@@ -57,6 +57,7 @@ impl Call<'_> {
             ServiceVerb::Promote => self.promote(id).await,
             ServiceVerb::Restart => self.order_whole(id, Wanted::Restart).await,
             ServiceVerb::Stop => self.order_whole(id, Wanted::Nothing).await,
+            ServiceVerb::StopGroup => self.stop_group(id).await,
         }
     }
 
@@ -85,7 +86,11 @@ impl Call<'_> {
             ..*self
         };
         let plan = |view: &View| {
-            let row = self.visible(view, id)?;
+            // `run_tasks` alone permits a change, even if `view_tasks` hides the service.
+            let row = match view.state.services.service(id) {
+                Some(row) if self.may(id, &row.spec).is_ok() => row,
+                Some(_) | None => self.visible(view, id)?,
+            };
             let services = vec![ServiceChange {
                 service: id.clone(),
                 known: Some(row.version),
@@ -102,6 +107,23 @@ impl Call<'_> {
         let AlterService { force } = self.request()?;
         let options = format!("force={force}");
         (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
+    }
+
+    async fn stop_group(&self, id: &ServiceId) -> Changed {
+        let AlterService { force } = self.request()?;
+        let plan = |view: &View| {
+            groups::removal_of(&view.state.services, id.as_str()).ok_or_else(|| {
+                let error = format!("group {id} does not exist");
+                Box::new(reply::problem(StatusCode::NOT_FOUND, error, "", ""))
+            })
+        };
+        let others = if force {
+            Others::Cancel
+        } else {
+            Others::Respect
+        };
+        let (made, _) = self.change(others, plan).await?;
+        Ok(changed(made, false))
     }
 
     async fn scale(&self, id: &ServiceId, request: ScaleService) -> Changed {

@@ -150,21 +150,23 @@ impl Call<'_> {
     }
 
     pub(super) async fn remove_group(&self, path: &str) -> Outcome {
-        let plan = |view: &View| {
-            let services = &view.state.services;
-            own(services, path).ok_or_else(|| no_group(path))?;
-            let all = services.services_below(path);
-            let all = all.map(|(id, row)| removal(id, row.version));
-            let own = ServiceId::new(path).ok();
-            let groups = services.groups_below(path).map(|(id, _)| id);
-            Ok(Change {
-                services: all.collect(),
-                groups: groups.chain(&own).map(gone).collect(),
-            })
-        };
+        let plan =
+            |view: &View| removal_of(&view.state.services, path).ok_or_else(|| no_group(path));
         let (made, _) = self.change(self.others(Flag::No), plan).await?;
         Ok(deployed(StatusCode::OK, made))
     }
+}
+
+/// The change that removes a group with all that is in it. `None` if there is no such group.
+pub(super) fn removal_of(services: &Services, path: &str) -> Option<Change> {
+    own(services, path)?;
+    let all = services.services_below(path);
+    let own = ServiceId::new(path).ok();
+    let groups = services.groups_below(path).map(|(id, _)| id);
+    Some(Change {
+        services: all.map(|(id, row)| removal(id, row.version)).collect(),
+        groups: groups.chain(&own).map(gone).collect(),
+    })
 }
 
 /// `dryRun`: what a change would do, worked out on a copy of the ledger by the rules that apply it.

@@ -315,7 +315,12 @@ enum Unchanged {
 impl From<Unchanged> for Box<Reply> {
     fn from(refusal: Unchanged) -> Box<Reply> {
         match refusal {
-            Unchanged::Ledger(refusal) => Box::new(by_ledger(&refusal)),
+            Unchanged::Ledger(refusal) => {
+                let mut reply = by_ledger(&refusal);
+                // A native route words it again.
+                reply.extensions_mut().insert(refusal);
+                Box::new(reply)
+            }
             Unchanged::Other(reply) => reply,
         }
     }

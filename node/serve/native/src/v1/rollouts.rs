@@ -57,9 +57,11 @@ impl Call<'_> {
                 &past.spec
             }
         };
+        let exported = shoal_spec::export::service(spec);
         let stored = StoredDefinition {
             definition: shoal_marathon::stored(spec),
-            native: Some(shoal_spec::export::service(spec).native),
+            native: Some(exported.native),
+            native_complete: exported.warnings.is_empty(),
             instances: spec.instances,
             ports: spec.ports.iter().map(|port| port.port).collect(),
         };

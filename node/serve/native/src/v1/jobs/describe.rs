@@ -1,14 +1,17 @@
 //! Converts the ledger's jobs and runs to the types of the API.
 
-use shoal_api::job::{JobName, JobRunId, Switch, Trigger};
+use shoal_api::job::{Delivery, JobName, JobRunId, Switch, Trigger};
 use shoal_api::task::Exit;
 use shoal_api::{TaskState, Timestamp};
 use shoal_builtin::Jobs;
 use shoal_builtin::jobs::site::HistoryEntry;
 use shoal_builtin::jobs::{JobRow, OutputRow, RunRow, Stage, Tail, calendar};
+use shoal_calendar::interval;
 use shoal_chronos::show;
 use shoal_master::jobs_framework;
-use shoal_v1::jobs::{JobAgent, JobDurations, JobInfo, JobLogTail, JobRun, JobRunOutput};
+use shoal_v1::jobs::{
+    JobAgent, JobDetails, JobDurations, JobInfo, JobLogTail, JobRun, JobRunOutput,
+};
 
 pub(super) fn job(jobs: &Jobs, name: &JobName, row: &JobRow) -> JobInfo {
     let stages = jobs.runs_of(row.number).map(|(_, run)| &run.stage);
@@ -31,6 +34,22 @@ pub(super) fn job(jobs: &Jobs, name: &JobName, row: &JobRow) -> JobInfo {
         successes: row.successes,
         errors: row.errors,
         last: last.map(|entry| entry.run.fate.as_str().to_owned()),
+        details: Some(details(jobs, row)),
+    }
+}
+
+fn details(jobs: &Jobs, row: &JobRow) -> JobDetails {
+    let stages = jobs.runs_of(row.number).map(|(_, run)| &run.stage);
+    JobDetails {
+        remaining: match &row.spec.trigger {
+            Trigger::Schedule(schedule) => Some(interval::show(schedule, row.next, row.left)),
+            Trigger::Parents(_) => None,
+        },
+        local: row.spec.delivery == Delivery::Local && jobs.site_of(row.number).is_none(),
+        queued: stages
+            .filter(|it| matches!(it, Stage::Waiting | Stage::Behind))
+            .count(),
+        result: show::status(row).to_owned(),
     }
 }
 

@@ -1,12 +1,16 @@
 //! `/shoal/v1/services`: the health of each service, and what it runs.
 
+use std::collections::BTreeSet;
+
 use http::StatusCode;
+use shoal_api::TaskState;
 use shoal_api::service::ServiceKind;
+use shoal_builtin::Services;
 use shoal_builtin::services::ServiceRow;
 use shoal_http::reply;
 use shoal_spec::export;
 use shoal_spec::model::Command;
-use shoal_v1::services::{STATES, ServiceEntry, ServiceList};
+use shoal_v1::services::{STATES, ServiceDetails, ServiceEntry, ServiceList};
 use shoal_v1::status::ServiceSummary;
 
 use super::super::paging::Paging;
@@ -25,7 +29,7 @@ impl Call<'_> {
         let (view, sight) = (self.best_view().await?, self.sight());
         self.written(view, move |view| {
             let inspector = Inspector::new(view, &sight);
-            let summarize = inspector.summarizer();
+            let (summarize, details) = (inspector.summarizer(), details(&view.state.services));
             let rows = view.state.services.services().filter_map(|(id, row)| {
                 let names = [id.as_str(), site(row).unwrap_or_default()];
                 if !inspector.seen.service(id) || !paging.matches(&names) {
@@ -38,7 +42,11 @@ impl Call<'_> {
             });
             let (page, total) = paging.page(rows);
             let services = page.into_iter().map(|(id, row, summary)| {
-                entry(row, summary.unwrap_or_else(|| summarize(id, row)))
+                entry(
+                    row,
+                    summary.unwrap_or_else(|| summarize(id, row)),
+                    details(row),
+                )
             });
             let services = services.collect();
             ServiceList { services, total }
@@ -50,7 +58,8 @@ impl Call<'_> {
         let (view, sight) = (self.best_view().await?, self.sight());
         let (id, row) = self.visible_service(&view, name)?;
         let summary = Inspector::new(&view, &sight).summarizer()(&id, row);
-        Ok(listing(&view, &entry(row, summary)))
+        let details = details(&view.state.services)(row);
+        Ok(listing(&view, &entry(row, summary, details)))
     }
 }
 
@@ -58,7 +67,38 @@ fn site(row: &ServiceRow) -> Option<&str> {
     row.spec.site().map(|it| &*it.site)
 }
 
-fn entry(row: &ServiceRow, summary: ServiceSummary) -> ServiceEntry {
+/// A function that returns the details of one service.
+fn details(services: &Services) -> impl Fn(&ServiceRow) -> ServiceDetails {
+    let actions = services
+        .deployments()
+        .flat_map(|(_, row)| row.steps.iter().flatten());
+    let deploying: BTreeSet<u64> = actions.map(|action| action.number).collect();
+    move |row| {
+        let (spec, mut running, mut passing) = (&row.spec, 0, 0);
+        for placed in services
+            .instances_of(row.number)
+            .filter_map(|(_, one)| one.placed())
+        {
+            use TaskState::{Staging, Starting, Unreachable};
+            running += u32::from(!matches!(placed.state, Staging | Starting | Unreachable));
+            passing += u32::from(
+                placed.state != Unreachable && placed.checked && placed.healthy == Some(true),
+            );
+        }
+        let is_checked =
+            !spec.health.is_empty() || spec.containers().iter().any(|it| it.health.is_some());
+        ServiceDetails {
+            instances: spec.instances,
+            running,
+            passing: is_checked.then_some(passing),
+            deploying: deploying.contains(&row.number),
+            last_failure: row.failure.as_ref().map(|it| it.message.to_string()),
+            depends_on: spec.dependencies.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+fn entry(row: &ServiceRow, summary: ServiceSummary, details: ServiceDetails) -> ServiceEntry {
     let (native, resources) = (export::service(&row.spec).native, &row.spec.task.resources);
     let scaling = match row.spec.kind {
         ServiceKind::Counted => "fixed",
@@ -80,5 +120,6 @@ fn entry(row: &ServiceRow, summary: ServiceSummary) -> ServiceEntry {
         labels: native.labels,
         cpus: resources.scalar("cpus").as_f64(),
         memory: resources.scalar("mem").as_f64(),
+        details: Some(details),
     }
 }

@@ -25,7 +25,7 @@ const COLUMNS = [
   {
     title: "Name",
     class: "wide",
-    cell: ({ name, id }) => html`<strong>${name}</strong> <span class="muted">${BUILT_IN.has(id) ? `built in, for ${BUILT_IN.get(id)}` : id}</span>`,
+    cell: ({ name, id }) => html`<strong>${BUILT_IN.has(id) ? id : name}</strong> <span class="muted">${BUILT_IN.has(id) ? `built in, for ${BUILT_IN.get(id)}` : id}</span>`,
   },
   { title: "Status", cell: ({ status }) => html`<${Badge} state=${status} />` },
   { title: "Roles", cell: ({ roles }) => roles.slice(0, 3).join(", ") + (roles.length > 3 ? ", …" : "") || html`<${None} />` },
