@@ -7,10 +7,9 @@ use std::ops::Range;
 use std::process::ExitCode;
 
 use http::StatusCode;
-use serde_json::{Value, json};
-use shoal_api::HostPort;
+use serde_json::json;
 use shoal_builtin::jobs::arguments::quote;
-use shoal_cli::{print_text, say};
+use shoal_cli::{print_text, response, say};
 use shoal_client::client::Client;
 use shoal_client::contexts::Contexts;
 use shoal_client::target::DEFAULT_ADDRESS;
@@ -18,6 +17,7 @@ use shoal_config::settings::Settings;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, stop};
 use shoal_http::{reply, server};
+use shoal_v1::status::Detail;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
@@ -151,15 +151,12 @@ fn deploy(client: &Client, published: Option<SocketAddr>) -> Result<(), Failure>
 }
 
 fn healthy_urls(client: &Client) -> Result<Vec<String>, Failure> {
-    let document = client.get("/v2/apps/web/tasks")?;
-    let tasks = document["tasks"].as_array().into_iter().flatten();
-    let url = |task: &Value| {
-        let port = u16::try_from(task["ports"][0].as_u64()?).ok()?;
-        let address = HostPort::new(task["host"].as_str()?, port);
-        Some(format!("http://{address}/"))
-    };
-    let healthy = tasks.filter(|task| task["healthCheckResults"][0]["alive"] == true);
-    Ok(healthy.filter_map(url).collect())
+    let status: Detail = response::read(&client.get("/shoal/v1/status/web")?)?;
+    let instances = status.service.into_iter().flat_map(|it| it.instances);
+    let healthy = instances.filter(|it| it.state == "healthy");
+    Ok(Vec::from_iter(healthy.filter_map(|it| {
+        Some(format!("http://{}/", it.addresses.first()?))
+    })))
 }
 
 fn instructions(program: &str, api: &str, urls: &[String]) -> String {

@@ -1,5 +1,6 @@
 //! `shoal frameworks`, `shoal offers` and `shoal teardown`.
 
+use shoal_api::framework::SERVICES_FRAMEWORK;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
@@ -14,6 +15,12 @@ use crate::list::{confirm, filtered};
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, sums};
 use crate::response::{parse, read, to_json};
 
+/// A framework's name in text output. Those of services and jobs appear by id, because their names exist for Mesos' clients.
+pub(crate) fn label(id: &str, name: &str) -> String {
+    let is_alias = [SERVICES_FRAMEWORK, shoal_api::job::FRAMEWORK_ID].contains(&id);
+    if is_alias { id } else { name }.to_owned()
+}
+
 /// `shoal frameworks`.
 ///
 /// # Errors
@@ -21,7 +28,7 @@ use crate::response::{parse, read, to_json};
 pub fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let column = |heading, cell| ColumnOf::<FrameworkSummary> { heading, cell };
     let columns = [
-        column("NAME", |row| row.name.clone()),
+        column("NAME", |row| label(&row.id, &row.name)),
         column("STATUS", |row| row.status.clone()),
         column("ROLES", |row| row.roles.join(",")),
         column("TASKS", |row| row.tasks.to_string()),
@@ -40,7 +47,9 @@ pub fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
 pub fn offers(client: &Client, form: OutputForm, flags: &OffersFlags) -> Result<(), Failure> {
     let column = |heading, cell| ColumnOf::<OfferSummary> { heading, cell };
     let columns = [
-        column("FRAMEWORK", |row| row.framework_name.clone()),
+        column("FRAMEWORK", |row| {
+            label(&row.framework, &row.framework_name)
+        }),
         column("AGENT", |row| optional(row.agent_name.as_ref())),
         column("ROLE", |row| row.role.clone()),
         column("RESOURCES", |row| sums(&row.resources)),
@@ -77,7 +86,7 @@ fn confirmed(client: &Client, framework: &str) -> Result<(), Failure> {
     let what = match meant.as_slice() {
         [one] => format!(
             "{} ({}) with {} tasks",
-            printable(&one.name),
+            printable(&label(&one.id, &one.name)),
             one.id,
             one.tasks
         ),

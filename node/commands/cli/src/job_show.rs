@@ -1,12 +1,14 @@
 //! `shoal job show`, and what runs of a job wrote last.
 
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
+use shoal_spec::export::{self, Specs};
+use shoal_spec::model::{Command, Job};
 use shoal_v1::jobs::{JobAgent, JobHistory, JobRun};
 
-use crate::output::{OutputForm, calendar, optional, print_json, print_text, printable, text_at};
+use crate::foreign;
+use crate::output::{OutputForm, calendar, optional, print_json, print_text, printable};
 use crate::response::read;
 
 /// `shoal job show`.
@@ -15,22 +17,34 @@ use crate::response::read;
 /// What the API says.
 pub fn show(client: &Client, form: OutputForm, job: &str) -> Result<(), Failure> {
     let mut document = client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(job)))?;
-    let definition = client.get(&format!("/v1/scheduler/job/{}", encode(job)))?;
-    match form {
-        OutputForm::Json => {
-            document["definition"] = definition;
-            print_json(&document)
-        }
-        OutputForm::Table => print_text(&describe(&read(&document)?, &definition)),
+    if form == OutputForm::Json {
+        document["definition"] = foreign::jobs::definition(client, job)?;
+        return print_json(&document);
     }
+    let history: JobHistory = read(&document)?;
+    let (definition, details) = match history.job.details.clone() {
+        Some(details) => {
+            let mut specs: Specs =
+                read(&client.get(&format!("{}/{}", export::PATH, encode(job)))?)?;
+            (specs.document.job.remove(job).unwrap_or_default(), details)
+        }
+        None => foreign::jobs::outline(client, job)?,
+    };
+    print_text(&describe(
+        &history,
+        &definition,
+        details.remaining.as_deref(),
+    ))
 }
 
-/// `definition` is in Chronos' format.
-fn describe(history: &JobHistory, definition: &Value) -> String {
+fn describe(history: &JobHistory, definition: &Job, schedule: Option<&str>) -> String {
     let (job, durations) = (&history.job, &history.histogram);
-    let at = |pointer: &str| text_at(definition, pointer);
+    let command = definition.command.as_ref().map(|command| match command {
+        Command::Shell(line) => line.clone(),
+        Command::Exec(words) => words.join(" "),
+    });
     let runs = match job.parents.is_empty() {
-        true => at("/schedule"),
+        true => optional(schedule),
         false => format!("after {}", job.parents.join(" and ")),
     };
     let takes = match durations.count {
@@ -45,11 +59,14 @@ fn describe(history: &JobHistory, definition: &Value) -> String {
     };
     let mut text = format!("job {}\n", printable(&job.name));
     for (label, value) in [
-        ("command", at("/command")),
-        ("description", at("/description")),
-        ("owner", at("/owner")),
+        ("command", optional(command)),
+        ("description", optional(definition.description.as_ref())),
+        ("owner", optional(definition.owner.as_ref())),
         ("runs", runs),
-        ("zone", at("/scheduleTimeZone")),
+        (
+            "zone",
+            optional(job.schedule.as_ref().map(|it| &it.time_zone)),
+        ),
         ("on", on.to_owned()),
         ("next", calendar(history.upcoming.first().copied())),
         ("succeeded", job.successes.to_string()),
@@ -131,7 +148,7 @@ mod tests {
             "agents": [agent("a1", "TASK_RUNNING"), agent("a2", "TASK_UNREACHABLE")],
         }))
         .unwrap();
-        let definition = json!({ "command": "echo", "schedule": "R//P1D" });
+        let definition = read(&json!({ "command": "echo" })).unwrap();
         let lines = [
             "job a",
             "  command     echo",
@@ -145,7 +162,9 @@ mod tests {
             "  agents      a1, a2 (unreachable, runs the job locally)",
         ];
         assert_eq!(
-            describe(&history, &definition).lines().collect::<Vec<_>>(),
+            describe(&history, &definition, Some("R//P1D"))
+                .lines()
+                .collect::<Vec<_>>(),
             lines
         );
         let lines = [
@@ -160,6 +179,6 @@ mod tests {
             lines
         );
         history.paused = true;
-        assert!(describe(&history, &definition).contains("all jobs are paused"));
+        assert!(describe(&history, &definition, Some("R//P1D")).contains("all jobs are paused"));
     }
 }

@@ -1,30 +1,27 @@
-//! `shoal jobs` and `shoal job`: tasks that run at times, through Chronos' API and our own.
+//! `shoal jobs` and `shoal job`.
 
-use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Map, Value, json};
-use shoal_api::job::{JobName, JobSpec, Schedule, Switch, Trigger};
+use serde_json::{Value, json};
+use shoal_api::job::{JobName, Schedule, Trigger};
 use shoal_api::{FormatLevel, Timestamp};
 use shoal_builtin::jobs::{JobWrite, WriteMode, calendar as zones};
-use shoal_chronos::{Dialect, show};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::apply::Outcome;
-use shoal_v1::jobs::{
-    BackfillJob, JobHistory, JobInfo, JobList, JobRun, JobSchedule, Ordered, RerunJob,
-};
+use shoal_v1::jobs::{BackfillJob, JobHistory, JobInfo, JobList, JobRun, Ordered, RerunJob};
 use shoal_v1::responses::Empty;
 
 use crate::definitions::Definition;
+use crate::foreign::jobs::{is_unchanged, shown};
 use crate::job_run::{self, RunJobFlags};
-use crate::job_show;
 use crate::list::confirm;
 use crate::output::{
-    Column, ColumnOf, OutputForm, calendar, optional, print_json, print_list, print_rows,
-    print_text, say, text_at,
+    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, say, table,
+    text_at,
 };
 use crate::response::{parse, read, to_json};
+use crate::{foreign, job_show};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -137,15 +134,15 @@ fn time(text: &str) -> Result<Timestamp, String> {
 /// # Errors
 /// The API refuses the request.
 pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8, Failure> {
-    let path = |job: &str| format!("/v1/scheduler/job/{}", encode(job));
     let own = |job: &str, verb: &str| format!("/shoal/v1/jobs/{}/{verb}", encode(job));
     let done = |line: String| confirm(form, &to_json(&Empty {}), &line);
     let result = match command {
         JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
         JobCommand::Run(flags) => return job_run::run(client, form, flags),
         JobCommand::Kill(flags) => {
-            let path = format!("/v1/scheduler/task/kill/{}", encode(&flags.job));
-            client.send("DELETE", &path, None)?;
+            client
+                .post(&own(&flags.job, "kill"), &to_json(&Empty {}))
+                .or_else(|failure| foreign::jobs::kill(client, failure, &flags.job))?;
             done(format!("killing the runs of job {}\n", flags.job))
         }
         JobCommand::Remove(flags) => {
@@ -154,7 +151,7 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
                 return crate::site_rollouts::remove(client, form, &rollout.wanted, None)
                     .map(|()| 0);
             }
-            client.send("DELETE", &path(&flags.job), None)?;
+            remove(client, &flags.job)?;
             done(format!("job {} is removed\n", flags.job))
         }
         JobCommand::History(flags) => history(client, form, flags),
@@ -263,12 +260,55 @@ fn graph(client: &Client, form: OutputForm, written: GraphForm) -> Result<(), Fa
     if form == OutputForm::Json {
         return print_json(&client.get("/shoal/v1/jobs")?);
     }
-    let path = match written {
-        GraphForm::Csv => "/v1/scheduler/graph/csv",
-        GraphForm::Dot => "/v1/scheduler/graph/dot",
-    };
-    let answer = client.get_raw(path)?;
-    print_text(&String::from_utf8_lossy(&answer.body))
+    let (jobs, _) = list(client)?;
+    print_text(&match written {
+        GraphForm::Dot => dot(&jobs),
+        GraphForm::Csv => csv(&jobs).map_or_else(|| foreign::jobs::graph(client), Ok)?,
+    })
+}
+
+/// `None` if the master is too old to send the details.
+fn csv(jobs: &[JobInfo]) -> Option<String> {
+    let (mut nodes, mut links) = (String::new(), String::new());
+    for job in jobs {
+        let (name, details) = (&job.name, job.details.as_ref()?);
+        let state = match (job.running, details.queued) {
+            (0, 0) => "idle".to_owned(),
+            (0, _) => "queued".to_owned(),
+            (running, _) => format!("{running} running"),
+        };
+        nodes += &format!("node,{name},{},{state}\n", details.result);
+        links.extend(job.parents.iter().map(|it| format!("link,{it},{name}\n")));
+    }
+    Some(nodes + &links)
+}
+
+fn dot(jobs: &[JobInfo]) -> String {
+    let mut text = "digraph G {\n".to_owned();
+    for JobInfo { name, parents, .. } in jobs {
+        text += &format!("  \"{name}\";\n");
+        text.extend(
+            parents
+                .iter()
+                .map(|it| format!("  \"{it}\" -> \"{name}\";\n")),
+        );
+    }
+    text + "}\n"
+}
+
+/// The jobs that the caller can see, and whether all jobs are paused.
+fn list(client: &Client) -> Result<(Vec<JobInfo>, bool), Failure> {
+    let JobList { jobs, paused, .. } = parse(client.get("/shoal/v1/jobs")?)?;
+    Ok((jobs.into_iter().map(|it| it.job).collect(), paused))
+}
+
+/// Removes a job and kills its runs.
+pub(crate) fn remove(client: &Client, name: &str) -> Result<(), Failure> {
+    let path = format!("/shoal/v1/jobs/{}/remove", encode(name));
+    client
+        .post(&path, &to_json(&Empty {}))
+        .or_else(|failure| foreign::jobs::remove(client, failure, name))
+        .map(drop)
 }
 
 /// The job of that name, if there is one.
@@ -278,11 +318,6 @@ pub(crate) fn known(client: &Client, name: &str) -> Result<Option<JobInfo>, Fail
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         Err(failure) => Err(failure),
     }
-}
-
-/// A schedule as the API shows it.
-fn shown(schedule: &Schedule) -> Option<JobSchedule> {
-    parse(show::stored_schedule(schedule)).ok()
 }
 
 /// The next time and the number of remaining times after a write. `old` describes the job, if it exists.
@@ -301,45 +336,6 @@ fn start_after(
     (old.next.map(Timestamp::from_seconds), old.left)
 }
 
-/// Whether `given` defines the job that Chronos' API shows as `listed`, and Shoal's API as `status`.
-fn is_unchanged(
-    given: &Map<String, Value>,
-    listed: &Value,
-    status: &JobInfo,
-    now: Timestamp,
-) -> bool {
-    let read = |job| shoal_chronos::read(job, Dialect::Three, now).ok();
-    let (Some(mut new), Some(old)) = (read(given), listed.as_object().and_then(read)) else {
-        return false;
-    };
-    let keeps_schedule = match &new.spec.trigger {
-        Trigger::Schedule(schedule) => shown(schedule) == status.schedule,
-        Trigger::Parents(_) => false,
-    };
-    // A job is disabled after its last time, and the same schedule does not enable it again.
-    if keeps_schedule && status.left == Some(0) && old.spec.switch == Switch::Off {
-        new.spec.switch = Switch::Off;
-    }
-    // A listing shows the next time as the start, so it matches only a definition that was exported.
-    let has_same_trigger = keeps_schedule || new.spec.trigger == old.spec.trigger;
-    let comparable = |spec: &JobSpec| {
-        let mut fields: Map<String, Value> =
-            serde_json::from_slice(&spec.definition).unwrap_or_default();
-        // A list of jobs repeats each of these as the other. The task has their effect.
-        fields.retain(|key, _| key != "uris" && key != "fetch");
-        let (trigger, definition) = (Trigger::Parents(Vec::new()), Bytes::new());
-        (
-            fields,
-            JobSpec {
-                trigger,
-                definition,
-                ..spec.clone()
-            },
-        )
-    };
-    has_same_trigger && comparable(&new.spec) == comparable(&old.spec)
-}
-
 /// What `shoal apply` would make of a job, and when it would be due from now on.
 /// `outcome` is known for a native job.
 pub(crate) fn planned(
@@ -352,7 +348,7 @@ pub(crate) fn planned(
     let (job, old) = (one.job(FormatLevel::NEWEST, now)?, known(client, name)?);
     let outcome = match (outcome, &old) {
         (None, Some(old)) => {
-            let listed = client.get(&format!("/v1/scheduler/job/{}", encode(name)))?;
+            let listed = foreign::jobs::definition(client, name)?;
             Outcome::of(Some(is_unchanged(&given, &listed, old, now)))
         }
         (outcome, _) => outcome.unwrap_or(Outcome::Created),
@@ -414,50 +410,41 @@ pub fn tell(planned: &Value) -> String {
 /// # Errors
 /// What the API says.
 pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
+    if form == OutputForm::Json {
+        let JobList { paused, .. } = parse(client.get("/shoal/v1/jobs?limit=0")?)?;
+        return print_json(&json!({ "jobs": foreign::jobs::list(client)?, "paused": paused }));
+    }
+    let column = ColumnOf::<JobInfo>::new;
     let columns = [
-        Column {
-            heading: "JOB",
-            cell: |row| text_at(row, "/name"),
-        },
-        Column {
-            heading: "NEXT",
-            cell: |row| match row["parents"].as_array() {
-                Some(parents) => {
-                    let parents: Vec<&str> = parents.iter().filter_map(Value::as_str).collect();
-                    format!("after {}", parents.join(" "))
-                }
-                None if row["delivery"] == "local" => {
-                    format!("{} on each agent", text_at(row, "/schedule"))
-                }
-                None => text_at(row, "/schedule"),
-            },
-        },
-        Column {
-            heading: "ON",
-            cell: |row| match row["disabled"] == true {
-                true => "no".to_owned(),
-                false => "yes".to_owned(),
-            },
-        },
-        Column {
-            heading: "SUCCEEDED",
-            cell: |row| text_at(row, "/successCount"),
-        },
-        Column {
-            heading: "FAILED",
-            cell: |row| text_at(row, "/errorCount"),
-        },
+        column("JOB", |job| job.name.clone()),
+        column("NEXT", |job| {
+            let details = job.details.clone().unwrap_or_default();
+            match details.remaining {
+                None => format!("after {}", job.parents.join(" ")),
+                Some(schedule) if details.local => format!("{schedule} on each agent"),
+                Some(schedule) => schedule,
+            }
+        }),
+        column("ON", |job| {
+            if job.enabled { "yes" } else { "no" }.to_owned()
+        }),
+        column("SUCCEEDED", |job| job.successes.to_string()),
+        column("FAILED", |job| job.errors.to_string()),
     ];
-    let rows = client.get("/v1/scheduler/jobs")?;
-    let JobList { paused, .. } = parse(client.get("/shoal/v1/jobs?limit=0")?)?;
-    let document = json!({ "jobs": rows, "paused": paused });
-    print_list(form, &document, "jobs", &columns)?;
+    let (mut jobs, paused) = list(client)?;
+    if jobs.iter().any(|job| job.details.is_none()) {
+        foreign::jobs::add_details(client, &mut jobs)?;
+    }
+    print_text(&table(&jobs, &columns))?;
     report_pause(form, paused);
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use shoal_chronos::Dialect;
+    use shoal_v1::jobs::JobSchedule;
+
     use super::*;
 
     #[test]
@@ -491,49 +478,5 @@ mod tests {
         assert_eq!(start(written, None), (Some(at("02:00")), Some(7)));
         assert_eq!(start(written, Some(&old)), (Some(at("03:00")), Some(6)));
         assert_eq!(start("R9//PT1H", Some(&old)), (Some(at("03:10")), Some(4)));
-    }
-
-    #[test]
-    fn a_plan_compares_a_job_with_its_listing() {
-        let now = "2026-03-01T12:00:00Z".parse().unwrap();
-        let written = "R/2026-01-01T00:00:00Z/P1D";
-        let given = json!({ "name": "a", "command": "x", "schedule": written });
-        let job = shoal_chronos::read(given.as_object().unwrap(), Dialect::Three, now).unwrap();
-        let Trigger::Schedule(schedule) = &job.spec.trigger else {
-            panic!("it has a schedule");
-        };
-        let (next, stored) = (
-            "R/2026-03-02T00:00:00.000Z/P1D",
-            JobInfo {
-                schedule: shown(schedule),
-                left: Some(0),
-                ..JobInfo::default()
-            },
-        );
-        let listed = json!({ "name": "a", "command": "x", "schedule": next, "mem": 128.0, "successCount": 9 });
-        for (key, value, expected) in [
-            ("schedule", json!(written), true),
-            ("schedule", json!(next), true),
-            ("schedule", json!("R/2026-01-01T01:00:00Z/P1D"), false),
-            ("description", json!("b"), false),
-            ("disabled", json!(true), false),
-            ("uris", json!(["/b"]), false),
-        ] {
-            let mut given = given.as_object().cloned().unwrap();
-            given.insert(key.to_owned(), value);
-            assert_eq!(
-                is_unchanged(&given, &listed, &stored, now),
-                expected,
-                "{given:?}"
-            );
-        }
-        let mut finished = listed;
-        finished["disabled"] = json!(true);
-        assert!(is_unchanged(
-            given.as_object().unwrap(),
-            &finished,
-            &stored,
-            now
-        ));
     }
 }

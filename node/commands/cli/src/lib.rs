@@ -17,6 +17,7 @@ pub mod exec;
 pub mod explain;
 pub mod files;
 pub mod flags;
+mod foreign;
 pub mod frameworks;
 pub mod fs;
 pub mod get;

@@ -4,6 +4,16 @@ use shoal_v1::placement::{Placement, Reason};
 
 use crate::output::printable;
 
+/// What an update does to the instances of a service.
+pub fn effect(replaced: u64, (had, count): (u64, u64)) -> String {
+    match (replaced.min(count), had == count) {
+        (0, true) => String::new(),
+        (0, false) => format!("from {had} to {count}"),
+        (replaced, true) => format!("{replaced} replaced"),
+        (replaced, false) => format!("{replaced} replaced, from {had} to {count}"),
+    }
+}
+
 /// A number with the singular or the plural of what follows it.
 pub fn counted(count: impl Into<u64>, one: &str, several: &str) -> String {
     let count = count.into();

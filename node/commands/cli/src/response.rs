@@ -14,6 +14,14 @@ pub(crate) fn parse_slow<T: DeserializeOwned>(document: Value) -> Result<T, Fail
     }
 }
 
+/// Turns "not found" into `None`.
+pub(crate) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match response {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        response => response.map(Some),
+    }
+}
+
 /// Converts a response to its type.
 pub(crate) fn parse<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
     serde_json::from_value(document).map_err(|error| unreadable(&error))

@@ -55,7 +55,9 @@ fn columns(tasks: &[TaskSummary]) -> Vec<ColumnOf<TaskSummary>> {
             let name = task.launched.as_ref().and_then(|it| it.agent_name.clone());
             name.unwrap_or_default()
         }),
-        column("FRAMEWORK", |task| task.framework_name.clone()),
+        column("FRAMEWORK", |task| {
+            crate::frameworks::label(&task.framework, &task.framework_name)
+        }),
         column("RESOURCES", |task| sums(&task.resources)),
     ];
     if tasks.iter().any(|task| index(task).is_some()) {

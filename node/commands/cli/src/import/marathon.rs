@@ -7,10 +7,9 @@ use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, absolute};
 
+use crate::foreign::services::{is_pod, path_of, pods};
 use crate::import::{report, source};
 use crate::output::{Column, OutputForm, text_at};
-use crate::services::path_of;
-use crate::services::pods::{self, is_pod};
 
 /// `shoal import marathon`.
 #[derive(Args, Clone, Debug)]
@@ -56,7 +55,7 @@ pub fn import(client: &Client, form: OutputForm, flags: &MarathonFlags) -> Resul
     let there = client.get("/v2/apps")?;
     let there = there["apps"].as_array().into_iter().flatten();
     let mut there: Vec<String> = there.map(|app| text_at(app, "/id")).collect();
-    there.extend(pods::all(client)?.iter().map(|pod| text_at(pod, "/id")));
+    there.extend(pods(client)?.iter().map(|pod| text_at(pod, "/id")));
     let (mut done, mut taken) = (Vec::new(), Vec::new());
     for (id, app) in found.services {
         if there.contains(&id) && !flags.replace {

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
-use shoal_http::query::encode;
 
 use super::local_edits::Edits;
 use super::project::Preparation;
 use super::{
-    ApplyFlags, ChangeFlags, Lines, await_deployment, change, check_indexes, many_sites, native,
-    path_of, plan, report, stop_at,
+    ApplyFlags, ChangeFlags, Lines, await_deployment, check_indexes, many_sites, native, plan,
+    report,
 };
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
+use crate::foreign::files;
 use crate::list::confirm;
 use crate::output::{OutputForm, say, text_at};
 use crate::site_rollouts;
@@ -119,7 +119,14 @@ impl<'a> Run<'a> {
         }
         let outputs = match request[0].native {
             Some(_) => native::submit(self.client, self.flags, request)?,
-            None => Some(vec![self.submit_foreign(request[0])?]),
+            None => {
+                let options = files::Options {
+                    force: self.flags.change.force,
+                    indexes: self.flags.indexes.as_deref(),
+                    stops: self.flags.stops.as_deref(),
+                };
+                Some(vec![files::submit(self.client, request[0], options)?])
+            }
         };
         let Some(outputs) = outputs else {
             return self.save_separately(request);
@@ -133,30 +140,6 @@ impl<'a> Run<'a> {
     fn save_separately(&mut self, request: &[&'a Definition]) -> Result<(), Failure> {
         let batches = native::separate(self.flags, request);
         batches.iter().try_for_each(|batch| self.save(batch))
-    }
-
-    fn submit_foreign(&self, one: &Definition) -> Result<Value, Failure> {
-        let (client, flags, mut document) = (self.client, self.flags, one.document.clone());
-        let route = match one.kind {
-            Kind::Job => {
-                client.post("/v1/scheduler/iso8601?apply=true", &document)?;
-                return Ok(json!({}));
-            }
-            Kind::Lane => unreachable!("a lane has a native definition"),
-            Kind::Group => "/v2/groups?".to_owned(),
-            Kind::Pod => format!("/v2/pods/{}?", path_of(&one.name)),
-            Kind::App => format!("/v2/apps/{}?partialUpdate=false&", path_of(&one.name)),
-        };
-        let guarded = one.rolls_back();
-        let mut path =
-            format!("{route}skipUnchanged=true&replaceFailing=true&autoRollback={guarded}");
-        if let Some(indexes) = &flags.indexes {
-            path += &format!("&indexes={}", encode(indexes));
-        }
-        if let Some(stops) = &flags.stops {
-            stop_at(&mut document, stops);
-        }
-        change(client, "PUT", &path, Some(&document), flags.change)
     }
 
     /// Waits for the deployment of a saved definition, if it has one and `flags` say so.
@@ -212,6 +195,8 @@ impl<'a> Run<'a> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::definitions::{VariableFlags, Warnings, load};
 

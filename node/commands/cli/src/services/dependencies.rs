@@ -10,12 +10,12 @@ use shoal_builtin::services::{GroupChange, GroupWanted, ServiceChange, Wanted};
 use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, Unparsed, absolute, read_group};
 
-use super::plan::stored_apps;
 use crate::definitions::Definition;
+use crate::foreign::files::is_group;
+use crate::foreign::plan::stored_apps;
 use crate::output::text_at;
-use crate::services::is_group;
 
-/// What there would be after the documents so far. Of groups and pods it knows those in the documents only.
+/// What there would be after the documents so far. Of groups it knows those in the documents only.
 #[derive(Clone, Debug)]
 pub struct Outlook {
     services: BTreeMap<ServiceId, ServiceSpec>,
@@ -24,13 +24,11 @@ pub struct Outlook {
 }
 
 impl Outlook {
-    /// Before the first document, by what `/v2/apps` answers.
-    pub fn of(listed: &Value) -> Outlook {
-        let apps = listed["apps"].as_array().into_iter().flatten();
-        // A listing can omit keys that make an app valid, and only its dependencies matter here.
-        let apps = apps.map(
-            |app| json!({ "id": app["id"], "cmd": "true", "dependencies": app["dependencies"] }),
-        );
+    /// The state before the first document: the id and the dependencies of each deployed service.
+    pub fn of(deployed: Vec<(String, Vec<String>)>) -> Outlook {
+        let apps = deployed
+            .iter()
+            .map(|(id, needs)| json!({ "id": id, "cmd": "true", "dependencies": needs }));
         let apps = apps.filter_map(|app| App::read_named(app.as_object()?).ok());
         Outlook {
             services: apps.map(|app| (app.id, app.spec)).collect(),
@@ -136,7 +134,7 @@ impl Outlook {
         });
         let (services, groups) = (Vec::from_iter(services), Vec::from_iter(groups));
         Services::check_order(&services, &groups).map_err(|refusal| {
-            let hint = "`shoal apply` would be refused: change `dependencies`, the id, or the order of the files";
+            let hint = "`shoal apply` would be refused: change the dependencies, the name, or the order of the files";
             Failure::new(Exit::Usage, refusal.to_string(), hint)
         })
     }
@@ -144,9 +142,6 @@ impl Outlook {
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::Timestamp;
-    use shoal_marathon::show;
-
     use super::*;
 
     fn app(id: &str, needs: &[&str]) -> App {
@@ -154,13 +149,12 @@ mod tests {
         App::read_named(app.as_object().unwrap()).unwrap()
     }
 
-    /// With these apps, as the API shows them.
     fn outlook(apps: &[App]) -> Outlook {
-        let at = Timestamp::default();
-        let shown = apps
-            .iter()
-            .map(|app| show::version(&app.id, &app.spec, at, at, at));
-        Outlook::of(&json!({ "apps": Vec::from_iter(shown) }))
+        let needs =
+            |app: &App| Vec::from_iter(app.spec.dependencies.iter().map(ToString::to_string));
+        Outlook::of(Vec::from_iter(
+            apps.iter().map(|app| (app.id.to_string(), needs(app))),
+        ))
     }
 
     #[test]

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
 use shoal_spec::apply::dependency_path;
+use shoal_spec::export::{self, Specs};
 use shoal_workload::Workload;
 
-use super::stored::found;
-use super::{FileFlags, path_of};
+use super::FileFlags;
 use crate::definitions::{Definition, Kind};
 use crate::jobs;
 use crate::output::say;
+use crate::response::{found, parse};
 
 /// Prints a warning for each such name. With `--strict`, the first is an error.
 pub(super) fn check(
@@ -43,6 +45,13 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Whether a service has this path, or is below it.
+fn has_services(client: &Client, path: &str) -> Result<bool, Failure> {
+    let first = found(client.get(&format!("{}/{}?limit=1", export::PATH, encode(path))))?;
+    let first = first.map(parse::<Specs>).transpose()?;
+    Ok(first.is_some_and(|it| !it.document.service.is_empty()))
+}
+
 fn objection(
     client: &Client,
     definitions: &[Definition],
@@ -56,10 +65,8 @@ fn objection(
         Kind::Group => contains(path, &one.name) || contains(&one.name, path),
         Kind::Job | Kind::Lane => false,
     });
-    for route in ["apps", "pods", "groups"] {
-        if is_defined || found(client.get(&format!("/v2/{route}/{}", path_of(path))))?.is_some() {
-            return Ok(None);
-        }
+    if is_defined || has_services(client, path)? {
+        return Ok(None);
     }
     let (mut next, mut seen) = (vec![path[1..].replace('/', "_")], BTreeSet::new());
     while let Some(name) = next.pop() {

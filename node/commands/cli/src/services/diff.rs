@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use shoal_api::FormatLevel;
 use shoal_api::extension::Extension;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_marathon::{stored, with_defaults};
 use shoal_spec::apply::{Outcome, differing_keys};
 use shoal_spec::export::{self, Specs};
 use shoal_spec::model::Service;
@@ -17,15 +16,13 @@ use shoal_spec::store;
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_workload::compile;
 
-use super::history::timestamp;
-use super::plan::{apps_of, removed_by, stored_apps};
+use super::history::{previous, timestamp};
 use super::project::Preparation;
-use super::stored::found;
-use super::{older, pods};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind, VariableFlags};
+use crate::foreign::{self, plan::stored_apps};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
-use crate::response::{parse, to_json};
+use crate::response::{found, parse, to_json};
 
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]
@@ -43,22 +40,6 @@ pub struct DiffFlags {
     #[command(flatten)]
     pub variables: VariableFlags,
 }
-
-/// The fields of an app that are not part of its definition.
-const RUNTIME: &[&str] = &[
-    "deployments",
-    "id",
-    "lastTaskFailure",
-    "readinessCheckResults",
-    "taskStats",
-    "tasks",
-    "tasksHealthy",
-    "tasksRunning",
-    "tasksStaged",
-    "tasksUnhealthy",
-    "version",
-    "versionInfo",
-];
 
 /// `shoal diff`.
 ///
@@ -97,22 +78,15 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             compare(&one.name, "", &old.unwrap_or(json!({})), &new, &mut rows);
         }
         for one in foreign.iter().filter(|one| one.kind != Kind::Job) {
-            for (app, now) in apps_of(client, one)? {
-                let mut wanted = with_defaults(stored(&app.spec));
-                wanted.insert("instances".to_owned(), json!(app.spec.instances));
-                let old = now.unwrap_or_else(|| json!({}));
-                compare(app.id.as_str(), "", &old, &Value::Object(wanted), &mut rows);
-            }
-            for app in removed_by(client, &one.document)? {
-                let old = Value::Object(definition(&app));
-                compare(&text_at(&app, "/id"), "", &old, &json!({}), &mut rows);
+            for (id, old, new) in foreign::plan::pairs(client, one)? {
+                compare(&id, "", &old, &new, &mut rows);
             }
         }
         if foreign.iter().any(|one| one.kind == Kind::Job) {
             say("warning: `shoal diff` does not compare jobs in Chronos' format; use `shoal plan`");
         }
     } else {
-        rows = version_rows(client, flags)?;
+        rows = version_rows(client, form, flags)?;
     }
     let columns = [
         Column {
@@ -135,44 +109,77 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
     print_list(form, &json!({ "diff": rows }), "diff", &columns)
 }
 
-/// The differences between two versions: Marathon's fields, then the keys that only the native format has. If
-/// those cannot show every difference, all keys are native.
-fn version_rows(client: &Client, flags: &DiffFlags) -> Result<Vec<Value>, Failure> {
+/// The differences between two versions, by native key. Marathon's field names remain for a version that needs them,
+/// and in the released JSON output, as long as they can show every difference.
+fn version_rows(
+    client: &Client,
+    form: OutputForm,
+    flags: &DiffFlags,
+) -> Result<Vec<Value>, Failure> {
     let name = &flags.name;
     let from = match &flags.from {
         Some(version) => timestamp(client, name, version)?,
-        None => older(client, name)?,
+        None => previous(client, name)?,
     };
-    let to = flags.to.as_ref().map(|to| timestamp(client, name, to));
-    let fetch = |version: Option<&str>| -> Result<(Value, Value, Option<Service>), Failure> {
-        let shown = definition(&pods::version(client, name, version)?);
+    let to = flags
+        .to
+        .as_ref()
+        .map(|to| timestamp(client, name, to))
+        .transpose()?;
+    let versions = [Some(&*from), to.as_deref()];
+    let [old, new] = versions.map(|version| Stored::fetch(client, name, version));
+    let (old, new, mut rows) = (old?, new?, Vec::new());
+    let is_native = form == OutputForm::Table && old.complete && new.complete;
+    let is_stored_at = |it, level| store::service("a", it, level).is_ok();
+    let is_lossy = |it| is_stored_at(it, FormatLevel::NEWEST) && !is_stored_at(it, FormatLevel(2));
+    if let (Some(before), Some(after)) = (&old.native, &new.native)
+        && (is_native || before.is_pod() != after.is_pod() || is_lossy(before) || is_lossy(after))
+    {
+        let (mut before, mut after) = (json!(before), json!(after));
+        for (keys, count) in [(&mut before, old.instances), (&mut after, new.instances)] {
+            // An export omits a count that is the default, or that the autoscaler chose.
+            if is_native && keys["instances"].is_null() {
+                keys["instances"] = json!(count);
+            }
+        }
+        compare(name, "", &before, &after, &mut rows);
+        return Ok(rows);
+    }
+    let [before, after] = versions.map(|version| foreign::services::fields(client, name, version));
+    compare(name, "", &before?, &after?, &mut rows);
+    let (before, after) = (native_only(old.extension)?, native_only(new.extension)?);
+    compare(name, "", &before, &after, &mut rows);
+    Ok(rows)
+}
+
+/// What the master stores of one version. A master of release 0.1 shows none of it.
+#[derive(Default)]
+struct Stored {
+    native: Option<Service>,
+    complete: bool,
+    extension: Option<Value>,
+    instances: u32,
+}
+
+impl Stored {
+    fn fetch(client: &Client, name: &str, version: Option<&str>) -> Result<Stored, Failure> {
         let query = version.map(|version| format!("?version={}", encode(version)));
         let path = format!(
             "{DEFINITIONS_PATH}/{}{}",
             encode(name),
             query.unwrap_or_default()
         );
-        // A master of release 0.1 has neither this route nor such keys.
-        let stored = found(client.get(&path))?
-            .map(parse::<StoredDefinition>)
-            .transpose()?;
-        let native = stored.as_ref().and_then(|stored| stored.native.clone());
-        let extension = stored.and_then(|mut stored| stored.definition.remove(Extension::KEY));
-        Ok((Value::Object(shown), native_only(extension)?, native))
-    };
-    let (old, new) = (fetch(Some(&from))?, fetch(to.transpose()?.as_deref())?);
-    let mut rows = Vec::new();
-    let is_stored_at = |it, level| store::service("a", it, level).is_ok();
-    let is_lossy = |it| is_stored_at(it, FormatLevel::NEWEST) && !is_stored_at(it, FormatLevel(2));
-    if let (Some(old), Some(new)) = (&old.2, &new.2)
-        && (old.is_pod() != new.is_pod() || is_lossy(old) || is_lossy(new))
-    {
-        compare(name, "", &json!(old), &json!(new), &mut rows);
-        return Ok(rows);
+        let Some(response) = found(client.get(&path))? else {
+            return Ok(Stored::default());
+        };
+        let mut stored: StoredDefinition = parse(response)?;
+        Ok(Stored {
+            native: stored.native,
+            complete: stored.native_complete,
+            extension: stored.definition.remove(Extension::KEY),
+            instances: stored.instances,
+        })
     }
-    compare(name, "", &old.0, &new.0, &mut rows);
-    compare(name, "", &old.1, &new.1, &mut rows);
-    Ok(rows)
 }
 
 /// A stored extension, spelled as in a native file.
@@ -219,12 +226,6 @@ pub(super) fn changed_keys(
         return Ok((Outcome::Created, Vec::new()));
     };
     Ok((Outcome::of(Some(old == new)), differing_keys(&old, &new)))
-}
-
-pub(super) fn definition(app: &Value) -> Map<String, Value> {
-    let mut definition = app.as_object().cloned().unwrap_or_default();
-    definition.retain(|key, _| !RUNTIME.contains(&key.as_str()));
-    with_defaults(definition)
 }
 
 /// Adds a row for each value that differs. Objects are compared key by key.

@@ -2,22 +2,12 @@
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_marathon::{App, stored};
-use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, PlannedService, Shortfall, Unplaced};
+use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, Shortfall, Unplaced};
 use shoal_v1::services::Plan;
 
-use super::stored::found;
 use crate::output::printable;
 use crate::placement;
-use crate::response::{parse, to_json};
-
-pub(super) fn planned(app: &App) -> PlannedService {
-    PlannedService {
-        id: app.id.to_string(),
-        instances: app.spec.instances,
-        definition: stored(&app.spec),
-    }
-}
+use crate::response::{found, parse, to_json};
 
 /// `None` from a master of release 0.1.0.
 pub(super) fn ask(client: &Client, request: &PlanRequest) -> Result<Option<Plan>, Failure> {

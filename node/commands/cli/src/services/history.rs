@@ -1,14 +1,14 @@
 //! `shoal history` and `shoal rollback`: the numbered versions of a service.
 
-use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::absolute;
 use shoal_v1::rollouts::{HISTORY_PATH, History, Version};
+use shoal_v1::services::RollBackService;
 
-use super::stored::found;
-use super::{Lines, RollbackFlags, ServiceFlags, await_deployment, change, path_of, pods, report};
+use super::{Lines, RollbackFlags, ServiceFlags, actions, await_deployment, report};
+use crate::foreign::old_master;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, say};
 use crate::response::{parse, to_json};
 
@@ -47,21 +47,8 @@ pub(super) fn history(
 
 fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
     match client.get(&format!("{HISTORY_PATH}/{}", encode(service))) {
-        // A master of release 0.1 has only Marathon's list.
-        Err(failure) if failure.exit == Exit::NotFound => {
-            let versions = pods::versions(client, service)?;
-            let count = versions.len() as u64;
-            let numbered = versions.iter().zip((1..=count).rev());
-            let history = numbered.map(|(version, number)| Version {
-                number,
-                version: version.clone(),
-                current: number == count,
-                failure: None,
-            });
-            let history = history.collect();
-            Ok(History { versions, history })
-        }
-        document => parse(document?),
+        Err(failure) => old_master::history(client, failure, service),
+        Ok(document) => parse(document),
     }
 }
 
@@ -69,6 +56,18 @@ fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
 pub(super) fn timestamp(client: &Client, service: &str, given: &str) -> Result<String, Failure> {
     let history = fetch(client, service)?;
     Ok(select(&history, service, Some(given))?.version.clone())
+}
+
+/// The timestamp of the version before the current one.
+pub(super) fn previous(client: &Client, service: &str) -> Result<String, Failure> {
+    let previous = fetch(client, service)?.versions.into_iter().nth(1);
+    previous.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("{service} has no older version"),
+            "",
+        )
+    })
 }
 
 /// The given version, or else the newest one before the current one that did not fail.
@@ -104,18 +103,18 @@ pub(super) fn rollback(
     let service = &absolute("", &flags.service);
     let history = fetch(client, service)?;
     let target = select(&history, service, flags.earlier.as_deref())?;
-    let (number, version) = (target.number, &target.version);
+    let number = target.number;
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
-    let body = json!({ "version": number, "force": flags.change.force });
-    let path = format!("/shoal/v1/services/{}/rollback", encode(service));
-    let made = match found(client.post(&path, &body))? {
-        Some(it) => {
-            json!({ "deploymentId": it["deployment"], "version": it["version"], "unchanged": it["unchanged"] })
-        }
-        None => through_marathon(client, flags, version)?,
-    };
+    let (force, version) = (flags.change.force, Some(number));
+    let made = actions::start(
+        client,
+        service,
+        "rollback",
+        &RollBackService { version, force },
+    )
+    .or_else(|failure| old_master::rollback(client, failure, service, &target.version, force))?;
     let started = format!("{service}: rollback to version {number} started");
     let done = match made["unchanged"] == true {
         true => format!(
@@ -126,24 +125,6 @@ pub(super) fn rollback(
     };
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, Lines { started, done })
-}
-
-/// A master of release 0.1 has no native route for a rollback.
-fn through_marathon(
-    client: &Client,
-    flags: &RollbackFlags,
-    version: &str,
-) -> Result<Value, Failure> {
-    let (service, path) = (&flags.service, path_of(&flags.service));
-    let current = pods::version(client, service, None)?;
-    let (path, body) = match pods::is_pod(&current) {
-        true => {
-            let old = client.get(&format!("/v2/pods/{path}::versions/{version}"))?;
-            (format!("/v2/pods/{path}"), old)
-        }
-        false => (format!("/v2/apps/{path}"), json!({ "version": version })),
-    };
-    change(client, "PUT", &path, Some(&body), flags.change)
 }
 
 #[cfg(test)]

@@ -13,12 +13,11 @@ use shoal_spec::model::{Command, Service, Volume};
 use shoal_v1::named_volumes::NamedVolume;
 use shoal_workload::defaults;
 
-use super::stored::found;
-use super::{ChangeFlags, change, wait};
+use super::{ChangeFlags, actions, wait};
 use crate::definitions::Definition;
 use crate::definitions::compose::{Project, volume_name};
 use crate::output::say;
-use crate::response::{parse, to_json};
+use crate::response::{found, parse, to_json};
 use crate::{named_volumes, volumes};
 
 /// A directory that its volume has not received yet.
@@ -162,11 +161,7 @@ impl Upload<'_> {
             hint: it.hint.replace("SERVICE", &id),
             ..it
         })?;
-        let flags = ChangeFlags {
-            force: true,
-            ..flags
-        };
-        change(client, "DELETE", &format!("/v2/apps{id}"), None, flags)?;
+        actions::remove(client, &id, true)?;
         say(format!(
             "copied {path} into the volume {volume} on {}",
             done.agent

@@ -4,13 +4,12 @@ use serde_json::json;
 use shoal_client::client::Client;
 use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
-use shoal_http::query::encode;
 use shoal_v1::deployments::{self, DeploymentList};
 
 use super::local_data::{self, Upload};
 use super::project_plan::Planned;
 use super::{
-    AlterFlags, ChangeFlags, Lines, await_deployment, change, many_sites, removal, report,
+    AlterFlags, ChangeFlags, Lines, actions, await_deployment, many_sites, removal, report,
 };
 use crate::definitions::Definition;
 use crate::definitions::compose::Project;
@@ -129,16 +128,10 @@ pub(super) fn stop(
     };
     let mut removal = None;
     if group.rollouts.is_empty() {
-        removal = Some(change(
-            client,
-            "DELETE",
-            &format!("/v2/groups{path}"),
-            None,
-            flags,
-        )?);
+        removal = Some(actions::remove_group(client, path, flags.force)?);
     } else {
         for service in services.iter().map(ToString::to_string) {
-            super::stop(
+            actions::stop(
                 client,
                 form,
                 &AlterFlags {
@@ -149,11 +142,7 @@ pub(super) fn stop(
         }
     }
     for job in jobs {
-        client.send(
-            "DELETE",
-            &format!("/v1/scheduler/job/{}", encode(job)),
-            None,
-        )?;
+        crate::jobs::remove(client, job)?;
         confirm(
             form,
             &json!({ "job": job }),

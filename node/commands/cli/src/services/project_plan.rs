@@ -10,12 +10,11 @@ use shoal_spec::read::Kind;
 use shoal_v1::placement::PlanRequest;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
 
-use super::stored::found;
 use super::{AlterFlags, ChangeFlags, FileFlags, fit, native, removal};
 use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
 use crate::output::{OutputForm, printable, say};
-use crate::response::{parse, to_json};
+use crate::response::{found, parse, to_json};
 use crate::{images, site_rollouts};
 
 /// The options of `shoal apply` and `shoal plan` for a Compose project.
@@ -221,7 +220,7 @@ impl Planned {
                 Some(many) => {
                     site_rollouts::remove(client, form, &many.wanted, Some(change.timeout))?
                 }
-                None => super::stop(client, form, &AlterFlags { change, service })?,
+                None => super::actions::stop(client, form, &AlterFlags { change, service })?,
             }
         }
         if self.removed.is_empty() {

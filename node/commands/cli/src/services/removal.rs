@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::trash::{Fate, PREVIEW_PATH, Preview};
-use shoal_host::failure::Exit;
 use shoal_http::query::encode;
 
-use super::path_of;
-use super::pods::or_pod;
+use crate::foreign::old_master::{has_volumes, lacks_route};
 
 const DELETED: &str = "warning: its volumes are deleted permanently, because the cluster is at format level 1; \
      the trash needs `shoal upgrade finalize`";
@@ -22,22 +19,12 @@ pub(super) fn notes(client: &Client, service: &str) -> Vec<String> {
             &serde_json::from_value(preview).unwrap_or_default(),
         ),
         // A master of release 0.1 lacks the route, and runs only at level 1.
-        Err(failure) if failure.exit == Exit::NotFound && has_volumes(client, service) => {
+        Err(failure) if lacks_route(&failure) && has_volumes(client, service) => {
             vec![DELETED.to_owned()]
         }
         // The removal reports its own errors.
         Err(_) => Vec::new(),
     }
-}
-
-fn has_volumes(client: &Client, service: &str) -> bool {
-    let get = |kind| client.get(&format!("/v2/{kind}/{}", path_of(service)));
-    let definition = or_pod(get("apps"), || get("pods")).unwrap_or_default();
-    let lists = ["/app/container/volumes", "/volumes"].into_iter();
-    let lists = lists.filter_map(|at| definition.pointer(at).and_then(Value::as_array));
-    lists
-        .flatten()
-        .any(|volume| volume["persistent"].is_object())
 }
 
 fn describe(service: &str, preview: &Preview) -> Vec<String> {

@@ -1,39 +1,11 @@
 //! The autoscaling of services as text.
 
-use std::collections::BTreeMap;
+use shoal_v1::scaling::AutoscalingStatus;
 
-use serde_json::Value;
-use shoal_client::client::Client;
-use shoal_host::failure::Failure;
-use shoal_v1::scaling::{AutoscalingList, AutoscalingStatus, PATH};
-
-use crate::output::{calendar, printable, text_at};
-use crate::response::parse;
-
-/// Adds a summary under `scaling` to each app with autoscaling. Returns whether there is one.
-///
-/// # Errors
-/// The request fails.
-pub fn join(client: &Client, apps: &mut Value) -> Result<bool, Failure> {
-    let rows = apps["apps"].as_array_mut().map(Vec::as_mut_slice);
-    let rows = rows.unwrap_or_default();
-    let scales = |row: &Value| row["labels"]["SHOAL_SCALE_MAX"].is_string();
-    if !rows.iter().any(scales) {
-        return Ok(false);
-    }
-    let list: AutoscalingList = parse(client.get(PATH)?)?;
-    let known = (list.services.iter()).map(|one| (one.service.clone(), brief(one)));
-    let known: BTreeMap<String, String> = known.collect();
-    for row in rows {
-        if let Some(brief) = known.get(&text_at(row, "/id")) {
-            row["scaling"] = brief.as_str().into();
-        }
-    }
-    Ok(true)
-}
+use crate::output::{calendar, printable};
 
 /// The range, and the next change.
-fn brief(scaling: &AutoscalingStatus) -> String {
+pub(super) fn brief(scaling: &AutoscalingStatus) -> String {
     let mut text = format!("{}-{}", scaling.min, scaling.max);
     if let Some(next) = scaling.next {
         text += &format!(", {} soon", next.instances);
@@ -72,6 +44,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::response::parse;
 
     #[test]
     fn the_text_has_each_metric_and_change() {

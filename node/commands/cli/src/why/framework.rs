@@ -2,6 +2,7 @@
 
 use shoal_v1::why::{FrameworkDiagnosis, OfferObstacles, RoleDiagnosis, TaskDiagnosis};
 
+use crate::frameworks::label;
 use crate::output::printable;
 use crate::placement::{self, counted};
 
@@ -9,7 +10,10 @@ pub(super) fn describe(framework: &FrameworkDiagnosis) -> String {
     let mut text = framework.task.as_ref().map(task).unwrap_or_default();
     text += &format!(
         "framework {} ({}) has {} and {}",
-        printable(framework.name.as_deref().unwrap_or_default()),
+        printable(&label(
+            &framework.framework,
+            framework.name.as_deref().unwrap_or_default()
+        )),
         printable(&framework.framework),
         counted(framework.tasks, "task", "tasks"),
         counted(framework.offers, "offer", "offers")

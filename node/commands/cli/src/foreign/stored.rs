@@ -3,21 +3,14 @@
 use serde_json::{Value, json};
 use shoal_api::extension::Extension;
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 use shoal_marathon::{App, keep_equivalent, with_defaults};
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 
-use super::{diff, pods};
+use super::services;
 use crate::definitions::{Definition, Kind};
-
-/// Turns "not found" into `None`.
-pub(super) fn found<T>(response: Result<T, Failure>) -> Result<Option<T>, Failure> {
-    match response {
-        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
-        response => response.map(Some),
-    }
-}
+use crate::response::found;
 
 /// The definition of the service that `wanted` would replace, with Marathon's defaults and its `instances`.
 ///
@@ -52,12 +45,12 @@ pub(super) fn current(
         return Ok(Some(Value::Object(definition)));
     }
     // A master of release 0.1 lacks that route. It shows the stored definition with the assigned ports.
-    let shown = found(pods::version(client, id, None))?;
+    let shown = found(services::version(client, id, None))?;
     Ok(shown.map(|shown| without_assigned_ports(&shown, wanted)))
 }
 
 fn without_assigned_ports(shown: &Value, wanted: &App) -> Value {
-    let mut definition = Value::Object(diff::definition(shown));
+    let mut definition = Value::Object(services::definition(shown));
     let ports = wanted.spec.ports.iter().enumerate();
     for (index, _) in ports.filter(|(_, port)| port.port == 0) {
         for pointer in [

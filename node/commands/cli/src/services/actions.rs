@@ -1,0 +1,97 @@
+//! `shoal scale`, `suspend`, `restart` and `stop`.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::Failure;
+use shoal_http::query::encode;
+use shoal_marathon::absolute;
+use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged};
+
+use super::{AlterFlags, Lines, ScaleFlags, await_deployment, removal, report};
+use crate::foreign::old_master;
+use crate::output::{OutputForm, say};
+use crate::placement::counted;
+use crate::response::{parse, to_json};
+
+/// Starts the deployment of an action on the service with this absolute id. Returns the command's JSON output.
+pub(super) fn start(
+    client: &Client,
+    id: &str,
+    verb: &str,
+    request: &impl Serialize,
+) -> Result<Value, Failure> {
+    post(client, &format!("{PATH}/{}/{verb}", encode(id)), request)
+}
+
+fn post(client: &Client, path: &str, request: &impl Serialize) -> Result<Value, Failure> {
+    let it: ServiceChanged = parse(client.post(path, &to_json(request))?)?;
+    Ok(json!({ "deploymentId": it.deployment, "version": it.version, "unchanged": it.unchanged }))
+}
+
+/// Starts the removal of a service.
+pub(super) fn remove(client: &Client, id: &str, force: bool) -> Result<Value, Failure> {
+    start(client, id, "stop", &AlterService { force })
+        .or_else(|failure| old_master::stop(client, failure, id, force))
+}
+
+/// Starts the removal of a group and its services.
+pub(super) fn remove_group(client: &Client, id: &str, force: bool) -> Result<Value, Failure> {
+    let path = format!("/shoal/v1/groups/{}/stop", encode(id));
+    post(client, &path, &AlterService { force })
+        .or_else(|failure| old_master::stop_group(client, failure, id, force))
+}
+
+pub(super) fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Failure> {
+    let (id, instances, force) = (
+        absolute("", &flags.service),
+        flags.instances,
+        flags.change.force,
+    );
+    let request = ScaleService { instances, force };
+    let made = start(client, &id, "scale", &request)
+        .or_else(|failure| old_master::scale(client, failure, &id, request))?;
+    let target = counted(instances, "instance", "instances");
+    let started = format!("{id}: scaling to {target} started");
+    let done = format!("{id} is scaled to {target}");
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines { started, done })
+}
+
+pub(super) fn suspend(
+    client: &Client,
+    form: OutputForm,
+    flags: &AlterFlags,
+) -> Result<(), Failure> {
+    let flags = ScaleFlags {
+        change: flags.change,
+        service: flags.service.clone(),
+        instances: 0,
+    };
+    scale(client, form, &flags)
+}
+
+pub(super) fn restart(
+    client: &Client,
+    form: OutputForm,
+    flags: &AlterFlags,
+) -> Result<(), Failure> {
+    let (id, force) = (absolute("", &flags.service), flags.change.force);
+    let made = start(client, &id, "restart", &AlterService { force })
+        .or_else(|failure| old_master::restart(client, failure, &id, force))?;
+    let started = format!("{id}: restart started");
+    let done = format!("{id} is restarted");
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines { started, done })
+}
+
+pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
+    let id = absolute("", &flags.service);
+    let notes = removal::notes(client, &flags.service);
+    let made = remove(client, &id, flags.change.force)?;
+    let (started, done) = (format!("{id}: removal started"), format!("{id} is removed"));
+    let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
+        .and_then(|()| report(form, flags.change, &made, Lines { started, done }));
+    notes.iter().for_each(say);
+    finished
+}
