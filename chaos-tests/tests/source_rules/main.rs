@@ -6,6 +6,7 @@
 
 mod layout;
 mod limits;
+mod native;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -9,15 +9,15 @@ use shoal_serve_core::route::{Door, paths, route};
 
 use super::process::{Node, PATIENCE, Place, run};
 
-const CREDENTIALS: &str = r#"{"credentials": [{"principal": "ops", "secret": "hush"},
+pub const CREDENTIALS: &str = r#"{"credentials": [{"principal": "ops", "secret": "hush"},
     {"principal": "nobody", "secret": "hush"}]}"#;
 /// `ops:hush`.
-const OPS: &str = "Authorization: Basic b3BzOmh1c2g=\r\n";
+pub const OPS: &str = "Authorization: Basic b3BzOmh1c2g=\r\n";
 /// `nobody:hush`.
 const NOBODY: &str = "Authorization: Basic bm9ib2R5Omh1c2g=\r\n";
 
 /// A cluster of one node with these files, by the keys that name them.
-fn started(files: &[(&str, &str)]) -> (Place, Node) {
+pub fn started(files: &[(&str, &str)]) -> (Place, Node) {
     let place = Place::new("ruled", "");
     let mut text = place.standard("ruled")
         + "roles = [\"master\", \"agent\"]\nbootstrap_expect = 1\nresources = \"cpus:4;mem:512\"\n";
@@ -33,7 +33,7 @@ fn started(files: &[(&str, &str)]) -> (Place, Node) {
 }
 
 /// The status and all that follows it.
-fn answer(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
+pub fn answer(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
     let request = format!(
         "{request} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",

@@ -14,5 +14,6 @@ mod full_disk;
 mod gpus;
 mod keys;
 mod members;
+mod native_commands;
 mod process;
 mod run;
