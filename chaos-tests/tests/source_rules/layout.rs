@@ -41,6 +41,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     ("import", "document spec workload"),
     ("mesos", "api"),
+    ("publishing", "api builtin marathon master workload"),
     ("catalogue", ""),
     ("dashboards", "catalogue"),
 ];

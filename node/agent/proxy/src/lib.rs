@@ -8,8 +8,6 @@
 #![warn(clippy::print_stderr)]
 
 pub mod agent;
-pub mod conflict;
-pub mod exposure;
 pub mod floating;
 mod follow;
 pub mod forwarding;
@@ -32,3 +30,5 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 mod udp;
+
+pub use shoal_publishing::{conflict, exposure};

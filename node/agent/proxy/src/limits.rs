@@ -40,8 +40,6 @@ pub const PROXY_FLOW_SWEEP: Duration = Duration::from_millis(500);
 /// The buffer for one datagram. UDP allows no larger one.
 pub const PROXY_DATAGRAM_BYTES: usize = 64 * 1024;
 
-/// Bytes in the path of an entry of `hostnames`. More: refused.
-pub const ROUTE_PATH_BYTES: usize = 255;
 /// The shortest time between two computations of the routes on a master.
 pub const ROUTES_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a master may be without a leader, or wait for a read. Longer: its agents follow another master.
