@@ -255,6 +255,7 @@ impl Master {
             self.supervise_migrations();
             self.rewind_jobs();
             self.kill_duplicate_orphans();
+            self.free_ownerless_reservations();
             self.pin_jobs();
             self.supervise_edge();
         }

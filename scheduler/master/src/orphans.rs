@@ -1,10 +1,11 @@
-//! The leader stops the tasks from after a restored backup that duplicate newer ones.
+//! The leader stops the tasks from after a restored backup that duplicate newer ones, and frees what orphans leave reserved.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::{Incarnation, InstanceId, Timestamp};
+use shoal_api::operation::Change;
+use shoal_api::{FormatLevel, Incarnation, InstanceId, Timestamp};
 use shoal_builtin::jobs::local::PinOrder;
 use shoal_builtin::services::{Fate, Moment};
 use shoal_offers::{OffersCommand, Standing, TaskRef};
@@ -89,6 +90,30 @@ impl State {
 }
 
 impl Master {
+    /// Unreserves the CPUs and memory of stopped orphans with volumes. The volumes stay, and a service that takes them over
+    /// reserves what it needs, which masters do from level 3.
+    pub(crate) fn free_ownerless_reservations(&mut self) {
+        let (state, services) = (&self.state, &self.state.services);
+        if !services.was_restored() || services.hold().is_some() || state.level() < FormatLevel(3) {
+            return;
+        }
+        let agents = state
+            .offers
+            .agents()
+            .filter(|(_, row)| row.is_connected() && !row.free.is_plain());
+        let commands = agents.filter_map(|(agent, row)| {
+            let unused = services.ownerless_reservations(&row.free);
+            (!unused.is_empty()).then_some(OffersCommand::AgentOperated {
+                agent,
+                change: Change::Unreserve(unused),
+                principal: None,
+            })
+        });
+        for command in Vec::from_iter(commands.take(PIN_KILLS)) {
+            self.decide(LedgerCommand::Offers(command), Decision::Other);
+        }
+    }
+
     pub(crate) fn kill_duplicate_orphans(&mut self) {
         if self.state.incarnation() == Incarnation(1) {
             return;

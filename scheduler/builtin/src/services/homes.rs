@@ -57,8 +57,8 @@ pub fn kept(resources: &Resources, home: InstanceId) -> Resources {
 }
 
 /// The home that some of these resources are reserved for.
-pub(super) fn held_by(resources: &Resources) -> Option<InstanceId> {
-    let mut labels = resources.iter().filter_map(|one| one.terms.as_deref());
+pub(super) fn held_by<'a>(all: impl IntoIterator<Item = &'a Resource>) -> Option<InstanceId> {
+    let mut labels = all.into_iter().filter_map(|one| one.terms.as_deref());
     let (service, number) = parse_uuid(labels.find_map(label_of)?)?;
     Some(InstanceId { service, number })
 }

@@ -12,7 +12,7 @@ use shoal_ledger::Proto;
 
 use super::{
     Consequence, Context, Crowd, Others, Pace, ServiceChange, ServiceRow, Services,
-    ServicesCommand, Wanted, level2, reserved,
+    ServicesCommand, Wanted, homes, level2, reserved,
 };
 use crate::has_elapsed;
 use crate::limits::BLOCKING_ORPHAN_WAIT;
@@ -62,6 +62,16 @@ impl Services {
                 is_replaced,
             })
         })
+    }
+
+    /// The part of `free`, apart from disks, that is reserved beside volumes to which no service returns.
+    pub fn ownerless_reservations(&self, free: &Resources) -> Resources {
+        let is_ownerless = |home: InstanceId| {
+            self.home(home).is_none_or(|it| {
+                !it.doomed && it.tenant.is_none() && !self.names.contains(&home.service)
+            })
+        };
+        free.filter(|it| &*it.name != "disk" && homes::held_by([it]).is_some_and(is_ownerless))
     }
 
     /// The newer service that replaces the orphans of an unknown one. Orphans with volumes are left to the operator.

@@ -405,6 +405,32 @@ fn a_service_newer_than_the_backup_runs_on_and_is_taken_over() {
 }
 
 #[test]
+fn a_stopped_orphan_frees_its_cpus_and_keeps_its_volume() {
+    let reserved = |world: &World| {
+        let all = world
+            .state()
+            .offers
+            .agents()
+            .map(|(_, row)| &row.info.resources);
+        all.map(|it| it.filter(|it| it.terms.is_some()).scalar("cpus").0)
+            .sum::<i64>()
+    };
+    let mut world = World::new();
+    let backup = world.backup();
+    world.apply(database(1));
+    let volumes = world.volumes();
+    world.restore_and_converge(backup);
+    assert_eq!(reserved(&world), 100);
+    let at = usize::from(world.agents[0].tasks.is_empty());
+    let key = world.tasks().pop_first().unwrap();
+    world.report(at, &key, TaskState::Killed);
+    world.pass(3);
+    assert_eq!(reserved(&world), 0);
+    world.apply(database(1));
+    assert_eq!((world.volumes(), reserved(&world)), (volumes, 100));
+}
+
+#[test]
 fn a_service_that_was_created_again_keeps_its_newer_volumes() {
     let mut world = World::new();
     world.apply(database(2));
