@@ -86,6 +86,12 @@ pub enum Plant {
     UpgradeIgnoresMasters,
     /// The record of a restart is deleted although the master refused the restart.
     RefusedRestartCountsAsDone,
+    /// A service is restarted twice for one version of a secret.
+    SecretRestartsTwice,
+    /// A rollout removes its service from a site where an update has failed.
+    RolloutRemovesFailedSites,
+    /// The port check of a rollout sees no other service.
+    RolloutIgnoresPorts,
     /// The final pass of a move installs what was copied while the service ran.
     FinalPassCopiesNothing,
     /// Agents miss the answers to their ARP probes.
@@ -265,6 +271,27 @@ pub const PLANTED: &[Planted] = {
             ControllersIgnoreConflicts,
             &[ROLLOUTS_KEEP_THEIR_WAVES],
         ),
+        planted(
+            World::Whole,
+            SecretRestartsTwice,
+            &[crate::invariants::SECRETS_RESTART_ONCE],
+        ),
+        planted(
+            World::Whole,
+            RolloutRemovesFailedSites,
+            &[crate::invariants::ROLLOUTS_REMOVE_ON_REQUEST],
+        ),
+        planted(
+            World::Whole,
+            RolloutIgnoresPorts,
+            &[crate::invariants::PORTS_HAVE_ONE_PUBLISHER],
+        ),
+        planted(
+            World::Whole,
+            UpgradeIgnoresSites,
+            &[UPGRADES_KEEP_THEIR_ORDER],
+        ),
+        planted(World::Whole, FinalPassCopiesNothing, &[ONE_CURRENT_COPY]),
         planted(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),
         planted(World::Controllers, ControllersUseCalendar, &[KEYS_OVERLAP]),
         planted(

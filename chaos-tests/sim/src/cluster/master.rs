@@ -434,11 +434,11 @@ impl Cluster {
                 }
             }
             Output::Book(_)
-            | Output::Events(_)
             | Output::EventsSkipped(_)
             | Output::LevelRaised(_)
             | Output::CommandSkipped { .. }
             | Output::Stopped => {}
+            Output::Events(events) => self.note(format_args!("{host:?}: {events:?}")),
             Output::Halt { why } | Output::TooOld { why } => {
                 let detail = format!("master {} halts: {why}", host.0);
                 self.tell(&Fact::Unsettled(detail));

@@ -13,6 +13,7 @@ mod encore;
 pub mod framework;
 mod gossip;
 mod handed;
+mod journal;
 mod kv;
 mod master;
 mod operator;
@@ -414,6 +415,7 @@ impl Cluster {
         if let Err(why) = unwound(|| self.live(calm)) {
             self.tell(&Fact::Panicked(why));
         }
+        self.note_ledger();
         self.report(calm)
     }
 
@@ -681,6 +683,7 @@ impl Cluster {
     fn fault(&mut self, number: usize, begins: bool) {
         let now = self.queue.now();
         let planned = self.plan[number].clone();
+        self.note(format_args!("fault (begins: {begins}) {:?}", planned.fault));
         self.trace
             .event(&[6, now.as_nanos(), number as u64, u64::from(begins)]);
         self.trouble.0 = if begins {
@@ -748,6 +751,7 @@ impl Cluster {
         }
         let now = self.queue.now();
         self.trouble.1 = now;
+        self.note(format_args!("{host:?} crashes: {death:?}, {loss:?}"));
         self.hosts.stop(host);
         self.hosts.disk_idle(host);
         let mut out = Out::new();

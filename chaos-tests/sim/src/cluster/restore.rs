@@ -63,6 +63,10 @@ impl Cluster {
             let back = now + between(&mut self.dice, Duration::ZERO, OUTAGE);
             self.queue.push(back, Event::Start { host: Host(at) });
         }
+        self.note(format_args!(
+            "restore of the ledger time {}",
+            state.charter.time()
+        ));
         self.wiped = None;
         if self.kv.is_some() {
             // A restore ends all sessions and undoes writes, so the clients start again.

@@ -17,7 +17,8 @@ use shoal_builtin::services::{
     InstanceRow, Others, Scale, ServiceChange, ServiceRow, ServicesCommand, Wanted,
 };
 
-use super::builtin::{any, as_pod, of_services, steady_service, toggle_sidecar, with_volume};
+use super::builtin::{any, as_pod, steady_service, toggle_sidecar, with_volume};
+use super::controllers::records::is_member;
 use super::operator::{DESK, Order};
 use super::restore::Backup;
 use super::whole::{self, Feature, Features};
@@ -104,7 +105,11 @@ impl Workload {
     fn next_command(&mut self, services: &Services, level: FormatLevel) -> Option<ServicesCommand> {
         let dice = &mut self.dice;
         if self.phase == Phase::Removing {
-            return of_services(dice, services, true);
+            // A rollout removes its own services.
+            let (id, row) = services
+                .services()
+                .find(|(id, _)| !is_member(id.as_str()))?;
+            return Some(change(id, Some(row), Wanted::Nothing));
         }
         let combines = level >= FormatLevel(3);
         let mut all = self.services.iter().filter(|(_, spec)| {

@@ -28,6 +28,12 @@ pub(super) fn next_command(
     restores: Restores,
 ) -> Option<ServicesCommand> {
     let (services, path) = (&state.services, any(dice, DATABASES));
+    // As the guide to recovery advises.
+    if let Some(transfer) = services.transfers.active().find(|it| it.is_in_doubt)
+        && phase != Phase::Operating
+    {
+        return Some(transfers::cancel(transfer.id));
+    }
     let id = ServiceId::new(path).expect("it is a path");
     let row = match (services.service(&id), phase) {
         (row, Phase::Removing) => return Some(change(&id, Some(row?), Wanted::Nothing)),

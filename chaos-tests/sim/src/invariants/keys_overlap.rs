@@ -30,6 +30,10 @@ impl Invariant for KeysOverlap {
         if let Fact::Time(now) = fact {
             self.now = *now;
         }
+        if let Fact::Restored(state) = fact {
+            (self.keys, self.staged) = (Keys::of(&state.records), self.now);
+            self.created.retain(|it, _| *it <= self.keys.generation);
+        }
         let Fact::Ledger { state, .. } = fact else {
             return Ok(());
         };

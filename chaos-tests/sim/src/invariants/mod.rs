@@ -34,6 +34,7 @@ mod one_system_instance;
 mod overrides_hold;
 mod past_times_stay_past;
 mod picture;
+mod ports_have_one_publisher;
 mod processes_are_delegated;
 mod quiet_sites_are_covered;
 mod reads_are_current;
@@ -42,7 +43,9 @@ mod reports_are_durable;
 mod rescinds_are_told;
 mod restores_wait_and_adopt;
 mod rollouts_keep_their_waves;
+mod rollouts_remove_on_request;
 mod secrets_reach_instances;
+mod secrets_restart_once;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
@@ -80,6 +83,7 @@ use shoal_builtin::jobs::{EndedRow, JobWrite};
 use shoal_ledger::StateHash;
 use shoal_master::State;
 
+use crate::cluster::controllers::upgrades::Groups;
 use crate::report::Violation;
 
 pub use acknowledged_is_durable::NAME as ACKNOWLEDGED_IS_DURABLE;
@@ -113,6 +117,7 @@ pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
 pub use overrides_hold::{NAME as OVERRIDES_HOLD, OverriddenProcess};
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
+pub use ports_have_one_publisher::NAME as PORTS_HAVE_ONE_PUBLISHER;
 pub use processes_are_delegated::NAME as PROCESSES_ARE_DELEGATED;
 pub use quiet_sites_are_covered::NAME as QUIET_SITES_ARE_COVERED;
 pub use reads_are_current::NAME as READS_ARE_CURRENT;
@@ -121,7 +126,9 @@ pub use reports_are_durable::NAME as REPORTS_ARE_DURABLE;
 pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
 pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
 pub use rollouts_keep_their_waves::NAME as ROLLOUTS_KEEP_THEIR_WAVES;
+pub use rollouts_remove_on_request::NAME as ROLLOUTS_REMOVE_ON_REQUEST;
 pub use secrets_reach_instances::NAME as SECRETS_REACH_INSTANCES;
+pub use secrets_restart_once::NAME as SECRETS_RESTART_ONCE;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
@@ -491,16 +498,27 @@ impl Watch {
     /// The invariants of the leader's controllers, and those of the quorum.
     pub fn of_controllers() -> Watch {
         let mut watch = Watch::of_replicas();
-        let own: [Box<dyn Invariant>; 6] = [
-            Box::new(upgrades_keep_their_order::UpgradesKeepTheirOrder::default()),
+        watch.invariants.push(Box::new(
+            volumes_keep_their_index::VolumesKeepTheirIndex::default(),
+        ));
+        watch.with_controllers(Groups::Pairs)
+    }
+
+    fn with_controllers(mut self, groups: Groups) -> Watch {
+        let own: [Box<dyn Invariant>; 8] = [
+            Box::new(upgrades_keep_their_order::UpgradesKeepTheirOrder::new(
+                groups,
+            )),
             Box::new(one_current_copy::OneCurrentCopy::default()),
-            Box::new(volumes_keep_their_index::VolumesKeepTheirIndex::default()),
+            Box::new(ports_have_one_publisher::PortsHaveOnePublisher),
+            Box::new(rollouts_remove_on_request::RolloutsRemoveOnRequest::default()),
+            Box::new(secrets_restart_once::SecretsRestartOnce::default()),
             Box::new(keys_overlap::KeysOverlap::default()),
             Box::new(secrets_reach_instances::SecretsReachInstances::default()),
             Box::new(rollouts_keep_their_waves::RolloutsKeepTheirWaves::default()),
         ];
-        watch.invariants.extend(own);
-        watch
+        self.invariants.extend(own);
+        self
     }
 
     /// The promises of a whole cluster.
@@ -559,7 +577,7 @@ impl Watch {
 
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
-        let mut watch = Watch::of_services();
+        let mut watch = Watch::of_services().with_controllers(Groups::Sites);
         let own: [Box<dyn Invariant>; 8] = [
             Box::new(addresses_are_unique::AddressesAreUnique::default()),
             Box::new(snapshots_read_back::SnapshotsReadBack),
@@ -621,6 +639,9 @@ impl Watch {
     /// processes and volumes hold across it.
     pub fn forget_ledger(&mut self) {
         let kept = [
+            KEYS_OVERLAP,
+            ONE_CURRENT_COPY,
+            ROLLOUTS_KEEP_THEIR_WAVES,
             NO_TASK_TWICE,
             INSTANCES_STAY,
             VOLUMES_KEEP_THEIR_INDEX,

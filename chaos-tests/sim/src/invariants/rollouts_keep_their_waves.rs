@@ -27,6 +27,10 @@ impl Invariant for RolloutsKeepTheirWaves {
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        if let Fact::Restored(state) = fact {
+            self.revision = state.records.revision();
+            self.rollouts = ROLLOUTS.map(|(name, _)| state.records.get(name).unwrap_or_default());
+        }
         let Fact::Ledger { state, .. } = fact else {
             return Ok(());
         };

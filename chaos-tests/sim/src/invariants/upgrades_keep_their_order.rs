@@ -2,18 +2,27 @@
 
 use std::collections::BTreeMap;
 
+use shoal_api::NodeId;
 use shoal_controllers::upgrades::record::{NodeRecord, Turn, Upgrade};
 
 use super::{Fact, Invariant};
-use crate::cluster::controllers::upgrades::pair_of;
+use crate::cluster::controllers::upgrades::Groups;
 
 /// What it says.
 pub const NAME: &str =
     "an upgrade restarts masters singly, then canaries, then waves, one box of a site at a time";
 
-/// The turns in the previous state, by node.
-#[derive(Debug, Default)]
-pub(super) struct UpgradesKeepTheirOrder(BTreeMap<String, Turn>);
+#[derive(Debug)]
+pub(super) struct UpgradesKeepTheirOrder {
+    groups: Groups,
+    /// The last turn of each node.
+    turns: BTreeMap<NodeId, Turn>,
+    /// The last release whose canary has run it, or has had no registered agent.
+    past_canary: u64,
+}
+
+/// A node that has reported, with its group unless it is a master.
+type Node = (NodeId, Option<String>, NodeRecord);
 
 impl Invariant for UpgradesKeepTheirOrder {
     fn name(&self) -> &'static str {
@@ -21,65 +30,87 @@ impl Invariant for UpgradesKeepTheirOrder {
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Ledger { state, .. } = fact else {
+        let (Fact::Ledger { state, .. } | Fact::Restored(state)) = fact else {
             return Ok(());
         };
-        let upgrade = Upgrade::of(state).unwrap_or_default();
-        let agents = state
-            .offers
-            .agents()
-            .map(|(_, it)| (it.info.node, it.info.site().map(|it| pair_of(&it))));
-        let all = state
-            .charter
-            .masters()
-            .map(|it| (it.node, None))
-            .chain(agents);
-        let nodes = Vec::from_iter(all.filter_map(|(node, site)| {
-            Some((
-                node,
-                site,
-                state.records.get::<NodeRecord>(&node.to_string())?,
-            ))
-        }));
-        let open = || nodes.iter().filter(|it| it.2.open_turn().is_some());
-        for (node, site, record) in open() {
-            let turn = record.turn.expect("it is open");
-            if self.0.insert(node.to_string(), turn) == Some(turn) {
-                continue;
+        let Some(upgrade) = Upgrade::of(state) else {
+            return Ok(());
+        };
+        let groups = self.groups;
+        let agents = || {
+            state
+                .offers
+                .agents()
+                .map(|(_, it)| (it.info.node, Some(groups.of(&it.info))))
+        };
+        let masters = state.charter.masters().map(|it| (it.node, None));
+        let nodes: Vec<Node> = masters
+            .chain(agents())
+            .filter_map(|(node, group)| Some((node, group, state.records.get(&node.to_string())?)))
+            .collect();
+        let has_passed = |canary| {
+            upgraded(&nodes, Some(canary), &upgrade)
+                || agents().all(|it| it.1.as_ref() != Some(canary))
+        };
+        if upgrade.canaries.iter().all(has_passed) {
+            self.past_canary = upgrade.release.id;
+        }
+        for (node, group, record) in &nodes {
+            if let Some(turn) = record.open_turn()
+                && self.turns.insert(*node, turn) != Some(turn)
+                && matches!(fact, Fact::Ledger { .. })
+                && let Some(why) = self.violation(&nodes, group.as_ref(), &upgrade)
+            {
+                return Err(format!(
+                    "node {node} got a turn {why}: {upgrade:?} {nodes:?}"
+                ));
             }
-            let has_failed = nodes
-                .iter()
-                .any(|it| it.2.report.release == turn.release && it.2.report.failure.is_some());
-            let upgraded = |site: Option<&String>| {
-                nodes
-                    .iter()
-                    .filter(|it| it.1.as_ref() == site && it.2.reached == turn.release)
-                    .count()
-            };
-            let violation = match site {
-                _ if has_failed || !upgrade.is_active() => "after the upgrade had to stop",
-                _ if open().filter(|it| it.1 == *site).count() > 1 => {
-                    "beside another node of its site or quorum"
-                }
-                None => continue,
-                Some(_) if upgraded(None) == 0 || open().any(|it| it.1.is_none()) => {
-                    "before the masters"
-                }
-                Some(own)
-                    if upgrade
-                        .canaries
-                        .iter()
-                        .any(|it| it != own && upgraded(Some(it)) == 0) =>
-                {
-                    "before the canary"
-                }
-                Some(_) if open().count() > upgrade.wave_size as usize => {
-                    "beyond the size of a wave"
-                }
-                Some(_) => continue,
-            };
-            return Err(format!("node {node} got a turn {violation}: {upgrade:?}"));
         }
         Ok(())
     }
+}
+
+impl UpgradesKeepTheirOrder {
+    pub(super) fn new(groups: Groups) -> UpgradesKeepTheirOrder {
+        UpgradesKeepTheirOrder {
+            groups,
+            turns: BTreeMap::new(),
+            past_canary: 0,
+        }
+    }
+
+    /// What is wrong with a new turn in this group.
+    fn violation(
+        &self,
+        nodes: &[Node],
+        group: Option<&String>,
+        upgrade: &Upgrade,
+    ) -> Option<&'static str> {
+        let open = || nodes.iter().filter(|it| it.2.open_turn().is_some());
+        let mut reports = nodes.iter().map(|it| &it.2.report);
+        let has_failed = reports.any(|it| it.release == upgrade.release.id && it.failure.is_some());
+        Some(match group {
+            _ if has_failed || !upgrade.is_active() => "after the upgrade had to stop",
+            _ if open().filter(|it| it.1.as_ref() == group).count() > 1 => {
+                "beside another node of its site or quorum"
+            }
+            Some(_) if !upgraded(nodes, None, upgrade) || open().any(|it| it.1.is_none()) => {
+                "before the masters"
+            }
+            Some(own)
+                if self.past_canary != upgrade.release.id && !upgrade.canaries.contains(own) =>
+            {
+                "before the canary"
+            }
+            Some(_) if open().count() > upgrade.wave_size as usize => "beyond the size of a wave",
+            Some(_) | None => return None,
+        })
+    }
+}
+
+/// Whether a node of the group has run the release.
+fn upgraded(nodes: &[Node], group: Option<&String>, upgrade: &Upgrade) -> bool {
+    nodes
+        .iter()
+        .any(|it| it.1.as_ref() == group && it.2.reached == upgrade.release.id)
 }

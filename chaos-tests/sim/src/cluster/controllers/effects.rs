@@ -1,7 +1,8 @@
 //! The effects of rollouts, prefetches, promotions, restarts, key rotations, upgrades and transfers.
 
-use shoal_builtin::services::ServiceChange;
+use shoal_api::ServiceId;
 use shoal_builtin::services::transfers::Phase;
+use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_controllers::keys::{KeyRotation, Step};
 use shoal_controllers::prefetches::{self, Prefetches};
 use shoal_controllers::promotions::{Liveness, Promotions};
@@ -9,25 +10,51 @@ use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
 use shoal_controllers::transfers::{self, Transfers};
 use shoal_controllers::upgrades::{self, Upgrades};
-use shoal_master::State;
+use shoal_master::{Request, State};
+use shoal_publishing::conflict;
 
 use super::SECOND;
 use super::records::Store;
 use super::shell::{Simulated, Tasks};
 use crate::cluster::Cluster;
+use crate::cluster::services::change;
 use crate::network::Host;
+use crate::plant::Plant;
 
-/// No service of this world publishes a port.
+/// The node's check of published ports. Simulated nodes listen only on their HTTP port.
 #[derive(Debug)]
-pub(super) struct NoPorts;
+pub(super) struct Ports(pub Option<Plant>);
 
-impl PortCheck for NoPorts {
-    fn conflict(&self, _: &State, _: &[ServiceChange]) -> Option<String> {
-        None
+impl PortCheck for Ports {
+    fn conflict(&self, state: &State, changes: &[ServiceChange]) -> Option<String> {
+        let agents = state.offers.agents().map(|(_, row)| conflict::Agent {
+            info: &row.info,
+            own_ports: vec![row.info.http.port],
+        });
+        let services = state.services.services().map(|(id, row)| (id, &*row.spec));
+        let is_blind = self.0 == Some(Plant::RolloutIgnoresPorts);
+        let cluster = conflict::Cluster {
+            services: services.filter(|_| !is_blind).collect(),
+            agents: agents.collect(),
+            is_visible: &|_, _| true,
+            may_share: &|_, _| false,
+        };
+        let changes = Vec::from_iter(changes.iter().map(|it| (&it.service, it.wanted.spec())));
+        cluster.check(&changes).err().map(|it| it.error)
     }
 }
 
-impl Simulated for Rollouts<NoPorts> {
+/// Makes a change on behalf of a controller, if this bug is injected.
+fn misbehave(world: &mut Cluster, plant: Plant, path: &str, wanted: Wanted) {
+    if world.plant == Some(plant)
+        && let Ok(id) = ServiceId::new(path)
+    {
+        let command = change(&id, world.newest.1.services.service(&id), wanted);
+        world.ask_leader(Request::ChangeServices(command));
+    }
+}
+
+impl Simulated for Rollouts<Ports> {
     fn perform(world: &mut Cluster, effect: Effect, tasks: &mut Tasks<Self::Report>) {
         match effect {
             Effect::Pull(key, _) => {
@@ -37,7 +64,15 @@ impl Simulated for Rollouts<NoPorts> {
                     false => (key, Ok(0)),
                 });
             }
-            Effect::Failed(..) => world.count_effect("failed sites"),
+            Effect::Failed(rollout, site, _) => {
+                world.count_effect("failed sites");
+                misbehave(
+                    world,
+                    Plant::RolloutRemovesFailedSites,
+                    &format!("{rollout}/{site}"),
+                    Wanted::Nothing,
+                );
+            }
             Effect::Entered(.., state) => world.count_effect(state.as_str()),
             Effect::Cancel(_) | Effect::Removed(..) | Effect::Progress(_) => {}
         }
@@ -76,8 +111,9 @@ impl Simulated for Promotions<AllAlive> {
 }
 
 impl Simulated for SecretRestarts {
-    fn perform(world: &mut Cluster, _: String, _: &mut Tasks<Self::Report>) {
+    fn perform(world: &mut Cluster, service: String, _: &mut Tasks<Self::Report>) {
         world.count_effect("secret restarts");
+        misbehave(world, Plant::SecretRestartsTwice, &service, Wanted::Restart);
     }
 }
 

@@ -8,7 +8,7 @@ use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::Rollouts;
 use shoal_controllers::transfers::Transfers;
 
-use super::effects::{AllAlive, NoPorts};
+use super::effects::{AllAlive, Ports};
 use super::records::Store;
 use super::shell::{Running, drive};
 use crate::cluster::Cluster;
@@ -22,9 +22,12 @@ impl Cluster {
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),
-            Kind::Rollouts => drive(host, Rollouts::new(NoPorts)),
+            Kind::Rollouts => drive(host, Rollouts::new(Ports(self.plant))),
             Kind::Transfers => drive(host, Transfers::default()),
-            Kind::Upgrades => drive(host, super::upgrades::controller(self.plant)),
+            Kind::Upgrades => drive(
+                host,
+                super::upgrades::controller(self.plant, self.upgrade_groups()),
+            ),
         }
     }
 }

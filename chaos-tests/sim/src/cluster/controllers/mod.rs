@@ -1,4 +1,4 @@
-//! A cluster whose masters run the leader's controllers. Each agent is a site.
+//! The workload of the leader's controllers, and a world with only that workload, in which each agent is a site.
 //!
 //! An operator rolls out a service and a job, changes a secret and rotates keys while leaders change. After the faults
 //! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{Attribute, AttributeValue, Dice, Instant};
+use shoal_api::{Attribute, AttributeValue, Dice, FormatLevel, Instant};
 use shoal_builtin::services::SecretFallback;
 use shoal_controllers::restarts::Pending;
 use shoal_controllers::rollouts::record::Rollout;
@@ -25,6 +25,7 @@ use super::builtin::any;
 use super::operator::{DESK, Order};
 use super::services::Phase;
 use super::transfers::{Restores, next_command};
+use super::whole::{Feature, Features};
 use super::{AGENTS, Cluster, Driver, Event, MASTERS, Packet};
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, Watch};
@@ -40,13 +41,29 @@ const TICK: Duration = Duration::from_millis(50);
 /// The time to converge after the faults. It exceeds the recovery of a site plus two rollouts.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
 
-/// The state of this world.
+/// The workload.
 #[derive(Debug)]
 pub(super) struct Controllers {
     dice: Dice,
     operator: Operator,
     passes: passes::Passes,
     upgrades: upgrades::Models,
+}
+
+impl Controllers {
+    /// The workload of these features, for sites that are numbered from 0.
+    pub(super) fn new(dice: Dice, features: Features, sites: usize) -> Controllers {
+        Controllers {
+            operator: Operator::new(dice.child("operator"), features, sites),
+            dice,
+            passes: passes::Passes::default(),
+            upgrades: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn enter(&mut self, phase: Phase) {
+        self.operator.phase = phase;
+    }
 }
 
 /// Adds changes of the leader, dark sites and jumps of the masters' calendars.
@@ -104,12 +121,8 @@ impl Cluster {
             agent.info.version = Arc::from(env!("CARGO_PKG_VERSION"));
             agent.lends = None;
         }
-        world.controllers = Some(Controllers {
-            operator: Operator::new(dice.child("operator")),
-            dice,
-            passes: passes::Passes::default(),
-            upgrades: BTreeMap::new(),
-        });
+        let features = Features::of([Feature::Secrets, Feature::Volumes, Feature::Binaries]);
+        world.controllers = Some(Controllers::new(dice, features, AGENTS));
         world.shells = Some(Shells::new(seed, faulty));
         world.watch = Watch::of_controllers();
         world.begin();
@@ -125,24 +138,14 @@ impl Cluster {
         self.run_until(calm);
         self.network.set_weather(Weather::FAIR);
         self.controllers().operator.phase = Phase::Converging;
-        self.expect_within(CONVERGES_WITHIN, |world| {
-            world
-                .unfinished_transfer()
-                .or_else(|| world.unfinished_work())
-                .or_else(|| world.unfinished_upgrade())
-        });
+        self.expect_within(CONVERGES_WITHIN, Cluster::unfinished_controllers);
         self.converged();
         self.controllers().operator.phase = Phase::Removing;
         self.expect_within(CONVERGES_WITHIN, |world| {
-            let state = &world.newest.1;
-            let services = state.services.services().map(|(id, _)| id.as_str());
-            let rollouts = state.records.list::<Rollout>().map(|(name, _)| name);
-            let jobs = state.jobs.jobs().map(|(name, _)| name.as_str());
-            let left = services
-                .chain(jobs)
-                .chain(rollouts)
-                .find(|it| *it != records::WEB)?;
-            Some(format!("{left} is not removed"))
+            let mut services = world.newest.1.services.services();
+            let left = services.find(|(id, _)| id.as_str() != records::WEB);
+            left.map(|(id, _)| format!("{id} is not removed"))
+                .or_else(|| world.unremoved_rollout())
         });
     }
 
@@ -151,17 +154,22 @@ impl Cluster {
         self.queue
             .push(now + TICK, Event::Operate(Driver::Controllers));
         self.tell(&Fact::Time(now));
+        // Level 1 has no records.
+        if self.newest.1.level() == FormatLevel::FIRST {
+            return;
+        }
+        let restores = match self.whole {
+            Some(_) => Restores::IfDisconnected,
+            None => Restores::IfGone,
+        };
         self.write_volumes();
         self.run_upgrades();
         if let Some(own) = &mut self.controllers
             && own.dice.chance(50)
-            && self.newest.1.level() == shoal_api::FormatLevel::NEWEST
-            && let Some(command) = next_command(
-                &mut own.dice,
-                &self.newest.1,
-                own.operator.phase,
-                Restores::IfGone,
-            )
+            && own.operator.features.has(Feature::Volumes)
+            && self.newest.1.level() >= FormatLevel(3)
+            && let Some(command) =
+                next_command(&mut own.dice, &self.newest.1, own.operator.phase, restores)
         {
             let to = Host(own.dice.below(MASTERS as u64) as usize);
             let request = Box::new(shoal_master::Request::ChangeServices(command));
@@ -177,8 +185,24 @@ impl Cluster {
     }
 
     /// The first thing that a controller has not completed.
-    fn unfinished_work(&self) -> Option<String> {
+    pub(super) fn unfinished_controllers(&self) -> Option<String> {
+        self.unfinished_transfer()
+            .or_else(|| self.unfinished_work())
+            .or_else(|| self.unfinished_upgrade())
+    }
+
+    /// A rollout that remains after its removal, or a service or a job of one.
+    pub(super) fn unremoved_rollout(&self) -> Option<String> {
         let state = &self.newest.1;
+        if let Some((name, rollout)) = state.records.list::<Rollout>().next() {
+            return Some(format!("{name} is not removed: {rollout:?}"));
+        }
+        let (name, _) = records::members(state).next()?;
+        Some(format!("{name} outlives its rollout"))
+    }
+
+    fn unfinished_work(&self) -> Option<String> {
+        let (state, sites) = (&self.newest.1, self.controllers.as_ref()?.operator.sites);
         let keys = Keys::of(&state.records);
         if keys.stage < keys.last_stage || keys.oldest < keys.generation {
             return Some(format!("a rotation does not finish: {keys:?}"));
@@ -193,17 +217,23 @@ impl Cluster {
         {
             return Some(format!("the rotation {name} does not end"));
         }
-        if let Some((id, _)) = state.services.deployments().find(|(_, row)| row.runs()) {
-            return Some(format!("deployment {id} does not end"));
+        if let Some((id, row)) = state.services.deployments().find(|(_, row)| row.runs()) {
+            return Some(format!(
+                "deployment {id} does not end: {:?} {:?}",
+                row.paused, row.steps
+            ));
         }
-        ROLLOUTS.into_iter().find_map(|(name, _)| {
-            let rollout: Rollout = state.records.get(name).unwrap_or_default();
-            let updated = rollout.sites.iter().filter(|(site, it)| {
-                it.version == rollout.target.number
-                    && records::deployed(state, name, site) == records::command(&rollout.target)
-            });
-            let is_done = updated.count() == AGENTS && rollout.state() == RolloutState::Complete;
-            (!is_done).then(|| format!("{name} does not reach every site: {rollout:?}"))
-        })
+        ROLLOUTS
+            .into_iter()
+            .filter(|_| sites > 0)
+            .find_map(|(name, _)| {
+                let rollout: Rollout = state.records.get(name).unwrap_or_default();
+                let updated = rollout.sites.iter().filter(|(site, it)| {
+                    it.version == rollout.target.number
+                        && records::deployed(state, name, site) == records::command(&rollout.target)
+                });
+                let is_done = updated.count() == sites && rollout.state() == RolloutState::Complete;
+                (!is_done).then(|| format!("{name} does not reach every site: {rollout:?}"))
+            })
     }
 }

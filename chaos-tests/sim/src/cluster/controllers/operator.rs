@@ -1,8 +1,8 @@
 //! The operator, whose requests are those that the API would send to its master.
 
 use serde_json::json;
-use shoal_api::Dice;
 use shoal_api::task::Demand;
+use shoal_api::{Dice, FormatLevel};
 use shoal_builtin::Services;
 use shoal_builtin::services::Wanted;
 use shoal_controllers::restarts;
@@ -11,10 +11,10 @@ use shoal_ledger::records::Transaction;
 use shoal_master::{Request, State, site_settings};
 use shoal_spec::read::Kind;
 
-use super::records::{self, Keys, ROLLOUTS, WEB};
+use super::records::{self, Keys, ROLLOUTS, WEB, WEB_PORT};
 use crate::cluster::builtin::any;
 use crate::cluster::services::{Phase, change};
-use crate::cluster::whole::secret;
+use crate::cluster::whole::{Feature, Features, secret};
 
 /// The end of a script that exits with an error.
 const FAILS: &str = " 1 0";
@@ -23,6 +23,9 @@ const FAILS: &str = " 1 0";
 pub(super) struct Operator {
     dice: Dice,
     pub(super) phase: Phase,
+    pub(super) features: Features,
+    /// The number of sites.
+    pub(super) sites: usize,
     /// The number of definitions so far.
     defined: u64,
     /// The API reads the services before it begins the transaction that sets a secret.
@@ -30,9 +33,11 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(dice: Dice) -> Operator {
+    pub(super) fn new(dice: Dice, features: Features, sites: usize) -> Operator {
         Operator {
             dice,
+            features,
+            sites,
             phase: Phase::Operating,
             defined: 0,
             setting_secret: None,
@@ -41,7 +46,11 @@ impl Operator {
 
     pub(super) fn next_request(&mut self, state: &State) -> Option<Request> {
         let records = &state.records;
-        if records::web(state).is_none() {
+        let has_secrets = self.features.has(Feature::Secrets);
+        if !has_secrets && self.sites == 0 {
+            return None;
+        }
+        if records::web(state).is_none() && self.phase != Phase::Removing {
             return Some(self.deploy_web(state));
         }
         if let Some(transaction) = self.toggle_window(state) {
@@ -49,7 +58,8 @@ impl Operator {
         }
         if let Some(services) = self.setting_secret.take() {
             let mut transaction = Keys::change(records, |keys| keys.secret += 1);
-            let replaced = Some(u64::from(Keys::of(records).secret));
+            let replaced =
+                (state.level() >= FormatLevel(3)).then(|| u64::from(Keys::of(records).secret));
             restarts::request(
                 &services,
                 records,
@@ -59,7 +69,10 @@ impl Operator {
             return Some(Request::ChangeRecords(transaction));
         }
         Some(Request::ChangeRecords(
-            match (self.phase == Phase::Operating, self.dice.below(20)) {
+            match (
+                has_secrets && self.phase == Phase::Operating,
+                self.dice.below(20),
+            ) {
                 (true, 0) => Keys::change(records, |keys| keys.last_stage = keys.stage + 3),
                 (true, 1) => Keys::change(records, |keys| keys.generation += 1),
                 (true, 2) => return Some(self.deploy_web(state)),
@@ -74,7 +87,10 @@ impl Operator {
 
     /// Sets or removes an update window that no run reaches. After the faults it stays removed.
     fn toggle_window(&mut self, state: &State) -> Option<Transaction> {
-        let site = any(&mut self.dice, ["shop-1", "shop-2"]);
+        if self.sites == 0 || state.level() < FormatLevel(3) {
+            return None;
+        }
+        let site = any(&mut self.dice, ["shop-0", "shop-1"]);
         let mut settings = site_settings::of(&state.records, site);
         settings.update_window = match (
             self.phase == Phase::Operating,
@@ -96,7 +112,10 @@ impl Operator {
     }
 
     fn deploy_web(&mut self, state: &State) -> Request {
-        let service = json!({ "command": self.script(), "instances": 2, "cpus": 0.01 });
+        let service = json!({
+            "command": self.script(), "instances": 2, "cpus": 0.01, "memory": "32MiB",
+            "ports": { "http": { "publish": WEB_PORT } },
+        });
         let service = serde_json::from_value(service).expect("it is a service");
         let mut app =
             shoal_spec::store::service(WEB, &service, state.level()).expect("it is valid");
@@ -106,10 +125,15 @@ impl Operator {
     }
 
     fn steer(&mut self, state: &State) -> Option<Transaction> {
+        if self.sites == 0 {
+            return None;
+        }
         let (name, kind) = any(&mut self.dice, ROLLOUTS);
         let mut rollout: Rollout = state.records.get(name).unwrap_or_default();
         let is_absent = rollout.target.number == 0 || rollout.is_removing;
-        let is_broken = rollout.target.definition.contains(FAILS);
+        let is_broken = [FAILS, &format!(":{WEB_PORT}")]
+            .iter()
+            .any(|it| rollout.target.definition.contains(it));
         match (self.phase, self.dice.below(24)) {
             (Phase::Removing, _) if is_absent => return None,
             (Phase::Converging, _) if is_absent || is_broken => {
@@ -131,12 +155,18 @@ impl Operator {
     fn definition(&mut self, name: &str, kind: Kind) -> String {
         let sites = json!({
             "match": "shop-*",
-            "canaries": any::<&[&str], 2>(&mut self.dice, [&[], &["shop-2"]]),
+            "canaries": any::<&[&str], 2>(&mut self.dice, [&[], &["shop-1"]]),
             "wave": any(&mut self.dice, [1, 2, 3]),
             "max_failures": self.dice.below(2),
         });
         let mut keys =
             json!({ "command": self.script(), "image": "shop:1", "cpus": 0.01, "sites": sites });
+        keys["memory"] = json!("32MiB");
+        if kind == Kind::Service {
+            let is_taken = self.phase == Phase::Operating && self.dice.chance(150);
+            keys["ports"] =
+                json!({ "http": { "publish": if is_taken { WEB_PORT } else { 8080 } } });
+        }
         if kind == Kind::Job {
             keys["schedule"] = json!("0 0 29 2 *");
         } else if self.phase == Phase::Operating && self.dice.chance(200) {

@@ -1,6 +1,7 @@
 //! The data plane of moves and restores. A pass outlives the leader that began it, and the target fences it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use shoal_api::{AgentId, Instant, Terms};
 use shoal_controllers::transfers::{Pass, Report};
@@ -19,6 +20,8 @@ pub(super) struct Passes {
     running: Vec<Running>,
     /// The highest attempt of each transfer that has reached its target.
     fences: BTreeMap<u64, u64>,
+    /// The ids of the volumes that the databases have used. Operators wipe those of other services.
+    volumes: BTreeSet<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -31,12 +34,16 @@ struct Running {
 }
 
 impl Cluster {
-    /// Reports an access to a volume, until the databases are removed.
+    /// Reports an access to a volume of the databases, until they are removed.
     pub(in crate::cluster) fn access_volume(&mut self, host: Host, terms: &Terms, access: Access) {
-        let mut worlds = self.controllers.iter();
-        if worlds.any(|it| it.operator.phase != Phase::Removing)
+        if let Some(own) = &self.controllers
+            && own.operator.phase != Phase::Removing
             && let Some(volume) = terms.volume()
+            && own.passes.volumes.contains(&volume.id)
         {
+            if !matches!(access, Access::Write) {
+                self.note(format_args!("{host:?}: {access:?} of {volume:?}"));
+            }
             self.tell(&Fact::Volume(
                 self.agents[host.0 - MASTERS].node,
                 volume,
@@ -45,12 +52,18 @@ impl Cluster {
         }
     }
 
-    /// Every running process writes to its volumes.
+    /// Every running database writes to its volumes.
     pub(super) fn write_volumes(&mut self) {
         for at in 0..self.agents.len() {
             let running = self.agents[at].keeper.processes().filter(|it| it.runs());
+            let running = running.filter(|it| {
+                let task = it.assignment.key.task.as_str();
+                DATABASES.iter().any(|path| task.starts_with(&path[1..]))
+            });
             let volumes = running.flat_map(|it| it.assignment.spec.volume_terms());
             for terms in volumes.collect::<Vec<_>>() {
+                let id = terms.volume().map(|it| it.id.clone());
+                self.controllers().passes.volumes.extend(id);
                 self.access_volume(Host(MASTERS + at), &terms, Access::Write);
             }
         }
@@ -155,7 +168,11 @@ impl Cluster {
             let mut placed = services
                 .instances_of(row.number)
                 .filter_map(|(_, it)| it.placed());
-            (!placed.any(|it| it.serves())).then(|| format!("{id} does not run"))
+            (!placed.any(|it| it.serves())).then(|| {
+                let all = Vec::from_iter(services.instances_of(row.number));
+                let homes = Vec::from_iter(services.homes_of(row.number));
+                format!("{id} does not run: {all:?} {homes:?}")
+            })
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What this world stores in the ledger. Counters stand in for keys and for the value of the secret.
+//! What this workload stores in the ledger. Counters stand in for keys and for the value of the secret.
 
 use prost::Message;
 use shoal_api::job::JobName;
@@ -11,9 +11,35 @@ use shoal_master::State;
 use shoal_spec::read::Kind;
 
 /// The definitions for all sites.
-pub const ROLLOUTS: [(&str, Kind); 2] = [("/till", Kind::Service), ("report", Kind::Job)];
-/// The service that uses the secret.
-pub const WEB: &str = "/web";
+pub const ROLLOUTS: [(&str, Kind); 2] = [("/till", Kind::Service), ("audit", Kind::Job)];
+/// The service that uses the secret, and publishes [`WEB_PORT`] everywhere.
+pub const WEB: &str = "/portal";
+/// No rollout may publish this port.
+pub const WEB_PORT: u16 = 8081;
+
+/// Whether a name is that of a rollout's service or job at a site.
+pub fn is_member(name: &str) -> bool {
+    let mut rests = ROLLOUTS
+        .iter()
+        .filter_map(|(own, _)| name.strip_prefix(own));
+    rests.any(|it| it.starts_with(['/', '_']))
+}
+
+/// The services and jobs of the rollouts, with their numbers.
+pub fn members(state: &State) -> impl Iterator<Item = (&str, u64)> {
+    let services = state
+        .services
+        .services()
+        .map(|(id, row)| (id.as_str(), row.number));
+    let jobs = state.jobs.jobs().map(|(id, row)| (id.as_str(), row.number));
+    services.chain(jobs).filter(|(name, _)| is_member(name))
+}
+
+/// Whether a service belongs to this workload.
+pub fn owns(id: &ServiceId) -> bool {
+    let name = id.as_str();
+    name == WEB || is_member(name) || crate::cluster::transfers::DATABASES.contains(&name)
+}
 
 /// The row of [`WEB`].
 pub fn web(state: &State) -> Option<&ServiceRow> {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{Dice, Instant, NodeId, Timestamp};
+use shoal_api::{AgentInfo, Dice, Instant, NodeId, Timestamp};
 use shoal_controllers::upgrades::fleet::{Node, Role};
 use shoal_controllers::upgrades::local::{Local, Verdict};
 use shoal_controllers::upgrades::record::{Binary, NodeRecord, Order, Release, Upgrade};
@@ -15,13 +15,33 @@ use shoal_master::{Request, State, View};
 use super::SECOND;
 use crate::cluster::operator::{self, DESK};
 use crate::cluster::services::Phase;
+use crate::cluster::whole::Feature;
 use crate::cluster::{Cluster, MASTERS, Packet};
 use crate::network::{Host, between};
 use crate::plant::Plant;
 
 /// The digest of a binary that fails on agents.
 const BROKEN: &str = "broken";
-const CANARY: &str = "pair-1";
+
+/// The groups of agents in an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Groups {
+    /// Sites, and single agents outside sites.
+    Sites,
+    /// Pairs of sites, in the world whose sites have one agent each.
+    Pairs,
+}
+
+impl Groups {
+    /// The group of an agent.
+    pub(crate) fn of(self, agent: &AgentInfo) -> String {
+        match (agent.site(), self) {
+            (Some(site), Groups::Pairs) => pair_of(&site),
+            (Some(site), Groups::Sites) => site.to_string(),
+            (None, _) => agent.name.to_string(),
+        }
+    }
+}
 
 /// The nodes that take part.
 pub(super) type Models = BTreeMap<NodeId, Model>;
@@ -33,8 +53,7 @@ pub(super) struct Model {
     trial: Option<(u64, Instant)>,
 }
 
-/// The site of an agent during upgrades. This world's sites have one agent each, so they are paired.
-pub(crate) fn pair_of(site: &str) -> String {
+fn pair_of(site: &str) -> String {
     let number: u32 = site
         .trim_start_matches("shop-")
         .parse()
@@ -50,8 +69,13 @@ fn paired(view: &View, calendar: Timestamp) -> Vec<Node> {
     Node::all(view, calendar).into_iter().map(pair).collect()
 }
 
-pub(super) fn controller(plant: Option<Plant>) -> Upgrades {
+pub(super) fn controller(plant: Option<Plant>, groups: Groups) -> Upgrades {
     if plant == Some(Plant::UpgradeIgnoresSites) {
+        Upgrades(|view, calendar| {
+            let all = Node::all(view, calendar).into_iter();
+            all.map(|it| Node { site: None, ..it }).collect()
+        })
+    } else if groups == Groups::Sites {
         Upgrades(Node::all)
     } else if plant == Some(Plant::UpgradeIgnoresMasters) {
         Upgrades(|view, calendar| {
@@ -69,7 +93,7 @@ pub(super) fn controller(plant: Option<Plant>) -> Upgrades {
 }
 
 /// The operator's next change.
-fn steer(dice: &mut Dice, state: &State, phase: Phase) -> Option<Upgrade> {
+fn steer(dice: &mut Dice, state: &State, phase: Phase, canary: String) -> Option<Upgrade> {
     let is_operating = phase == Phase::Operating;
     if let Some(active) = Upgrade::of(state).filter(Upgrade::is_active) {
         let cancelled = Some("cancelled".to_owned());
@@ -78,7 +102,7 @@ fn steer(dice: &mut Dice, state: &State, phase: Phase) -> Option<Upgrade> {
             ..active
         });
     }
-    let id = state.records.revision() + 1;
+    let id = (state.incarnation().0 << 32) + state.records.revision();
     let digest = if is_operating && dice.chance(300) {
         BROKEN.to_owned()
     } else {
@@ -94,13 +118,25 @@ fn steer(dice: &mut Dice, state: &State, phase: Phase) -> Option<Upgrade> {
             ..Release::default()
         },
         incarnation: state.incarnation().0,
-        canaries: Vec::from_iter(dice.chance(500).then(|| CANARY.to_owned())),
+        canaries: Vec::from_iter(dice.chance(500).then_some(canary)),
         wave_size: 1 + dice.below(3) as u32,
         ..Upgrade::default()
     })
 }
 
 impl Cluster {
+    pub(super) fn upgrade_groups(&self) -> Groups {
+        match self.whole {
+            Some(_) => Groups::Sites,
+            None => Groups::Pairs,
+        }
+    }
+
+    fn upgrades_binaries(&self) -> bool {
+        let mut own = self.controllers.iter();
+        self.newest.1.level() >= LEVEL && own.any(|it| it.operator.features.has(Feature::Binaries))
+    }
+
     /// The nodes in the ledger, with the host of each agent.
     fn upgraded_nodes(&self) -> Vec<(NodeId, Option<Host>)> {
         let state = &self.newest.1;
@@ -113,15 +149,17 @@ impl Cluster {
         state
             .charter
             .masters()
+            .filter(|it| self.masters.iter().any(|own| own.raft == it.raft))
             .map(|it| (it.node, None))
             .chain(agents)
             .collect()
     }
 
     pub(super) fn run_upgrades(&mut self) {
-        if self.newest.1.level() < LEVEL || !self.controllers().dice.chance(200) {
+        if !self.upgrades_binaries() || !self.controllers().dice.chance(200) {
             return;
         }
+        let canary = self.upgrade_groups().of(&self.agents[2].info);
         let (now, nodes, state) = (self.queue.now(), self.upgraded_nodes(), &self.newest.1);
         let own = self.controllers.as_mut().expect("this world has them");
         let (dice, phase, mut writes) = (
@@ -163,7 +201,7 @@ impl Cluster {
             }
         }
         if dice.chance(250)
-            && let Some(upgrade) = steer(dice, state, phase)
+            && let Some(upgrade) = steer(dice, state, phase, canary)
         {
             writes.put(Upgrade::NAME, &upgrade);
         }
@@ -184,7 +222,7 @@ impl Cluster {
         let (node, _) = self
             .upgraded_nodes()
             .into_iter()
-            .find(|it| state.level() >= LEVEL && !models.get(&it.0).is_some_and(runs_it))?;
+            .find(|it| self.upgrades_binaries() && !models.get(&it.0).is_some_and(runs_it))?;
         Some(format!(
             "node {node} is not upgraded: {:?} {upgrade:?}",
             models.get(&node)

@@ -156,6 +156,11 @@ impl Sites {
         }
     }
 
+    /// The number of sites.
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
     /// Episodes of faults that begin before `end`.
     pub(super) fn faults(&self, dice: &mut Dice, end: Instant) -> Vec<Planned> {
         faults::draw(dice, &self.all, end)

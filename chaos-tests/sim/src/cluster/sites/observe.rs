@@ -30,6 +30,7 @@ impl Sites {
 impl Cluster {
     /// Adds a line to the log.
     pub(super) fn log(&mut self, line: &str) {
+        self.note(format_args!("{line}"));
         if let Some(sites) = &mut self.sites {
             sites.log.push((self.queue.now(), line.to_owned()));
         }

@@ -1,4 +1,4 @@
-//! The administrator of the whole system: upgrades, secrets, lanes, roles and partial updates.
+//! The administrator of the whole system: upgrades, lanes, roles and partial updates.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,19 +11,18 @@ use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
 use shoal_builtin::jobs::{LetterDelivery, OutputRow, RunOrder};
-use shoal_builtin::services::transfers;
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
-use shoal_ledger::records::{Record, Transaction};
+use shoal_ledger::records::Transaction;
 use shoal_master::teams::{self, TeamRecord};
 use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
 use shoal_offers::{AgentOrder, QuotaChange};
 
 use super::{Feature, Phase, VERSION, is_of_stranger, may_run};
 use crate::cluster::builtin::steady_service;
+use crate::cluster::controllers::records::{is_member, owns};
 use crate::cluster::services::change;
-use crate::cluster::transfers::{Restores, next_command};
 use crate::cluster::{Cluster, Driver, Event, MASTERS};
 use crate::disk::Loss;
 use crate::network::{Death, Host};
@@ -33,17 +32,6 @@ const SECRET: &str = "/db";
 /// The lane that names no site.
 const LANE: &str = "anywhere";
 const TEAM: &str = "/lock";
-
-/// A stand-in for an encrypted secret. Apply does not interpret records.
-#[derive(Clone, PartialEq, prost::Message)]
-struct SecretVersion {
-    #[prost(uint64, tag = "1")]
-    value: u64,
-}
-
-impl Record for SecretVersion {
-    const KIND: u32 = 1_000;
-}
 
 /// The secret that tasks use.
 pub(in crate::cluster) fn secret() -> Secret {
@@ -82,7 +70,7 @@ impl Cluster {
         }
         self.set_clocks();
         self.apply_file();
-        self.move_volumes();
+        self.snapshot_superseded_copies();
         let mut requests = self.removals();
         requests.extend(self.teardowns());
         requests.extend(self.remove_team());
@@ -105,7 +93,7 @@ impl Cluster {
         let services = &self.newest.1.services;
         let plain = services
             .services()
-            .find(|(_, row)| !row.spec.is_pod() && !row.spec.is_resident());
+            .find(|(id, row)| !owns(id) && !row.spec.is_pod() && !row.spec.is_resident());
         let Some((id, row)) = plain.filter(|_| self.agents.iter().any(|it| it.lends.is_some()))
         else {
             return;
@@ -119,7 +107,7 @@ impl Cluster {
         self.check_snapshot();
     }
 
-    fn ask_leader(&mut self, request: Request) {
+    pub(in crate::cluster) fn ask_leader(&mut self, request: Request) {
         if let Some(leader) = self.leader() {
             self.last_ask += 1;
             let ask = Ask(self.last_ask);
@@ -127,35 +115,11 @@ impl Cluster {
         }
     }
 
-    /// Moves and restores volumes. Every pass succeeds within a second: the world of controllers simulates the data.
-    fn move_volumes(&mut self) {
-        let Some(whole) = &mut self.whole else { return };
-        let (state, all) = (&self.newest.1, &self.newest.1.services.transfers);
-        let passes =
-            all.active().map(
-                |it| match it.is_in_doubt && whole.phase != Phase::Operating {
-                    true => transfers::cancel(it.id),
-                    false => transfers::pass_succeeded(it.id, it.attempt),
-                },
-            );
-        let mut commands: Vec<_> = passes.collect();
-        if whole.features.has(Feature::Volumes)
-            && whole.phase == Phase::Operating
-            && state.level() >= FormatLevel(3)
-        {
-            let phase = crate::cluster::services::Phase::Operating;
-            commands.extend(next_command(
-                &mut whole.dice,
-                state,
-                phase,
-                Restores::IfDisconnected,
-            ));
-        }
-        if all.superseded().next().is_some() && whole.phase == Phase::Operating {
+    /// Superseded copies of volumes are too short-lived for the random snapshots.
+    fn snapshot_superseded_copies(&mut self) {
+        let has_copy = self.newest.1.services.transfers.superseded().count() > 0;
+        if has_copy && self.whole.iter().any(|it| it.phase == Phase::Operating) {
             self.check_snapshot();
-        }
-        for command in commands {
-            self.ask_leader(Request::ChangeServices(command));
         }
     }
 
@@ -166,11 +130,6 @@ impl Cluster {
         let mut records = Transaction::new(&state.records);
         Some(match dice.below(30) {
             _ if whole.phase != Phase::Operating => return None,
-            0 | 1 if features.has(Feature::Secrets) => {
-                let value = dice.next_u64();
-                records.put(SECRET, &SecretVersion { value });
-                Request::ChangeRecords(records)
-            }
             2 if features.has(Feature::Secrets) && may_run(features, state) => {
                 let is_placed = state.level() >= FormatLevel(3) && dice.chance(600);
                 let demands = if is_placed { placement() } else { Vec::new() };
@@ -242,6 +201,7 @@ impl Cluster {
         let services = services.filter(|(id, _)| !self.must_converge(id));
         let services = services.map(|(id, row)| change(id, Some(row), Wanted::Nothing));
         let jobs = state.jobs.jobs().map(|(name, _)| name);
+        let jobs = jobs.filter(|name| !is_member(name.as_str()));
         let jobs = jobs.filter(|name| match phase {
             Some(Phase::Removing) => !self.sites.iter().any(|sites| sites.owns_job(name)),
             _ => !self.must_resume(name),

@@ -12,8 +12,10 @@ pub(in crate::cluster) enum Feature {
     Sidecars,
     Volumes,
     Jobs,
+    /// Sites, and rollouts across them.
     Sites,
     Lanes,
+    /// Secrets, their restarts, and key rotations.
     Secrets,
     /// ZooKeeper clients.
     Store,
@@ -31,9 +33,11 @@ pub(in crate::cluster) enum Feature {
     Combinations,
     /// Agents restart at other addresses, including those that other agents had.
     Moves,
+    /// Upgrades of the binary.
+    Binaries,
 }
 
-const ALL: [Feature; 15] = [
+const ALL: [Feature; 16] = [
     Feature::Services,
     Feature::Sidecars,
     Feature::Volumes,
@@ -49,6 +53,7 @@ const ALL: [Feature; 15] = [
     Feature::WrongClock,
     Feature::Combinations,
     Feature::Moves,
+    Feature::Binaries,
 ];
 
 /// The features of one run.

@@ -10,9 +10,8 @@ use shoal_api::task::Uri;
 use shoal_api::{Amount, Dice, FormatLevel, Resources, ServiceId, Timestamp};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
-use shoal_builtin::services::{Moment, Others, Prefetched, ServiceChange, Services, Wanted};
+use shoal_builtin::services::{Others, ServiceChange, Services, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
-use shoal_ledger::Proto;
 use shoal_master::Request;
 
 use super::{Feature, Phase};
@@ -22,7 +21,7 @@ use crate::cluster::services::change;
 use crate::cluster::{Cluster, alone};
 
 impl Cluster {
-    /// The next request of the service's owner, or of the shell that reports downloads.
+    /// The next request of the service's owner.
     pub(super) fn operate_gates(&mut self) -> Option<Request> {
         let (whole, state, time) = (self.whole.as_mut()?, &self.newest.1, self.queue.now());
         if whole.phase != Phase::Operating
@@ -31,22 +30,7 @@ impl Cluster {
         {
             return None;
         }
-        let (dice, now) = (
-            &mut whole.dice,
-            Moment::new(time, self.hosts.calendar(DESK, time)),
-        );
-        if let Some(prefetch) = state.services.prefetches(now.with(&state.fleet())).first()
-            && dice.chance(500)
-        {
-            let result = Prefetched {
-                deployment: prefetch.deployment,
-                service: prefetch.service,
-                error: dice.chance(200).then(|| "the server is down".to_owned()),
-            };
-            return Some(Request::ChangeServices(ServicesCommand::Prefetched(Proto(
-                result,
-            ))));
-        }
+        let (dice, now) = (&mut whole.dice, self.hosts.calendar(DESK, time));
         if state.level() >= FormatLevel(4) && dice.chance(100) {
             return Some(chain(dice, &state.services));
         }
@@ -55,7 +39,7 @@ impl Cluster {
             JobName::new("migrate").ok()?,
         );
         if state.jobs.job(&job).is_none() || dice.chance(50) {
-            return Some(migration(dice, job, now.wall));
+            return Some(migration(dice, job, now));
         }
         let mut spec = steady_service(dice, 1);
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));

@@ -97,6 +97,7 @@ impl Cluster {
     }
 
     fn step_placer(&mut self, lane: &Arc<str>, input: Input) {
+        self.note(format_args!("lane {lane}: {input:?}"));
         let now = self.queue.now();
         if let Some(placer) = self.lanes.placers.get_mut(lane) {
             placer.step(now, input);

@@ -14,7 +14,7 @@ use crate::cluster::builtin::steady_service;
 use crate::cluster::services::change;
 
 impl Cluster {
-    /// The next request of the service's owner. [`Cluster::operate_gates`] answers for the agent.
+    /// The next request of the service's owner.
     pub(super) fn operate_layers(&mut self) -> Option<Request> {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         if whole.phase != Phase::Operating

@@ -27,6 +27,8 @@ use shoal_offers::TaskRef;
 use shoal_quorum::{Batch, EntryKind};
 
 use super::builtin::any;
+use super::controllers::shell::Shells;
+use super::controllers::{Controllers, records};
 use super::operator::Order;
 use super::services::{self, Workload};
 use super::sites::{self, Sites};
@@ -145,6 +147,13 @@ impl Cluster {
         for framework in &mut world.frameworks {
             framework.operates = true;
         }
+        let count = sites.as_ref().map_or(0, Sites::count);
+        world.controllers = Some(Controllers::new(
+            dice.child("controllers"),
+            features.clone(),
+            count,
+        ));
+        world.shells = Some(Shells::new(seed, faulty));
         if let Some(sites) = sites {
             world.add_sites(sites);
         }
@@ -191,6 +200,9 @@ impl Cluster {
             Phase::Removing => (services::Phase::Removing, sites::Phase::Removing),
         };
         self.enter(of_services);
+        self.controllers
+            .iter_mut()
+            .for_each(|it| it.enter(of_services));
         self.enter_phase(of_sites);
         if let Some(whole) = &mut self.whole {
             whole.phase = phase;
@@ -219,6 +231,7 @@ impl Cluster {
             .or_else(|| self.stuck_lane())
             .or_else(|| self.unconverged_networks())
             .or_else(|| self.unconverged_sites())
+            .or_else(|| self.unfinished_controllers())
             .or_else(|| self.unsettled_runs())
             .or_else(|| self.has_frameworks().then(|| self.unsettled_frameworks())?)
     }
@@ -245,7 +258,7 @@ impl Cluster {
             .tasks()
             .find(|task| task.row.holds() || !is_of_stranger(state, task));
         let left = left.map(|task| format!("task {} still has a row: {:?}", task.key, task.row));
-        left.or_else(|| {
+        self.unremoved_rollout().or(left).or_else(|| {
             let mut processes = self
                 .agents
                 .iter()
@@ -260,6 +273,7 @@ impl Cluster {
     /// not fit or may crash.
     fn must_converge(&self, id: &ServiceId) -> bool {
         self.workload.iter().any(|workload| workload.owns(id))
+            || records::owns(id)
             || self.sites.iter().any(|sites| sites.owns(id))
     }
 
@@ -304,6 +318,7 @@ impl Cluster {
             }
             Order::Services(_) => true,
             Order::Jobs(JobsCommand::Remove(job)) if self.must_resume(job) => false,
+            Order::Jobs(JobsCommand::Remove(job)) if records::is_member(job.as_str()) => false,
             Order::Jobs(_) => features.has(Feature::Jobs),
         }
     }
@@ -362,6 +377,7 @@ impl Cluster {
         let entries = batch.entries.iter().filter(|it| it.kind == EntryKind::Data);
         for entry in entries.filter_map(|entry| Entry::decode(&entry.data).ok()) {
             whole.coverage.logged(&entry);
+            super::journal::commands(self.queue.now(), &entry);
         }
     }
 }
