@@ -50,6 +50,7 @@ fn shell(
     let key = local.and_then(|it| it.trust().cluster_key());
     Some(match kind {
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
+        Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),
         Kind::Promotions if !config.auto_promote => return None,
         Kind::Promotions => Box::pin(auto_promote::run(driver)),

@@ -30,7 +30,6 @@ use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
 use shoal_master_shell::notify::dispatcher;
-use shoal_master_shell::outputs;
 use shoal_master_shell::status_cache::Board;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
@@ -427,11 +426,6 @@ impl Node {
             stop.clone(),
         ));
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
-        tokio::spawn(outputs::run(
-            Arc::clone(&self.api.board),
-            master.clone(),
-            stop.clone(),
-        ));
         crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
         tokio::spawn(shoal_serve_native::v1::run_image_deliveries(
             Arc::clone(&self.api),

@@ -74,6 +74,8 @@ pub enum Plant {
     KvAnswerBeforeChange,
     /// Two agents get one subnet of the private networks.
     SubnetGivenTwice,
+    /// The output of a run counts as empty if its agent does not answer.
+    SilentAgentHasNoOutput,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -313,6 +315,11 @@ pub const PLANTED: &[Planted] = {
             World::Controllers,
             FinalPassCopiesNothing,
             &[ONE_CURRENT_COPY],
+        ),
+        planted(
+            World::Whole,
+            Plant::SilentAgentHasNoOutput,
+            &[crate::invariants::OUTPUTS_ARE_COLLECTED],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(

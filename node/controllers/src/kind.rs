@@ -24,6 +24,7 @@ macro_rules! kinds {
 
 kinds! {
     Keys = "keys",
+    Outputs = "outputs",
     Prefetches = "prefetches",
     Promotions = "promotions",
     Restarts = "restarts",

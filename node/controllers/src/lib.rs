@@ -10,6 +10,7 @@ mod kind;
 pub mod limits;
 mod machine;
 pub mod networks;
+pub mod outputs;
 pub mod prefetches;
 pub mod promotions;
 pub mod restarts;

@@ -40,6 +40,14 @@ pub const PROMOTE_CHECKS: u32 = 4;
 /// Entries by which a master may lag and still pass a check. Ours.
 pub const PROMOTE_LAG: u64 = 1_000;
 
+/// Runs whose output is fetched in one round. More: they wait in the ledger. Ours: their combined output fits in one
+/// entry.
+pub const OUTPUTS_AT_ONCE: usize = 256;
+/// How long the leader tries to fetch a run's output. Longer: the output is available only from its agent. Ours.
+pub const OUTPUT_KEEP: Duration = Duration::from_secs(60);
+/// The shortest time between two rounds of fetching output. Ours: each round is a ledger entry.
+pub const OUTPUT_TICK: Duration = Duration::from_secs(1);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

@@ -29,16 +29,9 @@ pub const NOTIFY_MAILS: Duration = Duration::from_secs(8);
 const _: () = assert!(NOTIFY_MAILS.as_secs() < NOTIFY_TRY.as_secs());
 /// How long a notification waits for the end of the run's output. Longer: it is sent without it. Ours.
 pub const NOTIFY_OUTPUT: Duration = Duration::from_secs(10);
-/// How often the leader checks for ended runs whose output it has not fetched. Ours.
-pub const OUTPUT_LOOK: Duration = Duration::from_secs(1);
-/// Runs whose output is fetched in one round. More: they wait in the ledger. Ours: their combined output fits in one
-/// entry.
-pub const OUTPUTS_AT_ONCE: usize = 256;
 /// How long an agent may take to return a run's output. Longer: the request is retried. Ours: a master times out
 /// slightly earlier.
 pub const OUTPUT_TRY: Duration = Duration::from_secs(6);
-/// How long the leader tries to fetch a run's output. Longer: the output is available only from its agent. Ours.
-pub const OUTPUT_KEEP: Duration = Duration::from_secs(60);
 /// The longest backoff for a failing notification channel. Ours.
 pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
 /// Queued notifications about services. More: the oldest is dropped. Ours.

@@ -1,100 +1,49 @@
-//! Fetches the end of what runs of jobs wrote from their agents, while this master leads, and gives it to the ledger.
-//!
-//! What deliberately does not live here: how long it is kept (the ledger), and all that they wrote (their agents).
+//! Reads the end of the output of job runs from their agents, for the controller [`Outputs`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use shoal_api::TaskId;
-use shoal_api::job::JobRunId;
 use shoal_api::session::FileError;
-use shoal_builtin::JobsCommand;
-use shoal_builtin::jobs::{OutputRow, RunOrder, Tail};
+use shoal_builtin::jobs::{OutputRow, Tail};
 use shoal_builtin::limits::JOB_OUTPUT_BYTES;
-use shoal_host::clock;
-use shoal_host::stop::Stop;
+use shoal_controllers::outputs::Outputs;
 use shoal_master::{Answer, Refused, Request, jobs_framework};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use crate::controllers::Driver;
 use crate::drive::mailbox::Mailbox;
-use crate::limits::{OUTPUT_KEEP, OUTPUT_LOOK, OUTPUT_TRY, OUTPUTS_AT_ONCE};
-use crate::status_cache::Board;
+use crate::limits::OUTPUT_TRY;
 
 /// The agent cannot be asked at the moment.
 struct Away;
 
-/// Serves until the node stops.
-pub async fn run(board: Arc<Board>, master: Mailbox, mut stop: Stop) {
-    let mut late = BTreeSet::new();
-    loop {
-        tokio::select! {
-            () = sleep(OUTPUT_LOOK) => {}
-            () = stop.wanted() => return,
+/// Runs the controller.
+pub async fn run(driver: Driver) {
+    let running = driver.run(Outputs::default, |batch, tasks| {
+        let mut reading = JoinSet::new();
+        for (id, task) in batch {
+            let master = tasks.master.clone();
+            reading.spawn(async move { (id, read(&master, &task).await) });
         }
-        if board.leadership().is_some_and(|known| known.leading) {
-            tokio::select! {
-                () = gather(&master, &mut late) => {}
-                () = stop.wanted() => return,
+        tasks.spawn(async move {
+            let mut report = Vec::new();
+            while let Some(read) = reading.join_next().await {
+                report.extend(read.ok());
             }
-        }
-    }
-}
-
-/// One round. `late` are runs whose agents did not answer before: others come first.
-async fn gather(master: &Mailbox, late: &mut BTreeSet<JobRunId>) {
-    let Answer::State(view) = master.ask(Request::ReadStale).await else {
-        return;
-    };
-    let (jobs, now) = (&view.state.jobs, clock::calendar());
-    late.retain(|id| jobs.is_unread(*id));
-    let (again, new): (Vec<JobRunId>, Vec<JobRunId>) =
-        jobs.unread().partition(|id| late.contains(id));
-    let next = new.into_iter().chain(again).take(OUTPUTS_AT_ONCE);
-    let wanted = next.filter_map(|id| {
-        let ((name, _), run) = jobs.numbered(id.job).zip(jobs.ended(id))?;
-        let task = run.task_id(id, name)?;
-        let age = now.as_seconds() - run.ended.as_seconds();
-        Some((id, task, age > OUTPUT_KEEP.as_secs_f64()))
-    });
-    let wanted: Vec<(JobRunId, TaskId, bool)> = wanted.collect();
-    // The rest takes a while, and an image of the ledger is not to be held for that long.
-    drop(view);
-    let mut reading = JoinSet::new();
-    for (id, task, is_old) in wanted {
-        let master = master.clone();
-        reading.spawn(async move {
-            let read = timeout(OUTPUT_TRY, read(&master, &task)).await;
-            (id, is_old, read.unwrap_or(Err(Away)))
+            report
         });
-    }
-    let mut found = Vec::new();
-    while let Some(read) = reading.join_next().await {
-        match read {
-            Ok((id, _, Ok(output))) => found.push((id, output)),
-            // Who wants it finds it on the agent, should that come back.
-            Ok((id, true, Err(Away))) => found.push((id, None)),
-            Ok((id, false, Err(Away))) => drop(late.insert(id)),
-            Err(_) => {}
-        }
-    }
-    if !found.is_empty() {
-        found.sort_by_key(|(id, _)| *id);
-        let command = JobsCommand::Runs(RunOrder::Wrote(found));
-        // What is not written down is fetched again.
-        let _ = master.ask(Request::ChangeJobs(command)).await;
-    }
+    });
+    running.await;
 }
 
-/// The end of what a run wrote; `None` if that is nothing.
-async fn read(master: &Mailbox, task: &TaskId) -> Result<Option<OutputRow>, Away> {
-    let (stdout, stderr) = tokio::join!(tail(master, task, "stdout"), tail(master, task, "stderr"));
-    let output = OutputRow {
-        stdout: stdout?,
-        stderr: stderr?,
-    };
-    Ok((output != OutputRow::default()).then_some(output))
+/// `None` if the agent does not answer in time.
+async fn read(master: &Mailbox, task: &TaskId) -> Option<OutputRow> {
+    let both =
+        async { tokio::try_join!(tail(master, task, "stdout"), tail(master, task, "stderr")) };
+    let (stdout, stderr) = timeout(OUTPUT_TRY, both).await.ok()?.ok()?;
+    Some(OutputRow { stdout, stderr })
 }
 
 async fn tail(master: &Mailbox, task: &TaskId, file: &str) -> Result<Tail, Away> {

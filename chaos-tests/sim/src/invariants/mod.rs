@@ -31,6 +31,7 @@ mod one_end;
 mod one_leader;
 mod one_lock_holder;
 mod one_system_instance;
+mod outputs_are_collected;
 mod overrides_hold;
 mod past_times_stay_past;
 mod picture;
@@ -114,6 +115,7 @@ pub use one_end::NAME as ONE_END;
 pub use one_leader::NAME as ONE_LEADER;
 pub use one_lock_holder::NAME as ONE_LOCK_HOLDER;
 pub use one_system_instance::NAME as ONE_SYSTEM_INSTANCE;
+pub(crate) use outputs_are_collected::NAME as OUTPUTS_ARE_COLLECTED;
 pub use overrides_hold::{NAME as OVERRIDES_HOLD, OverriddenProcess};
 pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
@@ -346,6 +348,8 @@ pub enum Fact<'a> {
     },
     /// An agent accesses its copy of a volume.
     Volume(NodeId, &'a shoal_api::Volume, Access),
+    /// The leader asks for the output of a run, at this true time.
+    OutputRequested(JobRunId, Instant),
     /// A process ended.
     Stopped {
         /// Of which task.
@@ -589,6 +593,9 @@ impl Watch {
             Box::new(processes_are_delegated::ProcessesAreDelegated::default()),
         ];
         watch.invariants.extend(own);
+        watch.invariants.push(Box::new(
+            outputs_are_collected::OutputsAreCollected::default(),
+        ));
         watch
     }
 

@@ -40,6 +40,11 @@ fn bugs_in_the_replicas_are_found() {
 }
 
 #[test]
+fn bugs_that_lose_output_capacity_or_records_are_found() {
+    find_all(World::Whole, &["SilentAgentHasNoOutput"]);
+}
+
+#[test]
 fn bugs_of_the_floating_address_are_found() {
     find_all(
         World::Floating,

@@ -19,6 +19,7 @@ impl Cluster {
         let calendar = self.hosts.calendar(host, self.queue.now());
         match kind {
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
+            Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),

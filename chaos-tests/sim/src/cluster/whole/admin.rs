@@ -10,7 +10,7 @@ use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
-use shoal_builtin::jobs::{LetterDelivery, OutputRow, RunOrder};
+use shoal_builtin::jobs::LetterDelivery;
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
@@ -151,16 +151,6 @@ impl Cluster {
             }
             6..9 if features.has(Feature::Services) => {
                 Request::ChangeServices(partial_update(dice, state))
-            }
-            9..12 => {
-                // The shell fetches the output of finished runs.
-                let mut output = OutputRow::default();
-                output.stdout.text = Arc::from("done");
-                let run = state.jobs.unread().next()?;
-                Request::ChangeJobs(JobsCommand::Runs(RunOrder::Wrote(vec![(
-                    run,
-                    Some(output),
-                )])))
             }
             12 => Request::ChangeJobs(JobsCommand::Delivered(vec![LetterDelivery {
                 letter: state.jobs.letters().next()?.0,

@@ -12,6 +12,7 @@ mod lanes;
 mod layers;
 mod mesos;
 mod networks;
+mod outputs;
 mod volumes;
 
 use std::collections::BTreeSet;
