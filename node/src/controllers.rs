@@ -49,6 +49,11 @@ fn shell(
 ) -> Option<Running> {
     let key = local.and_then(|it| it.trust().cluster_key());
     Some(match kind {
+        Kind::Autoscaler => Box::pin(shoal_serve_native::autoscaler::run(
+            driver,
+            api,
+            config.prometheus.clone(),
+        )),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
         Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),

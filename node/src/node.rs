@@ -38,7 +38,7 @@ use shoal_security::trust::Local;
 use shoal_serve_core::lanes;
 use shoal_serve_core::state::Api;
 use shoal_serve_mesos::agent::relayed;
-use shoal_serve_native::{autoscaler, routes};
+use shoal_serve_native::routes;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -440,12 +440,6 @@ impl Node {
         tokio::spawn(shoal_serve_chaos::janitor::run(
             Arc::clone(&self.api),
             master.clone(),
-            stop.clone(),
-        ));
-        tokio::spawn(autoscaler::run(
-            Arc::clone(&self.api),
-            master.clone(),
-            self.config.prometheus.clone(),
             stop.clone(),
         ));
     }

@@ -76,6 +76,8 @@ pub enum Plant {
     SubnetGivenTwice,
     /// The output of a run counts as empty if its agent does not answer.
     SilentAgentHasNoOutput,
+    /// The autoscaler takes the instances on a silent agent for idle.
+    SilentAgentIsIdle,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -320,6 +322,11 @@ pub const PLANTED: &[Planted] = {
             World::Whole,
             Plant::SilentAgentHasNoOutput,
             &[crate::invariants::OUTPUTS_ARE_COLLECTED],
+        ),
+        planted(
+            World::Whole,
+            Plant::SilentAgentIsIdle,
+            &[crate::invariants::SCALING_KEEPS_CAPACITY],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(

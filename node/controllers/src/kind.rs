@@ -23,6 +23,7 @@ macro_rules! kinds {
 }
 
 kinds! {
+    Autoscaler = "autoscaler",
     Keys = "keys",
     Outputs = "outputs",
     Prefetches = "prefetches",

@@ -48,6 +48,15 @@ pub const OUTPUT_KEEP: Duration = Duration::from_secs(60);
 /// The shortest time between two rounds of fetching output. Ours: each round is a ledger entry.
 pub const OUTPUT_TICK: Duration = Duration::from_secs(1);
 
+/// The shortest interval between two evaluations of an autoscaled service. Ours.
+pub const SCALE_LOOK: Duration = Duration::from_secs(1);
+/// The longest interval between two evaluations of an autoscaled service. Ours: each evaluation is a ledger entry.
+pub const SCALE_LOOK_MOST: Duration = Duration::from_secs(15);
+/// Services in one ledger entry of autoscaling measurements. More: they go into further entries. Ours.
+pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
+/// The age of a measurement that the leader still commits. Older: it measures again. Ours.
+pub const SCALE_STALE: Duration = Duration::from_secs(30);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

@@ -28,7 +28,7 @@ pub mod times;
 mod traffic;
 mod transfers;
 mod users;
-mod whole;
+pub(crate) mod whole;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -45,6 +45,7 @@ mod rescinds_are_told;
 mod restores_wait_and_adopt;
 mod rollouts_keep_their_waves;
 mod rollouts_remove_on_request;
+mod scaling_keeps_capacity;
 mod secrets_reach_instances;
 mod secrets_restart_once;
 mod sessions_keep_order;
@@ -129,6 +130,7 @@ pub use rescinds_are_told::NAME as RESCINDS_ARE_TOLD;
 pub use restores_wait_and_adopt::NAME as RESTORES_WAIT_AND_ADOPT;
 pub use rollouts_keep_their_waves::NAME as ROLLOUTS_KEEP_THEIR_WAVES;
 pub use rollouts_remove_on_request::NAME as ROLLOUTS_REMOVE_ON_REQUEST;
+pub(crate) use scaling_keeps_capacity::NAME as SCALING_KEEPS_CAPACITY;
 pub use secrets_reach_instances::NAME as SECRETS_REACH_INSTANCES;
 pub use secrets_restart_once::NAME as SECRETS_RESTART_ONCE;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
@@ -596,6 +598,9 @@ impl Watch {
         watch.invariants.push(Box::new(
             outputs_are_collected::OutputsAreCollected::default(),
         ));
+        watch
+            .invariants
+            .push(Box::new(scaling_keeps_capacity::ScalingKeepsCapacity));
         watch
     }
 

@@ -41,7 +41,10 @@ fn bugs_in_the_replicas_are_found() {
 
 #[test]
 fn bugs_that_lose_output_capacity_or_records_are_found() {
-    find_all(World::Whole, &["SilentAgentHasNoOutput"]);
+    find_all(
+        World::Whole,
+        &["SilentAgentIsIdle", "SilentAgentHasNoOutput"],
+    );
 }
 
 #[test]

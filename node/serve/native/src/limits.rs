@@ -31,16 +31,10 @@ pub const WATCH_FLAPPING: Duration = Duration::from_secs(600);
 /// Characters in the message of a notification about a service. More: cut off. Ours.
 pub const WATCH_MESSAGE_CHARS: usize = 1_000;
 
-/// The shortest interval between two evaluations of an autoscaled service. Ours.
-pub const SCALE_LOOK: Duration = Duration::from_secs(1);
-/// The longest interval between two evaluations of an autoscaled service. Ours: each evaluation is a ledger entry.
-pub const SCALE_LOOK_MOST: Duration = Duration::from_secs(15);
 /// How long Prometheus may take for one round of queries. Longer: the values are unknown. Ours.
 pub const SCALE_ANSWER: Duration = Duration::from_secs(10);
 /// Concurrent Prometheus queries. More: they wait. Ours.
 pub const SCALE_QUERIES: usize = 16;
-/// Services in one ledger entry of autoscaling measurements. More: they go into further entries. Ours.
-pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
 
 /// How long a join request waits for its seeds to respond. Ours: they are contacted four times in this time.
 pub const JOIN_ANSWERS: Duration = Duration::from_secs(5);

@@ -84,7 +84,11 @@ impl Call<'_> {
 
     async fn measure(&self, view: &View, processes: &[&Assignment]) -> UsageList {
         let mut missing: BTreeSet<AgentId> = processes.iter().map(|task| task.agent).collect();
-        let mut found = used_on(self.api, self.master, view, &mut missing).await;
+        let is_connected = |agent: &AgentId| {
+            let row = view.state.offers.agent(*agent);
+            row.is_some_and(|row| row.is_connected())
+        };
+        let mut found = used_on(self.api, self.master, &mut missing, is_connected).await;
         let tasks = processes.iter().filter_map(|process| {
             let key = &process.key;
             let name = (key.framework.to_string(), key.task.as_str().to_owned());
@@ -110,15 +114,11 @@ impl Call<'_> {
 pub async fn used_on(
     api: &Arc<Api>,
     master: &Mailbox,
-    view: &View,
     agents: &mut BTreeSet<AgentId>,
+    is_connected: impl Fn(&AgentId) -> bool,
 ) -> BTreeMap<(String, String), MeasuredUsage> {
     let turns = Arc::new(Semaphore::new(ASKED_AT_ONCE));
     let mut asked = JoinSet::new();
-    let is_connected = |agent: &AgentId| {
-        let row = view.state.offers.agent(*agent);
-        row.is_some_and(|row| row.is_connected())
-    };
     for agent in agents.iter().copied().filter(is_connected) {
         let (api, master, turns) = (Arc::clone(api), master.clone(), Arc::clone(&turns));
         asked.spawn(async move {
