@@ -55,6 +55,10 @@ fn shell(
             config.prometheus.clone(),
         )),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
+        Kind::Notifications => Box::pin(shoal_master_shell::notify::dispatcher::run(
+            driver,
+            config.notify.clone(),
+        )),
         Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),
         Kind::Promotions if !config.auto_promote => return None,

@@ -29,7 +29,6 @@ use shoal_host::{clock, descriptors};
 use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
-use shoal_master_shell::notify::dispatcher;
 use shoal_master_shell::status_cache::Board;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
@@ -414,12 +413,6 @@ impl Node {
 
     /// Starts the background tasks that act while this master leads.
     fn start_leader_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
-        tokio::spawn(dispatcher::run(
-            self.config.notify.clone(),
-            Arc::clone(&self.api.board),
-            master.clone(),
-            stop.clone(),
-        ));
         tokio::spawn(shoal_serve_native::v1::watch::run(
             Arc::clone(&self.api.board),
             master.clone(),

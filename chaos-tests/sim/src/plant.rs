@@ -78,6 +78,8 @@ pub enum Plant {
     SilentAgentHasNoOutput,
     /// The autoscaler takes the instances on a silent agent for idle.
     SilentAgentIsIdle,
+    /// A notification that a channel rejects is recorded as delivered.
+    FailedSendCountsAsDelivered,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -327,6 +329,11 @@ pub const PLANTED: &[Planted] = {
             World::Whole,
             Plant::SilentAgentIsIdle,
             &[crate::invariants::SCALING_KEEPS_CAPACITY],
+        ),
+        planted(
+            World::Whole,
+            Plant::FailedSendCountsAsDelivered,
+            &[crate::invariants::NOTIFICATIONS_ARRIVE],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(

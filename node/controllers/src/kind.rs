@@ -25,6 +25,7 @@ macro_rules! kinds {
 kinds! {
     Autoscaler = "autoscaler",
     Keys = "keys",
+    Notifications = "notifications",
     Outputs = "outputs",
     Prefetches = "prefetches",
     Promotions = "promotions",

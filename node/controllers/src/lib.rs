@@ -11,6 +11,7 @@ mod kind;
 pub mod limits;
 mod machine;
 pub mod networks;
+pub mod notifications;
 pub mod outputs;
 pub mod prefetches;
 pub mod promotions;

@@ -57,6 +57,19 @@ pub const SCALE_MEASURED_AT_ONCE: usize = 1_000;
 /// The age of a measurement that the leader still commits. Older: it measures again. Ours.
 pub const SCALE_STALE: Duration = Duration::from_secs(30);
 
+/// Notifications sent in one round. More: they wait in the ledger. Ours.
+pub const NOTIFY_AT_ONCE: usize = 100;
+/// How long a notification waits for the end of the run's output. Longer: it is sent without it. Ours.
+pub const NOTIFY_OUTPUT: Duration = Duration::from_secs(10);
+/// The longest backoff for a failing notification channel. Ours.
+pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
+/// Queued notifications about services. More: the oldest is dropped. Ours.
+pub const NOTIFY_SERVICE_QUEUE: usize = 1_000;
+/// How long a notification is retried. Longer: it is dropped and the failure is logged. Ours.
+pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
+/// The first backoff for a failing channel, and the shortest time between two batches for any channel. Ours.
+pub const NOTIFY_PAUSE: Duration = Duration::from_secs(1);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

@@ -17,27 +17,15 @@ pub const TUNNEL_AGAIN: Duration = Duration::from_secs(1);
 
 /// Channels for notifications on one master. More: refused. Ours.
 pub const NOTIFY_CHANNELS: usize = 32;
-/// How often the leader checks for pending notifications. Ours.
-pub const NOTIFY_LOOK: Duration = Duration::from_secs(1);
-/// Notifications sent in one round. More: they wait in the ledger. Ours.
-pub const NOTIFY_AT_ONCE: usize = 100;
 /// How long the delivery of one notification may take. Longer: it is retried. Ours.
 pub const NOTIFY_TRY: Duration = Duration::from_secs(10);
 /// How long the emails to all owners of a job may take together. Ours: shorter than [`NOTIFY_TRY`], so that a slow
 /// recipient causes no duplicates for the others.
 pub const NOTIFY_MAILS: Duration = Duration::from_secs(8);
 const _: () = assert!(NOTIFY_MAILS.as_secs() < NOTIFY_TRY.as_secs());
-/// How long a notification waits for the end of the run's output. Longer: it is sent without it. Ours.
-pub const NOTIFY_OUTPUT: Duration = Duration::from_secs(10);
 /// How long an agent may take to return a run's output. Longer: the request is retried. Ours: a master times out
 /// slightly earlier.
 pub const OUTPUT_TRY: Duration = Duration::from_secs(6);
-/// The longest backoff for a failing notification channel. Ours.
-pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
-/// Queued notifications about services. More: the oldest is dropped. Ours.
-pub const NOTIFY_SERVICE_QUEUE: usize = 1_000;
-/// How long a notification is retried. Longer: it is dropped and the failure is logged. Ours.
-pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
 
 /// Ledger events that a master keeps for subscribers. More: the oldest are dropped. Ours.
 pub const EVENTS_KEPT: usize = 65_536;

@@ -23,6 +23,7 @@ mod no_overcommit;
 mod no_stale_command;
 mod no_task_twice;
 mod no_time_early;
+mod notifications_arrive;
 mod offers_conserve;
 mod offers_disjoint;
 mod offers_have_owners;
@@ -108,6 +109,7 @@ pub use no_overcommit::NAME as NO_OVERCOMMIT;
 pub use no_stale_command::NAME as NO_STALE_COMMAND;
 pub use no_task_twice::NAME as NO_TASK_TWICE;
 pub use no_time_early::NAME as NO_TIME_EARLY;
+pub(crate) use notifications_arrive::NAME as NOTIFICATIONS_ARRIVE;
 pub use offers_conserve::NAME as OFFERS_CONSERVE;
 pub use offers_disjoint::NAME as OFFERS_DISJOINT;
 pub use offers_have_owners::NAME as OFFERS_HAVE_OWNERS;
@@ -352,6 +354,8 @@ pub enum Fact<'a> {
     Volume(NodeId, &'a shoal_api::Volume, Access),
     /// The leader asks for the output of a run, at this true time.
     OutputRequested(JobRunId, Instant),
+    /// The named channel receives a notification.
+    Notified(shoal_controllers::notifications::Key, &'a str),
     /// A process ended.
     Stopped {
         /// Of which task.
@@ -601,6 +605,9 @@ impl Watch {
         watch
             .invariants
             .push(Box::new(scaling_keeps_capacity::ScalingKeepsCapacity));
+        watch.invariants.push(Box::new(
+            notifications_arrive::NotificationsArrive::default(),
+        ));
         watch
     }
 

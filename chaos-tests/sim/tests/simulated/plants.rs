@@ -43,7 +43,11 @@ fn bugs_in_the_replicas_are_found() {
 fn bugs_that_lose_output_capacity_or_records_are_found() {
     find_all(
         World::Whole,
-        &["SilentAgentIsIdle", "SilentAgentHasNoOutput"],
+        &[
+            "SilentAgentIsIdle",
+            "FailedSendCountsAsDelivered",
+            "SilentAgentHasNoOutput",
+        ],
     );
 }
 

@@ -234,15 +234,6 @@ fn address(url: &str) -> Result<Uri, String> {
     }
 }
 
-impl Channel {
-    /// Whether it receives the event with this name.
-    pub fn wants(&self, event: &str) -> bool {
-        self.events
-            .as_ref()
-            .is_none_or(|events| events.contains(&event))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -258,8 +249,8 @@ mod tests {
         ]}"#;
         let channels = Channels::parse(good).unwrap().list;
         assert_eq!(channels.len(), 5);
-        assert!(channels[0].wants("failure") && !channels[0].wants("recovery"));
-        assert!(channels[1].wants("recovery"));
+        assert_eq!(channels[0].events, Some(vec!["failure", "down"]));
+        assert_eq!(channels[1].events, None);
         for bad in [
             r#"{"channels": [{"name": "a"}]}"#,
             r#"{"channels": [{"name": "a", "slack": "ftp://x"}]}"#,

@@ -1,8 +1,7 @@
-//! Delivers the notifications about jobs and services that are queued in the ledger, while this master leads.
+//! Sends the notifications about jobs and services.
 //!
-//! [`channels`] are the destinations, `form` and `template` build the message, `post` and `mail` send it, and
-//! [`dispatcher`] retries. What causes a notification is decided elsewhere: in apply for jobs, and by the caller of
-//! [`services::enqueue`] for services.
+//! [`channels`] are the destinations, `form` and `template` build the message, and `post` and `mail` send it.
+//! [`dispatcher`] runs the controller that decides what to send and when to retry.
 
 pub mod channels;
 mod chat;
@@ -10,8 +9,7 @@ pub mod dispatcher;
 mod form;
 mod mail;
 mod post;
-mod queue;
-pub mod services;
+mod services;
 mod template;
 
 pub use channels::Channels;

@@ -20,6 +20,7 @@ impl Cluster {
         match kind {
             Kind::Autoscaler => drive(host, shoal_controllers::autoscaler::Autoscaler::default()),
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
+            Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),

@@ -10,7 +10,6 @@ use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::task::Demand;
 use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
-use shoal_builtin::jobs::LetterDelivery;
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
@@ -153,11 +152,6 @@ impl Cluster {
             6..9 if features.has(Feature::Services) => {
                 Request::ChangeServices(partial_update(dice, state))
             }
-            12 => Request::ChangeJobs(JobsCommand::Delivered(vec![LetterDelivery {
-                letter: state.jobs.letters().next()?.0,
-                channels: vec![Arc::from("mail")],
-                is_over: dice.chance(500),
-            }])),
             13 => {
                 let (service, _) = state.services.services().nth(dice.below(4) as usize)?;
                 Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))

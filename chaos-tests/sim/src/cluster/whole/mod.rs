@@ -13,6 +13,7 @@ mod lanes;
 mod layers;
 mod mesos;
 mod networks;
+pub(crate) mod notifications;
 mod outputs;
 mod volumes;
 
@@ -230,6 +231,7 @@ impl Cluster {
         self.unsettled_masters()
             .or_else(|| self.unconverged())
             .or_else(|| self.stopped_schedule())
+            .or_else(|| self.undelivered_notification())
             .or_else(|| self.stuck_lane())
             .or_else(|| self.unconverged_networks())
             .or_else(|| self.unconverged_sites())
