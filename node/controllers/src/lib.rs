@@ -5,6 +5,7 @@
 //! and the simulator drive the same machines.
 
 pub mod autoscaler;
+pub mod health;
 mod inputs;
 pub mod keys;
 mod kind;

@@ -70,6 +70,12 @@ pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
 /// The first backoff for a failing channel, and the shortest time between two batches for any channel. Ours.
 pub const NOTIFY_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long a deployment may go without enough healthy instances before the status calls that a problem.
+pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
+/// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
+/// moves to another master sooner.
+pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

@@ -108,8 +108,6 @@ pub const LISTED_COMMAND_CHARS: usize = 200;
 pub const STATUS_INSTANCES: usize = 50;
 /// Failures of a service, and ended runs of a job, in its status.
 pub const STATUS_HISTORY: usize = 5;
-/// How long a deployment may go without enough healthy instances before the status calls that a problem.
-pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
 /// How long the status reports a failed deployment as a problem.
 pub const STATUS_FAILED_ROLLOUT: Duration = Duration::from_secs(86_400);
 
@@ -149,9 +147,6 @@ pub const SUMMARY_CHANGES: usize = 12;
 pub const STORE_WARNING_PERCENT: u64 = 90;
 /// With less than this left of `kv_quota`, the store counts as full. Ours: a few small nodes.
 pub const STORE_FULL_BYTES: u64 = 1024;
-/// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
-/// moves to another master sooner.
-pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
 /// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
 pub const STATUS_STALLED: Duration = Duration::from_secs(60);
 

@@ -21,17 +21,17 @@ mod volumes;
 pub mod watch;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
-use shoal_api::{AgentId, RunId};
+use shoal_api::RunId;
 use shoal_auth::authorize::Sight;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::placement::{Filter, Needs};
+use shoal_controllers::health::Assessor;
 use shoal_host::telemetry::metrics::catalogue::conditions::Condition;
 use shoal_http::reply::{self, Reply};
-use shoal_master::{Site, View};
+use shoal_master::View;
 use shoal_serve_core::route::StatusRoute;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
@@ -123,10 +123,7 @@ pub(super) struct Inspector<'a> {
     /// Built for the first analysis.
     cluster: OnceLock<Cluster<'a>>,
     analyses: Cell<usize>,
-    /// Built for the first service of a site.
-    sites: OnceLock<BTreeMap<Arc<str>, Site<'a>>>,
-    /// The agents that have been disconnected for too long. Built for the first instance.
-    away: OnceLock<BTreeSet<AgentId>>,
+    assessor: Assessor<'a>,
 }
 
 impl<'a> Inspector<'a> {
@@ -137,8 +134,7 @@ impl<'a> Inspector<'a> {
             seen: Seen::new(&view.state, sight),
             cluster: OnceLock::new(),
             analyses: Cell::new(0),
-            sites: OnceLock::new(),
-            away: OnceLock::new(),
+            assessor: Assessor::new(view),
         }
     }
 

@@ -1,49 +1,23 @@
 //! The status of services.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use shoal_api::service::{DeploymentId, ServiceKind};
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
-use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
 use shoal_builtin::placement::Needs;
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, secrets_of,
 };
+use shoal_controllers::health::{Deployment, Health, latest_deployments};
+use shoal_controllers::limits::STATUS_SLOW_ROLLOUT;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
-use shoal_offers::{AgentRow, Presence};
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
 };
 
 use super::{Inspector, blocker, problem, sites};
-use crate::limits::{
-    STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES, STATUS_RECONNECT, STATUS_SLOW_ROLLOUT,
-};
-
-pub(super) type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
-
-/// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as healthy
-/// between its crashes.
-fn is_crashing(row: &ServiceRow, now: shoal_api::Instant) -> bool {
-    row.goal.failures > 1 && now.since(row.delay.until) < STABLE_UPTIME
-}
-
-/// Whether a service is crashing, and its backoff has grown over several failures in a row.
-pub(super) fn is_crash_looping(
-    row: &ServiceRow,
-    summary: &ServiceSummary,
-    now: shoal_api::Instant,
-) -> bool {
-    let backoff = row.goal.spec.backoff;
-    let grown = (0..CRASH_LOOP_FAILURES).fold(Duration::ZERO, |wait, _| backoff.after(wait));
-    matches!(summary.state.as_str(), "down" | "degraded")
-        && is_crashing(row, now)
-        && row.goal.failures >= CRASH_LOOP_FAILURES
-        && row.delay.wait >= grown
-}
+use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES};
 
 impl<'a> Inspector<'a> {
     /// Summarizes the visible services, and adds their problems.
@@ -122,19 +96,9 @@ impl<'a> Inspector<'a> {
 
     /// The newest visible deployment of each service, by the service's number.
     pub(super) fn latest_deployments(&self) -> BTreeMap<u64, Deployment<'a>> {
-        let mut latest = BTreeMap::new();
-        for (id, row) in self.view.state.services.all_deployments() {
-            if super::super::deployments::is_seen(&self.seen, row) {
-                for action in row.steps.iter().flatten() {
-                    let known: &mut Deployment<'a> =
-                        latest.entry(action.number).or_insert((id, row));
-                    if id > known.0 {
-                        *known = (id, row);
-                    }
-                }
-            }
-        }
-        latest
+        latest_deployments(&self.view.state.services, |row| {
+            super::super::deployments::is_seen(&self.seen, row)
+        })
     }
 
     pub(super) fn examine(
@@ -192,10 +156,6 @@ impl<'a> Inspector<'a> {
         let (services, now) = (&self.view.state.services, self.view.time);
         let rows = || services.instances_of(row.number);
         let instances = || rows().map(|(_, one)| one.placed());
-        let healthy = instances().flatten();
-        let healthy = healthy.filter(|placed| placed.serves() && !self.is_lost(row, placed));
-        let is_suspended = services.is_suspended_locally(row);
-        let healthy = healthy.filter(|_| !is_suspended).count() as u32;
         let blocked = placement.as_ref().and_then(blocker);
         let age = deployment.map(|(_, deployment)| now.since(deployment.began));
         let rollout = deployment.map(|deployment| self.rollout(id, row, deployment));
@@ -206,24 +166,14 @@ impl<'a> Inspector<'a> {
             it.state != "failed" || !(is_replaced || is_reached)
         });
         let is_deploying = rollout.as_ref().is_some_and(|it| it.state == "running");
-        // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
-        let is_gated = services.gate(row.number).is_some();
-        let wanted = match (is_deploying || is_gated) && row.spec.kind != ServiceKind::Everywhere {
-            true => row.spec.instances,
-            false => row.goal.instances,
-        };
-        let is_on_track = is_deploying && blocked.is_none() && row.goal.failures == 0;
         let (site, standbys) = (self.site_of(row), self.standbys(id, row));
-        let state = match () {
-            () if site.is_some_and(|(_, site)| site.is_dark()) => "dark",
-            () if wanted == 0 && services.finished(id) > 0 => "completed",
-            () if wanted == 0 || is_suspended => "suspended",
-            () if healthy >= wanted && is_crashing(row, now) => "degraded",
-            () if healthy >= wanted => "healthy",
-            () if is_on_track && age < Some(STATUS_SLOW_ROLLOUT) => "deploying",
-            () if healthy + standbys.serving == 0 => "down",
-            () => "degraded",
-        };
+        let Health {
+            state,
+            wanted,
+            healthy,
+        } = self
+            .assessor
+            .health((id, row), deployment, || blocked.is_some());
         let summary = ServiceSummary {
             service: id.to_string(),
             state: state.to_owned(),
@@ -250,30 +200,6 @@ impl<'a> Inspector<'a> {
         let (latest, is_recent) = (summary.rollout.as_ref(), age < Some(STATUS_FAILED_ROLLOUT));
         problems.extend(latest.and_then(|rollout| rollout_problem(id, rollout, is_recent)));
         (summary, placement)
-    }
-
-    /// Whether an instance's agent is gone. The ledger keeps the instance as running until the agent's lease ends.
-    fn is_lost(&self, row: &ServiceRow, placed: &Placed) -> bool {
-        let is_away = |agent: &AgentRow| match agent.presence {
-            Presence::Disconnected { since, restarting } => {
-                self.view.time.since(since) > restarting.unwrap_or(STATUS_RECONNECT)
-            }
-            Presence::Unreachable { .. } => true,
-            Presence::Connected { .. }
-            | Presence::Full { .. }
-            | Presence::ReadOnly { .. }
-            | Presence::ShuttingDown { .. } => false,
-        };
-        let away = self.away.get_or_init(|| {
-            let agents = self.view.state.offers.agents();
-            agents
-                .filter(|(_, it)| is_away(it))
-                .map(|(id, _)| id)
-                .collect()
-        });
-        // The instances of a dark site most likely still run.
-        let is_dark = || self.site_of(row).is_some_and(|(_, site)| site.is_dark());
-        placed.lost.is_some() || (away.contains(&placed.agent) && !is_dark())
     }
 
     fn health_problem(
@@ -308,7 +234,8 @@ impl<'a> Inspector<'a> {
             .last_crash(id, row)
             .filter(|_| row.goal.failures > 0);
         let is_lost = |(_, one): (_, &InstanceRow)| {
-            one.placed().is_some_and(|placed| self.is_lost(row, placed))
+            one.placed()
+                .is_some_and(|placed| self.assessor.is_lost(row, placed))
         };
         let check = self.any_check_failure(id, row);
         let gate = services
@@ -387,7 +314,7 @@ impl<'a> Inspector<'a> {
         let check_failure = self.check_failure(service, id, placed);
         let is_unready = !placed.ready && spec.supervision().readiness.is_some();
         let word = match () {
-            () if self.is_lost(row, placed) || placed.state == TaskState::Unreachable => {
+            () if self.assessor.is_lost(row, placed) || placed.state == TaskState::Unreachable => {
                 "unreachable"
             }
             () if placed.fate == Fate::Ends => "stopping",

@@ -17,7 +17,7 @@ use super::{Inspector, problem};
 
 impl<'a> Inspector<'a> {
     pub(super) fn sites(&self) -> &BTreeMap<Arc<str>, Site<'a>> {
-        self.sites.get_or_init(|| self.view.state.sites())
+        self.assessor.sites()
     }
 
     /// The site of a service, if it declares one.

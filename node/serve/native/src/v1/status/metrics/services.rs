@@ -5,7 +5,6 @@ use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_v1::status::ServiceSummary;
 
 use super::super::Inspector;
-use super::super::services::is_crash_looping;
 use super::{Priority, bounded};
 
 pub(super) fn export(inspector: &Inspector<'_>, samples: &mut Samples) {
@@ -30,7 +29,7 @@ pub(super) fn export(inspector: &Inspector<'_>, samples: &mut Samples) {
         let running = placed.filter(|placed| placed.state == TaskState::Running);
         let unfinished = latest.get(&row.number).filter(|(_, it)| it.runs());
         let age = unfinished.map_or(0.0, |(_, it)| now.since(it.began).as_secs_f64());
-        let is_looping = u8::from(is_crash_looping(row, &summary, now));
+        let is_looping = u8::from(inspector.assessor.is_crash_looping(row, &summary.state));
         for (metric, value) in [
             (&catalogue::SERVICE_DESIRED, summary.wanted.into()),
             (&catalogue::SERVICE_RUNNING, running.count() as f64),

@@ -21,9 +21,9 @@ use shoal_v1::status::ServiceSummary;
 use tokio::task::spawn_blocking;
 
 use super::Inspector;
-use super::services::{Deployment, is_crash_looping};
 use crate::limits::{WATCH_CHANGES, WATCH_INTERVAL, WATCH_MESSAGE_CHARS};
 use reported::{Outcome, Reported, Timers};
+use shoal_controllers::health::Deployment;
 
 /// Runs until the node stops.
 pub async fn run(board: Arc<Board>, master: Mailbox, mut stop: Stop) {
@@ -142,7 +142,9 @@ impl Watched<'_> {
         let summary = inspector.summarize(self.id, self.row, self.deployment);
         let health = (
             summary.state.as_str(),
-            is_crash_looping(self.row, &summary, now),
+            inspector
+                .assessor
+                .is_crash_looping(self.row, &summary.state),
         );
         let (wanted, seconds) = (&self.subscription.events, now.as_nanos() as f64 / 1e9);
         let mut events = reported.health(timers, health, wanted, seconds);

@@ -1,0 +1,197 @@
+//! The state of a service, as `shoal status`, the metrics and the notifications report it.
+
+use std::cell::{Cell, OnceCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::service::{DeploymentId, ServiceKind};
+use shoal_api::{AgentId, Instant, ServiceId, TaskState};
+use shoal_builtin::Services;
+use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
+use shoal_builtin::services::{DeploymentRow, Done, Placed, ServiceRow};
+use shoal_master::{Site, View};
+use shoal_offers::{AgentRow, Presence};
+
+use crate::limits::{STATUS_RECONNECT, STATUS_SLOW_ROLLOUT};
+
+/// A deployment with its id.
+pub type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
+
+/// The newest visible deployment of each service, by the service's number.
+pub fn latest_deployments(
+    services: &Services,
+    is_visible: impl Fn(&DeploymentRow) -> bool,
+) -> BTreeMap<u64, Deployment<'_>> {
+    let mut latest = BTreeMap::new();
+    for (id, row) in services
+        .all_deployments()
+        .filter(|(_, row)| is_visible(row))
+    {
+        for action in row.steps.iter().flatten() {
+            let known = latest.entry(action.number).or_insert((id, row));
+            if id > known.0 {
+                *known = (id, row);
+            }
+        }
+    }
+    latest
+}
+
+/// The health of one service.
+#[derive(Clone, Copy, Debug)]
+pub struct Health {
+    /// The word in `shoal status`.
+    pub state: &'static str,
+    /// The desired instances.
+    pub wanted: u32,
+    /// The healthy instances.
+    pub healthy: u32,
+}
+
+/// Derives the health of services from one view, and remembers when time alone can change a result.
+#[derive(Debug)]
+pub struct Assessor<'a> {
+    pub(crate) view: &'a View,
+    sites: OnceCell<BTreeMap<Arc<str>, Site<'a>>>,
+    /// The agents that have been disconnected for too long.
+    away: OnceCell<BTreeSet<AgentId>>,
+    /// The ledger time until which all results hold.
+    pub(crate) valid_until: Cell<Instant>,
+}
+
+impl<'a> Assessor<'a> {
+    /// An assessor that has computed nothing yet.
+    pub fn new(view: &'a View) -> Assessor<'a> {
+        Assessor {
+            view,
+            sites: OnceCell::new(),
+            away: OnceCell::new(),
+            valid_until: Cell::new(Instant::NEVER),
+        }
+    }
+
+    /// Notes that a result changes at this ledger time.
+    pub(crate) fn expire_at(&self, at: Instant) {
+        self.valid_until.set(self.valid_until.get().min(at));
+    }
+
+    /// Every comparison with the current time uses this, so that no deadline is missed.
+    fn is_before(&self, at: Instant) -> bool {
+        if self.view.time < at {
+            self.expire_at(at);
+        }
+        self.view.time < at
+    }
+
+    /// All sites.
+    pub fn sites(&self) -> &BTreeMap<Arc<str>, Site<'a>> {
+        self.sites.get_or_init(|| self.view.state.sites())
+    }
+
+    fn site_of(&self, row: &ServiceRow) -> Option<&Site<'a>> {
+        let name = &row.goal.spec.site()?.site;
+        self.sites().get(name)
+    }
+
+    /// The health of a service. `is_blocked` says whether a pending instance fits on no agent.
+    pub fn health(
+        &self,
+        (id, row): (&ServiceId, &ServiceRow),
+        deployment: Option<Deployment<'_>>,
+        is_blocked: impl Fn() -> bool,
+    ) -> Health {
+        let services = &self.view.state.services;
+        let is_suspended = services.is_suspended_locally(row);
+        let placed = services
+            .instances_of(row.number)
+            .filter_map(|(_, it)| it.placed());
+        let healthy = placed
+            .filter(|it| !is_suspended && it.serves() && !self.is_lost(row, it))
+            .count() as u32;
+        let running = deployment.filter(|(number, it)| {
+            matches!(it.done, Done::Not)
+                && it.paused.is_none()
+                && it.undoes.is_none()
+                && !services.waits_for_word(*number)
+        });
+        // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
+        let is_changing = running.is_some() || services.gate(row.number).is_some();
+        let wanted = match is_changing && row.spec.kind != ServiceKind::Everywhere {
+            true => row.spec.instances,
+            false => row.goal.instances,
+        };
+        let is_on_track = |(_, it): Deployment<'_>| {
+            row.goal.failures == 0
+                && self.is_before(it.began + STATUS_SLOW_ROLLOUT)
+                && !is_blocked()
+        };
+        let state = match () {
+            () if self.site_of(row).is_some_and(Site::is_dark) => "dark",
+            () if wanted == 0 && services.finished(id) > 0 => "completed",
+            () if wanted == 0 || is_suspended => "suspended",
+            () if healthy >= wanted && self.is_crashing(row) => "degraded",
+            () if healthy >= wanted => "healthy",
+            () if running.is_some_and(is_on_track) => "deploying",
+            () if healthy == 0 && !self.runs_on_standby(id, row) => "down",
+            () => "degraded",
+        };
+        Health {
+            state,
+            wanted,
+            healthy,
+        }
+    }
+
+    fn runs_on_standby(&self, id: &ServiceId, row: &ServiceRow) -> bool {
+        let mut standbys = self
+            .site_of(row)
+            .into_iter()
+            .flat_map(|it| it.standbys_of(id));
+        standbys.any(|task| {
+            let agent = self.view.state.offers.agent(task.row.assignment.agent);
+            task.row.reported == TaskState::Running && agent.is_some_and(AgentRow::is_connected)
+        })
+    }
+
+    /// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as
+    /// healthy between its crashes.
+    fn is_crashing(&self, row: &ServiceRow) -> bool {
+        row.goal.failures > 1
+            && (row.delay.is_for_ever() || self.is_before(row.delay.until + STABLE_UPTIME))
+    }
+
+    /// Whether a service in this state is crashing, and its backoff has grown over several failures in a row.
+    pub fn is_crash_looping(&self, row: &ServiceRow, state: &str) -> bool {
+        let backoff = row.goal.spec.backoff;
+        let grown = (0..CRASH_LOOP_FAILURES).fold(Duration::ZERO, |wait, _| backoff.after(wait));
+        matches!(state, "down" | "degraded")
+            && self.is_crashing(row)
+            && row.goal.failures >= CRASH_LOOP_FAILURES
+            && row.delay.wait >= grown
+    }
+
+    /// Whether an instance's agent is gone. The ledger keeps the instance as running until the agent's lease ends.
+    pub fn is_lost(&self, row: &ServiceRow, placed: &Placed) -> bool {
+        let is_away = |agent: &AgentRow| match agent.presence {
+            Presence::Disconnected { since, restarting } => {
+                !self.is_before(since + restarting.unwrap_or(STATUS_RECONNECT))
+            }
+            Presence::Unreachable { .. } => true,
+            Presence::Connected { .. }
+            | Presence::Full { .. }
+            | Presence::ReadOnly { .. }
+            | Presence::ShuttingDown { .. } => false,
+        };
+        let away = self.away.get_or_init(|| {
+            let agents = self.view.state.offers.agents();
+            agents
+                .filter(|(_, it)| is_away(it))
+                .map(|(id, _)| id)
+                .collect()
+        });
+        // The instances of a dark site most likely still run.
+        let is_dark = || self.site_of(row).is_some_and(Site::is_dark);
+        placed.lost.is_some() || (away.contains(&placed.agent) && !is_dark())
+    }
+}
