@@ -49,6 +49,7 @@ fn shell(
 ) -> Option<Running> {
     let key = local.and_then(|it| it.trust().cluster_key());
     Some(match kind {
+        Kind::Alerts => Box::pin(v1::watch::run(driver)),
         Kind::Autoscaler => Box::pin(shoal_serve_native::autoscaler::run(
             driver,
             api,

@@ -413,11 +413,6 @@ impl Node {
 
     /// Starts the background tasks that act while this master leads.
     fn start_leader_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
-        tokio::spawn(shoal_serve_native::v1::watch::run(
-            Arc::clone(&self.api.board),
-            master.clone(),
-            stop.clone(),
-        ));
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
         tokio::spawn(shoal_serve_native::v1::run_image_deliveries(

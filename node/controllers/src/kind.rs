@@ -23,6 +23,7 @@ macro_rules! kinds {
 }
 
 kinds! {
+    Alerts = "alerts",
     Autoscaler = "autoscaler",
     Keys = "keys",
     Notifications = "notifications",

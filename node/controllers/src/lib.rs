@@ -4,6 +4,7 @@
 //! in the ledger's records, so a new leader continues from those alone. This crate performs no IO: the master's shell
 //! and the simulator drive the same machines.
 
+pub mod alerts;
 pub mod autoscaler;
 pub mod health;
 mod inputs;

@@ -76,6 +76,17 @@ pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
 /// moves to another master sooner.
 pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
 
+/// Services whose events are committed in one round. More: they wait for the next. Ours.
+pub const WATCH_CHANGES: usize = 100;
+/// How long a service must be down, or healthy again, before a notification is sent. Ours: a restart is shorter.
+pub const WATCH_HOLD: Duration = Duration::from_secs(10);
+/// An outage this soon after a recovery doubles the wait for the next `recovered`, up to this time. Ours.
+pub const WATCH_FLAPPING: Duration = Duration::from_secs(600);
+/// Characters in the message of a notification about a service. More: cut off. Ours.
+pub const WATCH_MESSAGE_CHARS: usize = 1_000;
+/// The shortest time between two checks of the services that send notifications. Ours.
+pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

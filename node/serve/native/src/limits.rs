@@ -20,17 +20,6 @@ pub const METRICS_OBJECTS: usize = 2_000;
 /// How long a master exports services and jobs after its last contact with a leader. Ours: it spans an election.
 pub const METRICS_STALE: Duration = Duration::from_secs(10);
 
-/// How often the leader checks the services that send notifications. Ours.
-pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Services whose events are committed in one round. More: they wait for the next. Ours.
-pub const WATCH_CHANGES: usize = 100;
-/// How long a service must be down, or healthy again, before a notification is sent. Ours: a restart is shorter.
-pub const WATCH_HOLD: Duration = Duration::from_secs(10);
-/// An outage this soon after a recovery doubles the wait for the next `recovered`, up to this time. Ours.
-pub const WATCH_FLAPPING: Duration = Duration::from_secs(600);
-/// Characters in the message of a notification about a service. More: cut off. Ours.
-pub const WATCH_MESSAGE_CHARS: usize = 1_000;
-
 /// How long Prometheus may take for one round of queries. Longer: the values are unknown. Ours.
 pub const SCALE_ANSWER: Duration = Duration::from_secs(10);
 /// Concurrent Prometheus queries. More: they wait. Ours.

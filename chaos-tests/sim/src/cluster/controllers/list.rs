@@ -18,6 +18,7 @@ impl Cluster {
     pub(super) fn start_controller(&mut self, kind: Kind, host: Host) -> Box<dyn Running> {
         let calendar = self.hosts.calendar(host, self.queue.now());
         match kind {
+            Kind::Alerts => drive(host, crate::cluster::whole::alerts::controller()),
             Kind::Autoscaler => drive(host, shoal_controllers::autoscaler::Autoscaler::default()),
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),

@@ -76,6 +76,7 @@ impl Cluster {
         requests.extend(self.remove_volumes());
         requests.extend(self.operate_gates());
         requests.extend(self.operate_autoscaler());
+        requests.extend(self.operate_alerts());
         requests.extend(self.operate_layers());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());

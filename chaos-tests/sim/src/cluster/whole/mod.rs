@@ -4,6 +4,7 @@
 //! everything is removed.
 
 mod admin;
+pub(super) mod alerts;
 pub(crate) mod autoscaler;
 mod clock;
 mod features;

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use shoal_ledger::records::Record;
-use shoal_marathon::ServiceEvent;
+use shoal_workload::model::ServiceEvent;
 
 use crate::limits::{WATCH_FLAPPING, WATCH_HOLD};
 
@@ -39,6 +39,8 @@ impl Record for Reported {
 pub(super) struct Timers {
     down: Option<f64>,
     healthy: Option<f64>,
+    /// When an event is due if the state stays as it is.
+    pub due: Option<f64>,
 }
 
 /// The latest deployment of a service.
@@ -77,7 +79,12 @@ impl Reported {
             _ => timers.down.filter(|_| is_looping),
         };
         timers.healthy = timers.healthy.or(Some(now)).filter(|_| state == "healthy");
-        let has_lasted = |since: Option<f64>, hold: f64| since.is_some_and(|at| now - at >= hold);
+        timers.due = None;
+        let mut has_lasted = |since: Option<f64>, hold: f64| {
+            let end = since.map(|at| at + hold);
+            timers.due = timers.due.or(end.filter(|end| now < *end));
+            end.is_some_and(|end| end <= now)
+        };
         let (hold, longest) = (WATCH_HOLD.as_secs_f64(), WATCH_FLAPPING.as_secs_f64());
         // An event that is not wanted starts no outage, unless `recovered` is the only one.
         let causes = [ServiceEvent::Down, ServiceEvent::CrashLoop];
@@ -137,7 +144,10 @@ mod tests {
         let states = phases
             .iter()
             .flat_map(|(state, length)| vec![*state; *length]);
+        let mut previous = "";
         let events = states.enumerate().flat_map(|(second, state)| {
+            let is_woken = std::mem::replace(&mut previous, state) != state
+                || timers.due == Some(second as f64);
             let seen = match state {
                 "looping" => ("degraded", true),
                 "backoff" => ("down", true),
@@ -148,6 +158,7 @@ mod tests {
                 other => (other, false),
             };
             let events = reported.health(&mut timers, seen, wanted, second as f64);
+            assert!(is_woken || events.is_empty(), "no deadline at {second}");
             events.into_iter().map(move |event| (second, event))
         });
         events.collect()
