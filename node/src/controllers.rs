@@ -55,6 +55,7 @@ fn shell(
             api,
             config.prometheus.clone(),
         )),
+        Kind::Certificates => Box::pin(shoal_serve_native::ingress::issue(driver, api)),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
         Kind::Notifications => Box::pin(shoal_master_shell::notify::dispatcher::run(
             driver,

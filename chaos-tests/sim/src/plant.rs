@@ -80,6 +80,8 @@ pub enum Plant {
     SilentAgentIsIdle,
     /// A notification that a channel rejects is recorded as delivered.
     FailedSendCountsAsDelivered,
+    /// The issuer overlooks the host names of a service with a pending instance.
+    PendingServiceNeedsNoCertificate,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -334,6 +336,11 @@ pub const PLANTED: &[Planted] = {
             World::Whole,
             Plant::FailedSendCountsAsDelivered,
             &[crate::invariants::NOTIFICATIONS_ARRIVE],
+        ),
+        planted(
+            World::Whole,
+            Plant::PendingServiceNeedsNoCertificate,
+            &[crate::invariants::CERTIFICATES_ARE_KEPT],
         ),
         planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
         planted(

@@ -25,6 +25,7 @@ macro_rules! kinds {
 kinds! {
     Alerts = "alerts",
     Autoscaler = "autoscaler",
+    Certificates = "certificates",
     Keys = "keys",
     Notifications = "notifications",
     Outputs = "outputs",

@@ -6,6 +6,7 @@
 
 pub mod alerts;
 pub mod autoscaler;
+pub mod certificates;
 pub mod health;
 mod inputs;
 pub mod keys;

@@ -87,6 +87,25 @@ pub const WATCH_MESSAGE_CHARS: usize = 1_000;
 /// The shortest time between two checks of the services that send notifications. Ours.
 pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Host names for which the cluster stores a certificate. More: those of the newest services get none.
+pub const CERTIFICATE_HOSTS: usize = 4096;
+/// Characters in a stored error. More: cut off.
+pub const CERTIFICATE_ERROR_CHARS: usize = 500;
+/// Certificates that the private CA issues in one transaction. The rest follow in the next one.
+pub const ISSUED_AT_ONCE: usize = 64;
+/// A certificate with more time left is never reported as expiring.
+pub const CERTIFICATE_EXPIRING: Duration = Duration::from_hours(30 * 24);
+/// The pause after a first failure. It quadruples, so a host fails at most four times in an hour.
+pub const ACME_BACKOFF_MIN: Duration = Duration::from_secs(60);
+/// The longest such pause.
+pub const ACME_BACKOFF_MAX: Duration = Duration::from_hours(12);
+/// The longest `Retry-After`. A stored time that is further ahead comes from a wrong clock, and is ignored.
+pub const ACME_RETRY_AFTER: Duration = Duration::from_hours(8 * 24);
+/// The least time between two certificates for one host, or a third of their lifetime. It bounds a wrong clock's orders.
+pub const ACME_SPACING: Duration = Duration::from_hours(48);
+/// How long a leader must see an unused ACME certificate as expired before it deletes it. The clock may be wrong.
+pub const ACME_DELETION_DELAY: Duration = Duration::from_hours(24);
+
 /// Passes of a move while the service runs, if each takes longer than [`SHORT_PASS`]. Ours.
 pub const EARLY_PASSES: u32 = 3;
 /// After a pass that is this short, the cutover begins. Ours.

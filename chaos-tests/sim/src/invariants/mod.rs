@@ -4,6 +4,7 @@
 mod acknowledged_is_durable;
 mod addresses_are_unique;
 mod applied_once;
+mod certificates_are_kept;
 mod convergence;
 mod dark_sites_are_spared;
 mod delivery_is_kept;
@@ -91,6 +92,7 @@ use crate::report::Violation;
 
 pub use acknowledged_is_durable::NAME as ACKNOWLEDGED_IS_DURABLE;
 pub use applied_once::NAME as APPLIED_ONCE;
+pub(crate) use certificates_are_kept::NAME as CERTIFICATES_ARE_KEPT;
 pub use convergence::NAME as CONVERGENCE;
 pub use dark_sites_are_spared::NAME as DARK_SITES_ARE_SPARED;
 pub use delivery_is_kept::NAME as DELIVERY_IS_KEPT;
@@ -607,6 +609,9 @@ impl Watch {
             .push(Box::new(scaling_keeps_capacity::ScalingKeepsCapacity));
         watch.invariants.push(Box::new(
             notifications_arrive::NotificationsArrive::default(),
+        ));
+        watch.invariants.push(Box::new(
+            certificates_are_kept::CertificatesAreKept::default(),
         ));
         watch
     }

@@ -46,6 +46,7 @@ fn bugs_that_lose_output_capacity_or_records_are_found() {
         &[
             "SilentAgentIsIdle",
             "FailedSendCountsAsDelivered",
+            "PendingServiceNeedsNoCertificate",
             "SilentAgentHasNoOutput",
         ],
     );

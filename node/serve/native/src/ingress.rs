@@ -10,6 +10,7 @@ use shoal_certificates::{Master, delivery, issuer};
 use shoal_host::stop::Stop;
 use shoal_ledger::records::Records;
 use shoal_master::State;
+use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::Connection;
 use shoal_proxy::setup::Settings;
@@ -18,7 +19,12 @@ use shoal_v1::ingress::{Ingress, IngressCertificate, IngressFailure};
 use shoal_workload::model::Constraint;
 use tokio::sync::mpsc;
 
-/// Issues certificates and serves the connections of agents until `stop` is set.
+/// Runs the controller that issues certificates.
+pub async fn issue(driver: Driver, api: Arc<Api>) {
+    issuer::run(driver, api.secrets_key().cloned()).await;
+}
+
+/// Serves the connections of agents until `stop` is set.
 pub fn start(api: &Api, mailbox: &Mailbox, connections: mpsc::Receiver<Connection>, stop: &Stop) {
     let master = Master {
         mailbox: mailbox.clone(),
@@ -27,7 +33,6 @@ pub fn start(api: &Api, mailbox: &Mailbox, connections: mpsc::Receiver<Connectio
         trusts_unverified: api.dev_secrets_key.get().is_some(),
         stop: stop.clone(),
     };
-    tokio::spawn(issuer::run(master.clone()));
     tokio::spawn(delivery::run(master, connections));
 }
 

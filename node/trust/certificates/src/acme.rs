@@ -1,4 +1,4 @@
-//! One attempt to obtain a certificate from an ACME server with the HTTP-01 challenge (RFC 8555).
+//! One attempt to place or complete an order at an ACME server with the HTTP-01 challenge (RFC 8555).
 
 use http::Method;
 use instant_acme::{
@@ -8,68 +8,72 @@ use instant_acme::{
 use rcgen::{CertificateParams, DistinguishedName};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use shoal_api::HostPort;
+use shoal_controllers::certificates::{Challenge, EncryptedKey, OpenOrder, Outcome};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::client::{self, Client, Options, Proxies};
-use shoal_ingress::config::Challenge;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::update;
 use shoal_pki::ClusterKey;
-use shoal_proxy::setup::{Acme, Settings};
+use shoal_proxy::setup::Acme;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::limits;
-use crate::records::{AccountRecord, EncryptedKey, HostRecord, Issued, OpenOrder, now};
+use crate::records::{AccountRecord, PrivateKey, verify};
 use crate::transport::{Transport, other};
 
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(limits::ACME_POLL);
 
+#[derive(Debug)]
 pub(crate) struct Attempt {
-    pub mailbox: Mailbox,
     pub key: ClusterKey,
     pub acme: Acme,
     pub host: String,
-    /// The host's order in the ledger. The attempt writes nothing once the ledger has another.
+    /// The host's order in the ledger. Without one, the attempt only places an order.
     pub order: Option<OpenOrder>,
     /// The HTTP ports of the agents that must answer the challenge.
     pub agents: Vec<HostPort>,
 }
 
 impl Attempt {
-    /// Stores the certificate or the failure.
-    pub async fn run(mut self) {
-        let transport = Transport::new(&self.acme);
-        let result = timeout(limits::ACME_ATTEMPT, self.obtain(&transport)).await;
-        let (host, result) = (&self.host, result.unwrap_or(Err(Error::Timeout(None))));
-        match &result {
-            Ok(_) => tracing::info!(host, "obtained a certificate from the ACME server"),
-            Err(error) => {
-                tracing::warn!(host, %error, "cannot obtain a certificate from the ACME server")
-            }
-        }
-        let label = if result.is_ok() { "issued" } else { "failed" };
-        counter(&catalogue::INGRESS_ISSUANCES, &["acme", label]).increment(1);
-        let stored = self.change(|record| match &result {
-            Ok(issued) => record.succeed(issued.clone(), now()),
-            Err(error) => {
-                record.order.take_if(|_| ends_order(error));
-                let text = error
-                    .to_string()
-                    .replacen("API error", "the ACME server reports", 1);
-                record.fail(&text, transport.retry_after(), now());
-            }
-        });
-        if let Err(error) = stored.await {
-            tracing::warn!(host, %error, "cannot store the result of an ACME order");
-            sleep(limits::ACME_BACKOFF_MIN).await;
-        }
+    /// A panic is reported as a failure, so that its backoff protects the server's rate limit.
+    pub async fn run(self, mailbox: Mailbox) -> Outcome {
+        let joined = JoinSet::from_iter([self.outcome(mailbox)])
+            .join_next()
+            .await;
+        joined
+            .and_then(Result::ok)
+            .unwrap_or_else(|| Outcome::Failed {
+                error: "the ACME client crashed; see the log of the leader".to_owned(),
+                retry_after: Some(limits::ACME_RATE_LIMITED),
+                ends_order: false,
+            })
     }
 
-    async fn obtain(&mut self, transport: &Transport) -> Result<Issued, Error> {
-        let account = self.account(transport).await?;
-        let (mut order, open) = match self.order.clone() {
-            Some(open) => (account.order(open.url.clone()).await?, open),
-            None => self.place(&account).await?,
+    async fn outcome(self, mailbox: Mailbox) -> Outcome {
+        let (host, transport) = (&self.host, Transport::new(&self.acme));
+        let result = timeout(limits::ACME_ATTEMPT, self.advance(&mailbox, &transport)).await;
+        result
+            .unwrap_or(Err(Error::Timeout(None)))
+            .unwrap_or_else(|error| {
+                tracing::warn!(host, %error, "cannot obtain a certificate from the ACME server");
+                counter(&catalogue::INGRESS_ISSUANCES, &["acme", "failed"]).increment(1);
+                Outcome::Failed {
+                    error: error
+                        .to_string()
+                        .replacen("API error", "the ACME server reports", 1),
+                    retry_after: transport.retry_after(),
+                    ends_order: ends_order(&error),
+                }
+            })
+    }
+
+    async fn advance(&self, mailbox: &Mailbox, transport: &Transport) -> Result<Outcome, Error> {
+        let account = self.account(mailbox, transport).await?;
+        let Some(open) = self.order.clone() else {
+            return self.place(&account).await.map(Outcome::Placed);
         };
+        let mut order = account.order(open.url.clone()).await?;
         if order.state().status == OrderStatus::Pending {
             if let Some(challenge) = &open.challenge {
                 // A master may have no route to an agent that the ACME server reaches.
@@ -93,14 +97,20 @@ impl Attempt {
             order.poll_certificate(&POLL).await?,
             self.acme.directory.clone(),
         );
-        Issued::new(&self.key, &self.host, chain, open.key, Some(directory))
-            .map_err(|why| permanent(&why))
+        let issued = verify(&self.key, &self.host, chain, open.key, Some(directory))
+            .map_err(|why| permanent(&why))?;
+        tracing::info!(
+            host = self.host,
+            "obtained a certificate from the ACME server"
+        );
+        counter(&catalogue::INGRESS_ISSUANCES, &["acme", "issued"]).increment(1);
+        Ok(Outcome::Issued(issued))
     }
 
     /// The server returns the existing account of a key, so only the key is stored.
-    async fn account(&self, transport: &Transport) -> Result<Account, Error> {
+    async fn account(&self, mailbox: &Mailbox, transport: &Transport) -> Result<Account, Error> {
         let directory = &self.acme.directory;
-        let record = update(&self.mailbox, |records, writes| {
+        let record = update(mailbox, |records, writes| {
             if let Some(record) = records.get(directory) {
                 return Ok::<AccountRecord, String>(record);
             }
@@ -129,7 +139,7 @@ impl Attempt {
         Ok(account)
     }
 
-    async fn place(&mut self, account: &Account) -> Result<(Order, OpenOrder), Error> {
+    async fn place(&self, account: &Account) -> Result<OpenOrder, Error> {
         let names = [Identifier::Dns(self.host.clone())];
         let mut order = account.new_order(&NewOrder::new(&names)).await?;
         let mut open = OpenOrder {
@@ -148,28 +158,7 @@ impl Attempt {
                 key_authorization: challenge.key_authorization().as_str().to_owned(),
             });
         }
-        if !self
-            .change(|record| record.order = Some(open.clone()))
-            .await?
-        {
-            return Err(other("the order is not needed any more"));
-        }
-        self.order = Some(open.clone());
-        Ok((order, open))
-    }
-
-    /// Returns false if the settings or another leader have superseded this attempt.
-    async fn change(&self, edit: impl Fn(&mut HostRecord)) -> Result<bool, Error> {
-        let changed = update(&self.mailbox, |records, writes| {
-            let acme = Settings::of(records).and_then(|settings| settings.acme);
-            let is_current =
-                |it: &HostRecord| it.order == self.order && acme.as_ref() == Some(&self.acme);
-            let mut record = records.get(&self.host).filter(is_current).ok_or(())?;
-            edit(&mut record);
-            writes.put(&self.host, &record);
-            Ok::<(), ()>(())
-        });
-        Ok(changed.await.map_err(other)?.is_ok())
+        Ok(open)
     }
 
     async fn await_agents(&self, challenge: &Challenge) {

@@ -53,12 +53,7 @@ impl Audience {
                 .config
                 .certificates
                 .extend(host.served.iter().map(|(it, _)| it.clone()));
-            setup.config.challenges.extend(
-                host.record
-                    .order
-                    .iter()
-                    .filter_map(|it| it.challenge.clone()),
-            );
+            setup.config.challenges.extend(host.challenge());
         }
         setup
     }

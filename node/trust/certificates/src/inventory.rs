@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use shoal_api::{ServiceId, ServiceSpec};
-use shoal_ingress::config::Certificate;
+use shoal_controllers::limits::CERTIFICATE_HOSTS as HOSTS;
+use shoal_ingress::config::{Certificate, Challenge};
 use shoal_ledger::records::Records;
 use shoal_master::State;
 use shoal_pki::ClusterKey;
@@ -13,9 +14,8 @@ use shoal_proxy::exposure::{Location, exposures};
 use shoal_proxy::setup::{Acme, Settings};
 use shoal_secrets::{references, store};
 
-use crate::limits::HOSTS;
 use crate::pem::{self, Validity};
-use crate::records::HostRecord;
+use crate::records::{HostRecord, PrivateKey};
 
 /// Top-level domains for which no public CA issues certificates.
 const PRIVATE_DOMAINS: [&str; 11] = [
@@ -76,6 +76,15 @@ impl Host {
             Some(_) if self.is_from_source => "valid",
             Some(_) | None => "pending",
         }
+    }
+
+    /// The challenge of its open ACME order.
+    pub(crate) fn challenge(&self) -> Option<Challenge> {
+        let stored = self.record.order.as_ref()?.challenge.clone()?;
+        Some(Challenge {
+            token: stored.token,
+            key_authorization: stored.key_authorization,
+        })
     }
 
     fn serve(&mut self, chain_pem: String, key_pem: String, validity: Validity) {

@@ -1,28 +1,23 @@
-//! The leader's loop that issues, renews and deletes certificates. All its progress is in the ledger.
-
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+//! Runs the controller [`Certificates`] with the private CA and the ACME client.
 
 use shoal_api::HostPort;
+use shoal_controllers::Inputs;
+use shoal_controllers::certificates::{Authority, Certificates, Demand, Effect, Issued, Wanted};
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_ledger::records::{Records, Transaction};
-use shoal_master::{Request, State};
-use shoal_master_shell::records::update;
+use shoal_master::State;
+use shoal_master_shell::controllers::Driver;
 use shoal_pki::ClusterKey;
 use shoal_proxy::setup::Settings;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use crate::acme::Attempt;
 use crate::delivery::Audience;
-use crate::inventory::{Cache, Host, Inventory, Source};
+use crate::inventory::{Host, Inventory, Source};
 use crate::limits;
-use crate::master::Master;
 use crate::private_ca::PrivateCa;
-use crate::records::{HostRecord, Issued, now};
 
-/// Runs on every master until the node stops, and acts while that master leads.
-pub async fn run(mut master: Master) {
+/// Runs the controller. Without the key of the secrets it issues nothing.
+pub async fn run(driver: Driver, key: Option<ClusterKey>) {
     for labels in [
         ["acme", "issued"],
         ["acme", "failed"],
@@ -31,156 +26,122 @@ pub async fn run(mut master: Master) {
     ] {
         counter(&catalogue::INGRESS_ISSUANCES, &labels).increment(0);
     }
-    let (mut records, mut definitions) = (
-        master.board.watch_records(),
-        master.board.watch_definitions(),
-    );
-    let mut issuer = Issuer::default();
-    loop {
-        let is_enabled = Settings::of(&records.borrow_and_update().records).is_some();
-        if is_enabled && master.board.leadership().is_some_and(|it| it.leading) {
-            issuer.round(&master).await;
-        } else {
-            issuer = Issuer::default();
-            count(&[]);
-        }
-        sleep(limits::PAUSE).await;
-        tokio::select! {
-            _ = records.changed() => {}
-            _ = definitions.changed(), if is_enabled => {}
-            () = sleep(limits::TICK), if is_enabled => {}
-            Some(ended) = issuer.attempt.join_next() => if ended.is_err() {
-                // An attempt that panicked has stored no backoff.
-                issuer.attempt.spawn(sleep(limits::ACME_RATE_LIMITED));
-            },
-            () = master.stop.wanted() => return,
-        }
-    }
-}
-
-#[derive(Default)]
-struct Issuer {
-    cache: Cache,
-    /// At most one ACME attempt. Dropping the set cancels it.
-    attempt: JoinSet<()>,
-}
-
-impl Issuer {
-    async fn round(&mut self, master: &Master) -> Option<()> {
-        // A new leader must see the last order of its predecessor.
-        let state = master.read(Request::Read).await?;
-        let inventory = self.cache.get(&state, master.key.as_ref()).await?;
-        count(&inventory.hosts);
-        let key = master.key.as_ref()?;
-        let maintained = update(&master.mailbox, |records, writes| {
-            Ok::<_, Infallible>(maintain(&inventory, records, writes, key, now()))
-        });
-        let Ok(results) = maintained.await.ok()?;
-        for result in results {
-            counter(&catalogue::INGRESS_ISSUANCES, &["private", result]).increment(1);
-        }
-        if self.attempt.is_empty() {
-            self.attempt
-                .spawn(next_attempt(master, &state, &inventory)?.run());
-        }
-        Some(())
-    }
-}
-
-fn count(hosts: &[Host]) {
-    let now = now();
-    for state in Host::STATES {
-        let count = hosts.iter().filter(|host| host.state(now) == state).count();
-        gauge(&catalogue::INGRESS_CERTIFICATES, &[state]).set(count as f64);
-    }
-}
-
-/// Writes the due certificates of the private CA, and deletes obsolete records. Returns the result of each issuance.
-pub(crate) fn maintain(
-    inventory: &Inventory,
-    records: &Records,
-    writes: &mut Transaction,
-    key: &ClusterKey,
-    now: i64,
-) -> Vec<&'static str> {
-    let Some(ca) = records.get::<PrivateCa>(PrivateCa::NAME) else {
-        // The ingress was enabled before the cluster migrated to TLS.
-        match PrivateCa::create(key) {
-            Ok(ca) => writes.put(PrivateCa::NAME, &ca),
-            Err(error) => tracing::error!(error, "cannot create the private CA of the ingress"),
-        }
-        return Vec::new();
-    };
-    let mut uses_acme = BTreeMap::<&str, bool>::new();
-    for host in inventory.hosts.iter().take(limits::HOSTS) {
-        *uses_acme.entry(&host.name).or_default() |= host.source == Source::Acme;
-    }
-    let unused = records
-        .list::<HostRecord>()
-        .filter(|(name, _)| !uses_acme.contains_key(name));
-    for (position, (name, record)) in unused.enumerate() {
-        // A service that is stopped and applied again must not use up the ACME server's rate limit.
-        let is_reusable = |it: &Issued| it.directory.is_some() && now < it.validity.end;
-        let is_kept =
-            record.issued.as_ref().is_some_and(is_reusable) || record.paused_until(now).is_some();
-        if !is_kept || position >= limits::HOSTS {
-            writes.delete::<HostRecord>(name);
-        }
-    }
-    let due = uses_acme.into_iter().filter_map(|(name, uses_acme)| {
-        let record: HostRecord = records.get(name).unwrap_or_default();
-        let is_due = match &record.issued {
-            None => record.paused_until(now).is_none(),
-            // A start in the future comes from a clock that has been corrected since.
-            Some(it) if it.directory.is_none() => !(it.validity.start..it.renew_at).contains(&now),
-            Some(it) => inventory.settings.acme.is_none() || (!uses_acme && now >= it.renew_at),
-        };
-        is_due.then_some((name, record))
-    });
-    let results = due.take(limits::ISSUED_AT_ONCE).map(|(name, mut record)| {
-        let issued = ca.issue(key, name, now);
-        match &issued {
-            Ok(issued) => {
-                if record.issued.replace(issued.clone()).is_none() {
-                    record.forget_attempts();
-                }
-            }
-            Err(_) if record.paused_until(now).is_some() => return "failed",
-            Err(error) => record.fail(error, None, now),
-        }
-        writes.put(name, &record);
-        issued.map_or("failed", |_| "issued")
-    });
-    results.collect()
-}
-
-/// The due host with the fewest failures, among those whose challenge an agent can answer.
-fn next_attempt(master: &Master, state: &State, inventory: &Inventory) -> Option<Attempt> {
-    let (acme, now) = (inventory.settings.acme.as_ref()?, now());
-    let hosts = inventory.hosts.iter().take(limits::HOSTS);
-    let mut due: Vec<_> = hosts
-        .filter(|it| it.source == Source::Acme && it.record.needs_order(&acme.directory, now))
-        .collect();
-    due.sort_by_key(|host| host.record.failures);
-    let selects = inventory.settings.filter(state);
-    let port = u16::try_from(inventory.settings.setup.http_port).ok()?;
-    due.into_iter().find_map(|host| {
-        let agents = state.offers.agents().map(|(_, row)| row);
-        let agents = agents.filter(|row| {
-            row.is_connected() && Audience::of(&row.info).serves(host) && selects(&row.info)
-        });
-        let agents: Vec<_> = agents
-            .take(limits::CHALLENGE_AGENTS)
-            .map(|row| HostPort::new(&row.info.http.host, port))
-            .collect();
-        agents.first()?;
-        Some(Attempt {
-            mailbox: master.mailbox.clone(),
-            key: master.key.clone()?,
-            acme: acme.clone(),
-            host: host.name.clone(),
-            order: host.record.order.clone(),
-            agents,
+    let new = || {
+        Certificates::new(Issuer {
+            key: key.clone(),
+            ..Issuer::default()
         })
-    })
+    };
+    let mut attempt = None;
+    let running = driver.run(new, |effect, tasks| match effect {
+        Effect::Attempt(next) => attempt = Some(tasks.spawn(next.run(tasks.master.clone()))),
+        Effect::Cancel => {
+            if let Some(attempt) = attempt.take() {
+                attempt.abort();
+            }
+        }
+        Effect::Signed(result) => {
+            counter(&catalogue::INGRESS_ISSUANCES, &["private", result]).increment(1)
+        }
+        Effect::States(states) => {
+            for state in Host::STATES {
+                let count = states.iter().filter(|it| **it == state).count();
+                gauge(&catalogue::INGRESS_CERTIFICATES, &[state]).set(count as f64);
+            }
+        }
+    });
+    running.await;
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Issuer {
+    pub key: Option<ClusterKey>,
+    /// The [`version`] of the state that `inventory` was read from.
+    pub version: Inputs,
+    pub inventory: Option<Inventory>,
+}
+
+pub(crate) fn version(state: &State) -> Inputs {
+    Inputs::default()
+        .value((state.incarnation().0, state.records.revision()))
+        .tables(state.services.definitions_hash())
+}
+
+impl Authority for Issuer {
+    type Attempt = Attempt;
+
+    fn is_enabled(&self, records: &Records) -> bool {
+        Settings::of(records).is_some()
+    }
+
+    fn demand(&mut self, state: &State, now: i64) -> Option<Demand> {
+        if self.version != version(state) {
+            (self.version, self.inventory) =
+                (version(state), Inventory::of(state, self.key.as_ref()));
+        }
+        let inventory = self.inventory.as_ref()?;
+        let hosts = inventory.hosts.iter().map(|host| Wanted {
+            name: host.name.clone(),
+            uses_acme: host.source == Source::Acme,
+            state: host.state(now),
+            served: host.served.as_ref().map(|(_, validity)| *validity),
+        });
+        let acme = inventory.settings.acme.as_ref();
+        Some(Demand {
+            acme: acme.map(|it| {
+                (
+                    it.directory.clone(),
+                    Inputs::default().value((&it.email, &it.ca)),
+                )
+            }),
+            hosts: hosts.collect(),
+        })
+    }
+
+    fn ensure_ca(&self, records: &Records, writes: &mut Transaction) -> bool {
+        let Some(key) = &self.key else { return false };
+        let exists = records.get::<PrivateCa>(PrivateCa::NAME).is_some();
+        if !exists {
+            // The ingress was enabled before the cluster migrated to TLS.
+            match PrivateCa::create(key) {
+                Ok(ca) => writes.put(PrivateCa::NAME, &ca),
+                Err(error) => tracing::error!(error, "cannot create the private CA of the ingress"),
+            }
+        }
+        exists
+    }
+
+    fn issue(&self, records: &Records, host: &str, now: i64) -> Result<Issued, String> {
+        let both = records
+            .get::<PrivateCa>(PrivateCa::NAME)
+            .zip(self.key.as_ref());
+        let (ca, key) = both.ok_or("the ingress has no private CA")?;
+        ca.issue(key, host, now)
+    }
+
+    fn attempt(&self, state: &State, due: &[usize]) -> Option<(usize, Attempt)> {
+        let inventory = self.inventory.as_ref()?;
+        let selects = inventory.settings.filter(state);
+        let port = u16::try_from(inventory.settings.setup.http_port).ok()?;
+        due.iter().find_map(|&at| {
+            let host = &inventory.hosts[at];
+            let agents = state.offers.agents().map(|(_, row)| row);
+            let agents = agents.filter(|row| {
+                row.is_connected() && Audience::of(&row.info).serves(host) && selects(&row.info)
+            });
+            let agents: Vec<_> = agents
+                .take(limits::CHALLENGE_AGENTS)
+                .map(|row| HostPort::new(&row.info.http.host, port))
+                .collect();
+            agents.first()?;
+            let attempt = Attempt {
+                key: self.key.clone()?,
+                acme: inventory.settings.acme.clone()?,
+                host: host.name.clone(),
+                order: host.record.order.clone(),
+                agents,
+            };
+            Some((at, attempt))
+        })
+    }
 }

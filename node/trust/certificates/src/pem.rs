@@ -4,30 +4,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
+pub use shoal_controllers::certificates::Validity;
 
-use crate::limits::{CHAIN_BYTES, EXPIRING};
-
-/// When a certificate is valid, in seconds since 1970.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Validity {
-    /// The first second.
-    #[prost(int64, tag = "1")]
-    pub start: i64,
-    /// The last second.
-    #[prost(int64, tag = "2")]
-    pub end: i64,
-}
-
-impl Validity {
-    pub(crate) fn lifetime(self) -> i64 {
-        self.end - self.start
-    }
-
-    /// Whether it should have been replaced by now.
-    pub fn is_expiring(self, now: i64) -> bool {
-        self.end - now < (self.lifetime() / 6).min(EXPIRING.as_secs().cast_signed())
-    }
-}
+use crate::limits::CHAIN_BYTES;
 
 /// The certificates in a PEM string. Other sections are skipped.
 ///

@@ -4,13 +4,14 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyUsagePurpose,
 };
+use shoal_controllers::certificates::{EncryptedKey, Issued};
 use shoal_ledger::records::Record;
 use shoal_pki::ClusterKey;
 use shoal_pki::token::random;
 use time::OffsetDateTime;
 
 use crate::limits::{PRIVATE_BACKDATING, PRIVATE_LIFETIME};
-use crate::records::{EncryptedKey, Issued};
+use crate::records::{PrivateKey, verify};
 
 /// No host has this name.
 const OWNER: &str = "the private CA";
@@ -73,7 +74,7 @@ impl PrivateCa {
         let signed = params
             .signed_by(&key.pair(cluster_key, host)?, &issuer)
             .map_err(text)?;
-        Issued::new(cluster_key, host, signed.pem(), key, None)
+        verify(cluster_key, host, signed.pem(), key, None)
     }
 }
 

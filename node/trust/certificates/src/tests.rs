@@ -4,14 +4,18 @@ use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{Index, Instant, Plants, ServiceId, ServiceSpec, Term};
 use shoal_client::secrets::SecretValue;
+use shoal_controllers::certificates::{Certificates, Effect};
+use shoal_controllers::{Input, Machine, Output};
 use shoal_ledger::records::{Records, Transaction};
+use shoal_master::{Answer, Request, State, View};
 use shoal_pki::ClusterKey;
 use shoal_proxy::setup::{Acme, Settings};
 
 use crate::delivery::Audience;
 use crate::inventory::{Host, Inventory, Source};
+use crate::issuer::{Issuer, version};
 use crate::records::HostRecord;
 
 const NOW: i64 = 1_800_000_000;
@@ -71,13 +75,53 @@ impl Cluster {
         result
     }
 
-    /// Returns the number of issued certificates.
+    /// The number of certificates that the first round of a leader issues.
     fn maintain(&mut self, now: i64) -> usize {
-        let results = self.write(|it, writes| {
-            crate::issuer::maintain(&it.inventory(), &it.records, writes, &it.key, now)
-        });
-        assert!(!results.contains(&"failed"));
-        results.len()
+        self.lead(now, &[Duration::ZERO])
+    }
+
+    /// Wakes the controller at these times of the monotonic clock, while the calendar says `now`.
+    fn lead(&mut self, now: i64, times: &[Duration]) -> usize {
+        self.settings.is_enabled = true;
+        self.write(|it, writes| writes.put(Settings::NAME, &it.settings));
+        let mut state = State::new(Plants::NONE);
+        state.records = self.records.clone();
+        let mut machine = Machine::new(Certificates::new(Issuer {
+            key: Some(self.key.clone()),
+            version: version(&state),
+            inventory: Some(self.inventory()),
+        }));
+        let view = View {
+            state: state.into(),
+            index: Index(1),
+            time: Instant::ZERO,
+            age: Duration::ZERO,
+            leader: None,
+            term: Term(1),
+            membership: Default::default(),
+            progress: Vec::new(),
+            missing: Vec::new(),
+            replace_dead: Duration::ZERO,
+        };
+        machine.step(Instant::ZERO, Input::Leading(Some(view.term)));
+        let (calendar, mut issued) = (shoal_pki::certificate::from_seconds(now), 0);
+        for time in times.iter().map(|it| Instant::ZERO + *it) {
+            machine.step(time, Input::Wake(Box::new(view.clone()), calendar));
+            while let Some(output) = machine.poll_output() {
+                if let Output::Effect(Effect::Signed(result)) = output {
+                    assert_eq!(result, "issued");
+                    issued += 1;
+                } else if let Output::Request(request) = output {
+                    let mut answer = Answer::State(view.clone());
+                    if let Request::ChangeRecords(changes) = request.unfenced() {
+                        self.write(|_, writes| writes.append(changes));
+                        answer = Answer::Done;
+                    }
+                    machine.step(time, Input::Answer(answer));
+                }
+            }
+        }
+        issued
     }
 
     fn set_secret(&mut self, text: &str) -> Host {
@@ -208,8 +252,10 @@ fn an_acme_certificate_is_ordered_once_and_outlives_its_service() {
     cluster.write(|_, writes| writes.put("example.org", &record));
     assert_eq!(cluster.first().state(NOW), "valid");
     cluster.services.clear();
-    for (days, kept) in [(300, 1), (400, 0)] {
-        cluster.maintain(NOW + days * DAY);
+    cluster.maintain(NOW);
+    // A clock that is ahead for less than a day deletes nothing.
+    for (days, hours, kept) in [(300, 24, 1), (400, 23, 1), (400, 24, 0)] {
+        cluster.lead(NOW + days * DAY, &[0, hours].map(Duration::from_hours));
         assert_eq!(cluster.records.list::<HostRecord>().count(), kept);
     }
 }

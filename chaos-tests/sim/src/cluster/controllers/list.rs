@@ -20,6 +20,9 @@ impl Cluster {
         match kind {
             Kind::Alerts => drive(host, crate::cluster::whole::alerts::controller()),
             Kind::Autoscaler => drive(host, shoal_controllers::autoscaler::Autoscaler::default()),
+            Kind::Certificates => {
+                drive(host, crate::cluster::whole::certificates::controller(self))
+            }
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),

@@ -77,6 +77,7 @@ impl Cluster {
         requests.extend(self.operate_gates());
         requests.extend(self.operate_autoscaler());
         requests.extend(self.operate_alerts());
+        requests.extend(self.operate_certificates());
         requests.extend(self.operate_layers());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());

@@ -6,6 +6,7 @@
 mod admin;
 pub(super) mod alerts;
 pub(crate) mod autoscaler;
+pub(super) mod certificates;
 mod clock;
 mod features;
 mod files;
@@ -233,6 +234,7 @@ impl Cluster {
             .or_else(|| self.unconverged())
             .or_else(|| self.stopped_schedule())
             .or_else(|| self.undelivered_notification())
+            .or_else(|| self.missing_certificate())
             .or_else(|| self.stuck_lane())
             .or_else(|| self.unconverged_networks())
             .or_else(|| self.unconverged_sites())

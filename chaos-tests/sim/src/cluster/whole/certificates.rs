@@ -1,0 +1,158 @@
+//! An ingress on which every service has a host name, with stand-ins for the private CA and an ACME server.
+
+use std::time::Duration;
+
+use shoal_api::FormatLevel;
+use shoal_controllers::Inputs;
+use shoal_controllers::certificates::{
+    Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder, Outcome,
+    Validity, Wanted,
+};
+use shoal_ledger::records::{Record, Records, Transaction};
+use shoal_master::{Request, State};
+
+use super::{Feature, Phase};
+use crate::cluster::Cluster;
+use crate::cluster::controllers::shell::{Simulated, Tasks};
+use crate::cluster::operator::DESK;
+use crate::plant::Plant;
+
+const DIRECTORY: &str = "acme";
+/// In seconds. A certificate outlives a run, but looks expired to a clock that has jumped.
+const LIFETIME: i64 = 6_000;
+
+/// Stands for the settings of the ingress and its CA.
+#[derive(Clone, prost::Message)]
+struct Enabled {}
+
+impl Record for Enabled {
+    const KIND: u32 = 1_063;
+}
+
+#[derive(Debug)]
+pub(in crate::cluster) struct Ingress {
+    plant: Option<Plant>,
+    /// The names in the last demand.
+    names: Vec<String>,
+}
+
+pub(in crate::cluster) fn controller(world: &Cluster) -> Certificates<Ingress> {
+    Certificates::new(Ingress {
+        plant: world.plant,
+        names: Vec::new(),
+    })
+}
+
+fn uses_acme(name: &str) -> bool {
+    name.len().is_multiple_of(2)
+}
+
+fn certificate(directory: Option<String>, now: i64) -> Issued {
+    let validity = Validity {
+        start: now - 600,
+        end: now + LIFETIME,
+    };
+    Issued::new(String::new(), EncryptedKey::default(), validity, directory)
+}
+
+impl Authority for Ingress {
+    type Attempt = Option<OpenOrder>;
+
+    fn is_enabled(&self, records: &Records) -> bool {
+        records.get::<Enabled>("").is_some()
+    }
+
+    fn demand(&mut self, state: &State, _: i64) -> Option<Demand> {
+        state.records.get::<Enabled>("")?;
+        let services = state.services.services().filter(|(_, row)| {
+            let mut instances = state.services.instances_of(row.number);
+            self.plant != Some(Plant::PendingServiceNeedsNoCertificate)
+                || instances.all(|(_, it)| it.placed().is_some())
+        });
+        self.names = services.map(|(id, _)| id.to_string()).collect();
+        let hosts = self.names.iter().map(|name| Wanted {
+            name: name.clone(),
+            uses_acme: uses_acme(name),
+            state: "valid",
+            served: None,
+        });
+        Some(Demand {
+            acme: Some((DIRECTORY.to_owned(), Inputs::default())),
+            hosts: hosts.collect(),
+        })
+    }
+
+    fn ensure_ca(&self, _: &Records, _: &mut Transaction) -> bool {
+        true
+    }
+
+    fn issue(&self, _: &Records, _: &str, now: i64) -> Result<Issued, String> {
+        Ok(certificate(None, now))
+    }
+
+    fn attempt(&self, state: &State, due: &[usize]) -> Option<(usize, Self::Attempt)> {
+        state.offers.agents().find(|(_, it)| it.is_connected())?;
+        Some((
+            due[0],
+            state.records.get::<HostRecord>(&self.names[due[0]])?.order,
+        ))
+    }
+}
+
+impl Simulated for Certificates<Ingress> {
+    fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Outcome>) {
+        let Effect::Attempt(order) = effect else {
+            return;
+        };
+        world.count_effect("ACME attempts");
+        tasks.spawn(world, Duration::from_secs(1), move |world| match order {
+            _ if world.injects(100) => Outcome::Failed {
+                error: "the server is down".to_owned(),
+                retry_after: None,
+                ends_order: world.injects(500),
+            },
+            None => Outcome::Placed(OpenOrder {
+                url: world.queue.now().to_string(),
+                ..OpenOrder::default()
+            }),
+            Some(_) => Outcome::Issued(certificate(
+                Some(DIRECTORY.to_owned()),
+                world.true_seconds(),
+            )),
+        });
+    }
+}
+
+impl Cluster {
+    fn true_seconds(&self) -> i64 {
+        self.hosts.calendar(DESK, self.queue.now()).as_seconds() as i64
+    }
+
+    /// Enables the ingress.
+    pub(super) fn operate_certificates(&self) -> Option<Request> {
+        let (whole, state) = (self.whole.as_ref()?, &self.newest.1);
+        let is_due = whole.phase == Phase::Operating
+            && whole.features.has(Feature::Secrets)
+            && state.level() >= FormatLevel(3)
+            && state.records.get::<Enabled>("").is_none();
+        let mut writes = Transaction::new(&state.records);
+        writes.put("", &Enabled {});
+        is_due.then_some(Request::ChangeRecords(writes))
+    }
+
+    /// A host whose certificate is not valid, or whose ACME order is due.
+    pub(super) fn missing_certificate(&self) -> Option<String> {
+        let (state, now) = (&self.newest.1, self.true_seconds());
+        state.records.get::<Enabled>("")?;
+        state.services.services().find_map(|(id, _)| {
+            let record: HostRecord = state.records.get(id.as_str()).unwrap_or_default();
+            let is_valid = record
+                .issued
+                .as_ref()
+                .is_some_and(|it| (it.validity.start..it.validity.end).contains(&now));
+            let is_due = uses_acme(id.as_str()) && record.needs_order(DIRECTORY, now);
+            (!is_valid || is_due)
+                .then(|| format!("at {now}, the certificate of {id} is {record:?}"))
+        })
+    }
+}
