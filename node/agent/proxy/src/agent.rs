@@ -1,8 +1,7 @@
 //! The proxy of one agent: passes the routes to its data plane, and keeps them on its disk.
 
-use std::io;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use prost::Message;
 use shoal_api::{AgentInfo, HostPort};
@@ -15,6 +14,7 @@ use crate::floating::Serving;
 use crate::listeners::{Config, Status};
 use crate::protocol::{Failure, Routes};
 use crate::site::Entrances;
+use crate::store::Store;
 use crate::{follow, limits};
 
 /// The last routes, in the agent's directory.
@@ -50,8 +50,8 @@ pub struct Settings {
 
 /// Runs the proxy until `stop` is set. `masters` lists the masters that serve routes, the preferred one first.
 pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mut stop: Stop) {
-    let file = settings.directory.join(FILE);
-    let (received, routes) = watch::channel(load(&file));
+    let (store, stored) = Store::<Routes>::open(settings.directory.join(FILE));
+    let (received, routes) = watch::channel(stored);
     let (failed, failures) = watch::channel(Vec::new());
     let recipients = match settings.info.is_confined() {
         true => settings.ingress.masters.clone(),
@@ -68,7 +68,7 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
     tokio::select! {
         () = listen(&settings, routes.clone(), failed) => {}
         () = ingress => {}
-        () = save(file, routes) => {}
+        () = store.keep(routes) => {}
         () = follow::follow(settings.identity.clone(), masters.clone(), received) => {}
         () = follow::report(settings.identity.clone(), recipients, failures, settings.site_faults.1.clone()) => {}
         () = stop.wanted() => {}
@@ -201,31 +201,6 @@ fn merge(site: &Routes, cluster: &Routes) -> Routes {
         routes: site.routes.iter().chain(others).cloned().collect(),
         drained: [&site.drained[..], &cluster.drained].concat(),
         ..Routes::default()
-    }
-}
-
-fn load(file: &Path) -> Routes {
-    let bytes = std::fs::read(file);
-    let routes = bytes.and_then(|bytes| Routes::decode(&bytes[..]).map_err(io::Error::other));
-    routes.unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            tracing::warn!(file = %file.display(), %error, "cannot read the saved routes; waiting for a master");
-        }
-        Routes::default()
-    })
-}
-
-/// Saves each change. A slow disk skips versions and never delays the listeners.
-async fn save(file: PathBuf, mut routes: watch::Receiver<Routes>) {
-    let mut is_failing = false;
-    while routes.changed().await.is_ok() {
-        let (path, bytes) = (file.clone(), routes.borrow_and_update().encode_to_vec());
-        let written = tokio::task::spawn_blocking(move || shoal_disk::atomic_write(&path, &bytes));
-        let result = written.await.unwrap_or_else(|error| Err(error.into()));
-        if let (Err(error), false) = (&result, is_failing) {
-            tracing::warn!(file = %file.display(), %error, "cannot save the routes of published ports");
-        }
-        is_failing = result.is_err();
     }
 }
 

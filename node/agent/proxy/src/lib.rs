@@ -26,6 +26,7 @@ mod relay;
 pub mod reports;
 pub mod setup;
 pub mod site;
+mod store;
 pub mod table;
 #[cfg(test)]
 mod tests;

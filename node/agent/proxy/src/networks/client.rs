@@ -1,20 +1,19 @@
 //! An agent's side: combines the stored table, the masters' and its site's, and registers its tunnel.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use prost::Message;
 use shoal_api::{HostPort, NodeId};
 use shoal_host::stop::Stop;
 use shoal_peer::Identity;
 use shoal_site::View;
 use shoal_site::network::{Report, Table, Tunnel};
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::protocol::{Greeting, Networks};
+use crate::store::Store;
 use crate::{follow, limits};
 
 /// The last table, in the agent's directory.
@@ -49,7 +48,7 @@ pub struct Sources {
 /// Keeps an agent's table current. An agent that takes no part opens no connection and writes no file.
 #[derive(Debug)]
 pub struct Client {
-    file: PathBuf,
+    store: Store<Networks>,
     /// Includes the tasks that have no address.
     whole: watch::Sender<Networks>,
     table: watch::Sender<Option<Arc<Table>>>,
@@ -59,21 +58,13 @@ pub struct Client {
 impl Client {
     /// Reads the stored table in the agent's directory.
     pub fn open(directory: &Path) -> (Client, Channels) {
-        let file = directory.join(FILE);
-        let stored =
-            std::fs::read(&file).and_then(|it| Networks::decode(&it[..]).map_err(io::Error::other));
-        let stored = stored.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(file = %file.display(), %error, "cannot read the table of private networks; waiting for a master");
-            }
-            Networks::default()
-        });
+        let (store, stored) = Store::open(directory.join(FILE));
         let (table, report) = (
             watch::channel(addressed(&stored)),
             watch::channel(Report::default()),
         );
         let client = Client {
-            file,
+            store,
             whole: watch::Sender::new(stored),
             table: table.0,
             report: report.1,
@@ -91,7 +82,7 @@ impl Client {
     pub async fn run(self, sources: Sources, mut stop: Stop) {
         let (received, of_masters) = watch::channel(self.whole.borrow().clone());
         tokio::select! {
-            () = self.save(self.whole.subscribe()) => {}
+            () = self.store.clone().keep(self.whole.subscribe()) => {}
             () = self.combine(&sources, of_masters) => {}
             () = self.register(&sources) => {}
             () = follow_masters(&sources, received), if !sources.is_remote => {}
@@ -125,20 +116,6 @@ impl Client {
                 () = &mut settling, if !is_settled => is_settled = true,
                 else => return,
             }
-        }
-    }
-
-    /// A slow disk skips versions.
-    async fn save(&self, mut whole: watch::Receiver<Networks>) {
-        let mut is_failing = false;
-        while whole.changed().await.is_ok() {
-            let (path, bytes) = (self.file.clone(), whole.borrow_and_update().encode_to_vec());
-            let written = spawn_blocking(move || shoal_disk::atomic_write(&path, &bytes)).await;
-            let result = written.unwrap_or_else(|error| Err(error.into()));
-            if let (Err(error), false) = (&result, is_failing) {
-                tracing::warn!(file = %self.file.display(), %error, "cannot save the table of private networks");
-            }
-            is_failing = result.is_err();
         }
     }
 
