@@ -139,6 +139,17 @@ impl Default for Charter {
 }
 
 impl Charter {
+    /// Every command moves the clock.
+    pub(crate) fn hash_without_clock(&self) -> StateHash {
+        self.identity
+            .hash()
+            .with(self.masters.hash())
+            .with(self.lives.hash())
+            .with(self.removed.hash())
+            .with(self.ring.hash())
+            .with(self.region.hash())
+    }
+
     /// Who the cluster is; `None` before the first entry.
     pub fn identity(&self) -> Option<Identity> {
         self.identity.get(&()).copied()
@@ -285,14 +296,7 @@ impl Module for Charter {
     const NUMBER: ModuleNumber = ModuleNumber(3);
 
     fn hash(&self) -> StateHash {
-        self.identity
-            .hash()
-            .with(self.masters.hash())
-            .with(self.lives.hash())
-            .with(self.removed.hash())
-            .with(self.ring.hash())
-            .with(self.clock.hash())
-            .with(self.region.hash())
+        self.hash_without_clock().with(self.clock.hash())
     }
 
     fn write(&self, writer: &mut Writer) {

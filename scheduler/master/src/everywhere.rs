@@ -12,6 +12,7 @@ use shoal_builtin::services::{Fate, InstanceRow, Moment, Wanted, places};
 use crate::level1;
 use crate::master::Master;
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::{Join, LedgerCommand, Outcome, State};
 
 /// Where an instance is that is to stay.
@@ -94,10 +95,26 @@ impl Join<'_> {
     }
 }
 
+/// The layout of a system service depends on time during an update, and until an unreachable instance is inactive.
+fn register_waits(state: &State, deadlines: &mut Deadlines) {
+    for (number, row) in state.services.everywhere() {
+        if row.goal.former.is_some() {
+            deadlines.repeat();
+        }
+        if let Unreachable::Replace { inactive, .. } = row.goal.spec.unreachable {
+            let instances = state.services.instances_of(number);
+            for since in instances.filter_map(|(_, it)| it.placed()?.lost) {
+                deadlines.wake_at_ledger_time(since + inactive);
+            }
+        }
+    }
+}
+
 impl Master {
     /// Proposes a command if a system service no longer matches the agents.
-    pub(crate) fn keep_system_services(&mut self) {
+    pub(crate) fn keep_system_services(&mut self, deadlines: &mut Deadlines) {
         let Some(lead) = &self.lead else { return };
+        register_waits(&self.state, deadlines);
         let command = if level1::counts_instances(self.state.level()) {
             let sizes = sizes(&self.state);
             (!sizes.is_empty()).then_some(ServicesCommand::Resize(sizes))

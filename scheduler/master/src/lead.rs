@@ -48,6 +48,7 @@ pub(crate) struct Lead {
     pub(crate) guests: Guests,
     pub(crate) migrations: Supervisor,
     pub(crate) edge: crate::edge::Supervisor,
+    pub(crate) scans: crate::scans::Scans,
     pub(crate) kv_expiry: shoal_kv::Expiry,
     allocator: Option<Allocator>,
     dice: Dice,
@@ -86,6 +87,7 @@ impl Lead {
             guests: Guests::default(),
             migrations: Supervisor::default(),
             edge: crate::edge::Supervisor::default(),
+            scans: crate::scans::Scans::default(),
             kv_expiry: shoal_kv::Expiry::default(),
             allocator: None,
             dice,
@@ -250,14 +252,9 @@ impl Master {
             self.rescind_hoarded();
             self.keep_ring();
             self.keep_region();
-            self.keep_system_services();
             self.make_room();
-            self.supervise_migrations();
             self.rewind_jobs();
-            self.kill_duplicate_orphans();
-            self.free_ownerless_reservations();
-            self.pin_jobs();
-            self.supervise_edge();
+            self.scan();
         }
         self.fire_jobs();
         self.allocate();

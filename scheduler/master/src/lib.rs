@@ -56,6 +56,7 @@ mod repeats;
 mod replicate;
 mod requests;
 mod required_level;
+mod scans;
 mod sessions;
 pub mod site_settings;
 mod snapshot;

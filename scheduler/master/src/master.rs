@@ -118,6 +118,8 @@ pub struct Stats {
     pub undecodable_committed: u64,
     /// Messages that were not sent because the receiver is too old to decode them.
     pub messages_withheld: u64,
+    /// Periodic passes over the services or jobs, including those that derive a site plan.
+    pub scans: u64,
 }
 
 impl Master {

@@ -15,6 +15,7 @@ use crate::limits::PIN_KILLS;
 use crate::master::Master;
 use crate::preemption::{crowds, is_within_quota};
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::{LedgerCommand, State};
 
 impl State {
@@ -114,13 +115,21 @@ impl Master {
         }
     }
 
-    pub(crate) fn kill_duplicate_orphans(&mut self) {
+    pub(crate) fn kill_duplicate_orphans(&mut self, deadlines: &mut Deadlines) {
         if self.state.incarnation() == Incarnation(1) {
             return;
         }
         let Some(lead) = &self.lead else { return };
         let now = Moment::new(lead.ledger_time(self.now), self.wall);
         let state = self.state.clone();
+        // An orphan that blocks its successor is killed after a wait.
+        if state
+            .services
+            .unmanaged()
+            .any(|it| it.is_replaced == Some(false))
+        {
+            deadlines.repeat();
+        }
         for (tasks, stream) in [
             (state.orphaned_pins(), JOBS_STREAM),
             (state.replaced_instances(now), SERVICES_STREAM),

@@ -10,12 +10,13 @@ use shoal_builtin::jobs::site::Agents;
 
 use crate::master::Master;
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::LedgerCommand;
 
 impl Master {
     /// Has such jobs where they should be. An agent that cannot be reached keeps what it has.
-    pub(crate) fn pin_jobs(&mut self) {
-        let lost = self.lost_site_members();
+    pub(crate) fn pin_jobs(&mut self, deadlines: &mut Deadlines) {
+        let lost = self.lost_site_members(deadlines);
         let (offers, jobs) = (&self.state.offers, &self.state.jobs);
         let Some(lead) = self.lead.as_ref() else {
             return;
@@ -24,6 +25,9 @@ impl Master {
             return;
         }
         let time = lead.ledger_time(self.now);
+        for (_, pin) in jobs.locals().flat_map(|job| jobs.pins_of(job)) {
+            deadlines.wake_at_ledger_time(pin.not_before);
+        }
         // Such an agent has yet to report the last runs of its old pin.
         let orphans = self.state.orphaned_pins();
         let orphans: BTreeSet<_> = orphans.iter().map(|it| it.row.assignment.agent).collect();

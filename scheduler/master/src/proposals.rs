@@ -98,6 +98,11 @@ impl Proposals {
         self.outstanding.len() < OUTSTANDING
     }
 
+    /// The number of commands submitted so far.
+    pub fn submitted(&self) -> u64 {
+        self.counter
+    }
+
     /// Whether the id is of this life of this node.
     pub fn is_ours(&self, request: RequestId) -> bool {
         request.node == self.node && request.generation == self.generation

@@ -12,6 +12,7 @@ use super::{DrainCommand, DrainRow};
 use crate::limits::{MOVE_STALL, PLACEMENT_PATIENCE, REBALANCE_MOVES, UNMOVED_INSTANCES};
 use crate::master::Master;
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::{LedgerCommand, State};
 
 /// Timers for conditions that may be transient. A new leader restarts them.
@@ -26,11 +27,15 @@ pub(crate) struct Supervisor {
 }
 
 impl Master {
-    pub(crate) fn supervise_migrations(&mut self) {
+    pub(crate) fn supervise_migrations(&mut self, deadlines: &mut Deadlines) {
         let Some(lead) = &mut self.lead else { return };
         let now = lead.ledger_time(self.now);
         let mut commands = lead.migrations.drains(&self.state, now);
         commands.extend(lead.migrations.moves(&self.state, now));
+        if self.state.migrating_drains().next().is_some() || !lead.migrations.moves_left.is_empty()
+        {
+            deadlines.repeat();
+        }
         if let Some(start) = next_move(&self.state).map(transfers::start) {
             self.decide(LedgerCommand::Services(start), Decision::Other);
         }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use shoal_api::{AgentId, FormatLevel, Instant};
 
 use crate::master::Master;
+use crate::scans::Deadlines;
 
 /// The leader's timers. A new leader restarts them.
 #[derive(Debug, Default)]
@@ -37,14 +38,14 @@ pub(crate) struct Supervisor {
 
 impl Master {
     /// Pauses the services of dark sites, and launches and kills pins.
-    pub(crate) fn supervise_edge(&mut self) {
+    pub(crate) fn supervise_edge(&mut self, deadlines: &mut Deadlines) {
         if self.state.level() == FormatLevel::FIRST {
             return;
         }
         let state = self.state.clone();
         let sites = state.sites_with_work();
-        self.mark_dark_sites(&sites);
+        self.mark_dark_sites(&sites, deadlines);
         self.track_absent_members(&sites);
-        self.keep_pins(&state, &sites);
+        self.keep_pins(&state, &sites, deadlines);
     }
 }

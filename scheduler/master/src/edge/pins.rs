@@ -18,6 +18,7 @@ use crate::drains::DrainCommand;
 use crate::limits::{PIN_KILLS, PIN_RETRY_MAX, PIN_RETRY_MIN, SITE_RESCUE_AFTER};
 use crate::master::Master;
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::{Join, LedgerCommand, Outcome, State};
 
 /// The module number of [`LedgerCommand::PinsWanted`]. The module has no tables.
@@ -142,11 +143,16 @@ impl Join<'_> {
 
 impl Master {
     /// Works out which pins are missing or surplus. Nothing changes while services are on hold after a restore.
-    pub(super) fn keep_pins(&mut self, state: &State, sites: &BTreeMap<Arc<str>, Site<'_>>) {
+    pub(super) fn keep_pins(
+        &mut self,
+        state: &State,
+        sites: &BTreeMap<Arc<str>, Site<'_>>,
+        deadlines: &mut Deadlines,
+    ) {
         let Some(lead) = &mut self.lead else { return };
         // An accept in flight is not in `state`, so its pins would look missing.
         if state.services.hold().is_some() || lead.round.is_active() {
-            return;
+            return deadlines.repeat();
         }
         let mut changes = Changes::default();
         let earlier = std::mem::take(&mut lead.edge.surviving);
@@ -154,11 +160,11 @@ impl Master {
             if site.is_dark() && site.connected() > 0 {
                 let since = earlier.get(name).copied().unwrap_or(self.now);
                 lead.edge.surviving.insert(Arc::clone(name), since);
-                if since + SITE_RESCUE_AFTER <= self.now {
+                if deadlines.has_passed(since + SITE_RESCUE_AFTER) {
                     standbys::rescue(state, site, &mut changes);
                 }
             }
-            standbys::compare(state, site, self.wall, &mut changes);
+            standbys::compare(state, site, deadlines, &mut changes);
         }
         lanes::compare(state, &mut changes);
         ports::reclaim_for_instances(state, self.wall, &mut changes);
@@ -167,7 +173,8 @@ impl Master {
         (pins.launched).retain(|_, (_, until)| now < *until + PIN_RETRY_MAX);
         for (agent, role, pin) in changes.launch {
             let last = pins.launched.get(&(agent, pin.owner()));
-            if last.is_none_or(|(_, until)| *until <= now) {
+            if last.is_none_or(|(_, until)| deadlines.has_passed(*until)) {
+                deadlines.repeat();
                 pins.missing.entry((agent, role)).or_default().push(pin);
             }
         }

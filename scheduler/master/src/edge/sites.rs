@@ -15,6 +15,7 @@ use super::pins_framework;
 use crate::limits::{SITE_HOLDER_LOST, SITE_RECOVERY};
 use crate::master::Master;
 use crate::proposals::Decision;
+use crate::scans::Deadlines;
 use crate::state::{LedgerCommand, State};
 
 /// One site.
@@ -128,14 +129,14 @@ impl Master {
     }
 
     /// The agents whose site jobs should get another holder.
-    pub(crate) fn lost_site_members(&self) -> BTreeSet<AgentId> {
+    pub(crate) fn lost_site_members(&self, deadlines: &mut Deadlines) -> BTreeSet<AgentId> {
         let absent = self.lead.iter().flat_map(|lead| &lead.edge.absent);
-        let lost = absent.filter(|(_, since)| **since + SITE_HOLDER_LOST <= self.now);
+        let lost = absent.filter(|(_, since)| deadlines.has_passed(**since + SITE_HOLDER_LOST));
         lost.map(|(agent, _)| *agent).collect()
     }
 
     /// Pauses the services of dark sites. They resume once all members are back, or [`SITE_RECOVERY`] after half are.
-    pub(super) fn mark_dark_sites(&mut self, sites: &Sites<'_>) {
+    pub(super) fn mark_dark_sites(&mut self, sites: &Sites<'_>, deadlines: &mut Deadlines) {
         let Some(lead) = &mut self.lead else { return };
         let paused: BTreeSet<u64> = self.state.services.dark_services().collect();
         let earlier = std::mem::take(&mut lead.edge.recovering);
@@ -149,7 +150,7 @@ impl Master {
             if is_recovering {
                 lead.edge.recovering.insert(Arc::clone(name), since);
             }
-            if site.is_dark() || (is_recovering && self.now < since + SITE_RECOVERY) {
+            if site.is_dark() || (is_recovering && !deadlines.has_passed(since + SITE_RECOVERY)) {
                 dark.extend(services);
             }
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{AgentId, Resources, ServiceId, ServiceSpec, TaskState, Timestamp};
+use shoal_api::{AgentId, Resources, ServiceId, ServiceSpec, TaskState};
 use shoal_builtin::Fleet;
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Search, Target};
 use shoal_builtin::services::{AgentFailures, Fate, ServiceRow};
@@ -14,10 +14,16 @@ use shoal_offers::TaskRef;
 use super::Site;
 use super::pins::{Changes, Missing};
 use crate::limits::{STANDBY_REMOVAL_DELAY, STANDBY_YIELD};
+use crate::scans::Deadlines;
 use crate::state::State;
 
 /// Adds the standbys of a site that are missing or surplus.
-pub(super) fn compare(state: &State, site: &Site<'_>, wall: Timestamp, changes: &mut Changes) {
+pub(super) fn compare(
+    state: &State,
+    site: &Site<'_>,
+    deadlines: &mut Deadlines,
+    changes: &mut Changes,
+) {
     let is_wanted = |task: &TaskRef<'_>| {
         let own = task.row.assignment.spec.site_task();
         let row = own.and_then(|own| state.services.service(&own.service));
@@ -28,7 +34,7 @@ pub(super) fn compare(state: &State, site: &Site<'_>, wall: Timestamp, changes: 
     changes.kill.extend(unwanted.map(|task| task.key.clone()));
     for (id, row) in &site.services {
         if row.goal.instances > 0 && !site.is_dark() && !state.services.is_dark(row.number) {
-            Service::new(state, site, id, row).compare(wall, changes);
+            Service::new(state, site, id, row).compare(deadlines, changes);
         }
     }
     // A service may have moved to another site, or may no longer declare one.
@@ -150,11 +156,11 @@ impl<'a> Service<'a> {
         }
     }
 
-    fn compare(&self, wall: Timestamp, changes: &mut Changes) {
+    fn compare(&self, deadlines: &mut Deadlines, changes: &mut Changes) {
         let (services, goal) = (&self.state.services, &self.row.goal);
         let instances = services.instances_of(self.row.number);
         if let Some(since) = instances.filter_map(|(_, one)| one.waits_since()).min() {
-            let has_waited = shoal_builtin::has_elapsed(since, STANDBY_YIELD, wall);
+            let has_waited = deadlines.has_elapsed(since, STANDBY_YIELD);
             let in_the_way = self.in_the_way().filter(|_| has_waited);
             changes.kill.extend(in_the_way.map(|task| task.key.clone()));
             return;
@@ -184,8 +190,9 @@ impl<'a> Service<'a> {
             is_complete = false;
         }
         // Successors come first. Those that fit nowhere get the room of their predecessors.
-        surplus
-            .retain(|task| is_complete && self.is_known_idle(task) && !self.was_just_reduced(wall));
+        surplus.retain(|task| {
+            is_complete && self.is_known_idle(task) && !self.was_just_reduced(deadlines)
+        });
         changes
             .kill
             .extend(surplus.iter().map(|one| one.key.clone()));
@@ -206,13 +213,13 @@ impl<'a> Service<'a> {
     }
 
     /// Whether `standby` was lowered so recently that the report of an earlier takeover may still arrive.
-    fn was_just_reduced(&self, wall: Timestamp) -> bool {
+    fn was_just_reduced(&self, deadlines: &mut Deadlines) -> bool {
         let versions = || self.state.services.versions(self.id);
         versions()
             .zip(versions().skip(1))
             .any(|((_, old), (at, new))| {
                 wanted(&new.spec) < wanted(&old.spec)
-                    && !shoal_builtin::has_elapsed(at, STANDBY_REMOVAL_DELAY, wall)
+                    && !deadlines.has_elapsed(at, STANDBY_REMOVAL_DELAY)
             })
     }
 
