@@ -21,11 +21,11 @@ const ARROWS: &[(&str, &str)] = &[
     ("kv", "api ledger"),
     (
         "master",
-        "api ledger quorum offers builtin calendar kv lanes site workload",
+        "api ledger quorum offers builtin calendar feed kv lanes site workload",
     ),
     ("zookeeper", "api kv master"),
     ("membership", "api"),
-    ("agent", "api lanes site"),
+    ("agent", "api feed lanes site"),
     ("failpoint", ""),
     ("durable", ""),
     ("disk", "api durable failpoint quorum"),

@@ -90,6 +90,8 @@ pub enum AgentMessage {
     Override(Bytes),
     /// Consecutive updates of one task. A master commits them together, so that none overtakes another.
     Updates(Vec<StatusUpdate>),
+    /// An encoded `shoal_feed::Version`. Asks for [`MasterMessage::SitePlanUpdate`], in each session and after a gap.
+    SitePlanHeld(Bytes),
 }
 
 impl AgentMessage {
@@ -121,6 +123,7 @@ impl AgentMessage {
             | AgentMessage::Lends { .. }
             | AgentMessage::Words(_) => Protocol::FIRST,
             AgentMessage::VolumeTrashed(_) => Protocol(2),
+            AgentMessage::SitePlanHeld(_) => Protocol(4),
         }
     }
 }
@@ -257,6 +260,13 @@ pub enum MasterMessage {
         /// An encoded `shoal_site::Plan`.
         plan: Bytes,
     },
+    /// The changes to the agent's site plan.
+    SitePlanUpdate {
+        /// Checked before anything else. Its index is that of the resulting plan.
+        fence: Fence,
+        /// An encoded `shoal_feed::Update` of a plan with an index of 0.
+        update: Bytes,
+    },
 }
 
 impl MasterMessage {
@@ -277,6 +287,7 @@ impl MasterMessage {
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
             MasterMessage::TrashVolume { .. } | MasterMessage::SitePlan { .. } => Protocol(2),
+            MasterMessage::SitePlanUpdate { .. } => Protocol(4),
         }
     }
 }

@@ -96,6 +96,7 @@ fn is_reply(message: &AgentMessage) -> bool {
         | AgentMessage::FilePiece { .. }
         | AgentMessage::Words(_)
         | AgentMessage::Override(_)
+        | AgentMessage::SitePlanHeld(_)
         | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Room(_)
         | AgentMessage::Lends { .. } => false,

@@ -1,9 +1,16 @@
 //! The site plan: what masters delegate to the members of a site. Each member stores the newest one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use shoal_api::NodeId;
+use bytes::Bytes;
+use shoal_api::{FormatLevel, Index, NodeId};
+
+use crate::network::Task;
+
+/// The first level whose agents receive their plan as differences.
+pub const FEED_LEVEL: FormatLevel = FormatLevel(4);
 
 /// The members, services and jobs of one site.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -49,6 +56,17 @@ impl Plan {
         prost::Message::decode(bytes).ok()
     }
 
+    /// Sets the index of an encoded plan. Protobuf merges concatenated messages, so the fields of newer releases stay.
+    pub fn with_index(plan: &[u8], Index(index): Index) -> Bytes {
+        let suffix = Plan {
+            index,
+            ..Plan::default()
+        };
+        [plan, &prost::Message::encode_to_vec(&suffix)]
+            .concat()
+            .into()
+    }
+
     /// The nodes of its members.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node.into())
@@ -64,6 +82,26 @@ impl Plan {
     /// Whether it has a job of this name.
     pub fn has_job(&self, name: &str) -> bool {
         self.jobs.iter().any(|job| job.name == name)
+    }
+
+    /// Whether it differs from `earlier` only in the addresses, the readiness and the ends of its services' tasks.
+    /// Members learn those from each other, so `earlier` serves as well after a power cut.
+    pub fn only_moves_tasks_of(&self, earlier: &Plan) -> bool {
+        let (mut new, mut old) = (self.clone(), earlier.clone());
+        let (Some(table), Some(known)) = (&mut new.network, &mut old.network) else {
+            return false;
+        };
+        let services = BTreeSet::from_iter(self.services.iter().map(|it| &it.id));
+        let take_names = |tasks: &mut Vec<Task>| {
+            let own = tasks.extract_if(.., |it| services.contains(&it.service));
+            BTreeMap::from_iter(own.map(|mut it| {
+                (it.address, it.is_ready, it.is_stopping) = (0, false, false);
+                (it.id.clone(), it)
+            }))
+        };
+        let (names, known_names) = (take_names(&mut table.tasks), take_names(&mut known.tasks));
+        (table.launched, new.index) = (table.launched.max(known.launched), old.index);
+        new == old && names.iter().all(|(id, it)| known_names.get(id) == Some(it))
     }
 
     /// Orders plans: a greater version is newer.

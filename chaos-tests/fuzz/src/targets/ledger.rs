@@ -443,6 +443,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         | AgentMessage::Stale { .. }
         | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Override(_)
+        | AgentMessage::SitePlanHeld(_)
         | AgentMessage::Words(_)
         | AgentMessage::FilePiece { .. } => return,
     };

@@ -378,6 +378,7 @@ impl Cluster {
             | AgentMessage::Lends { .. }
             | AgentMessage::VolumeTrashed(_)
             | AgentMessage::Override(_)
+            | AgentMessage::SitePlanHeld(_)
             | AgentMessage::Words(_)
             | AgentMessage::FilePiece { .. } => return,
         };

@@ -28,6 +28,7 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
         | MasterMessage::KillAloud { fence, .. }
         | MasterMessage::Forget { fence, .. }
         | MasterMessage::SitePlan { fence, .. }
+        | MasterMessage::SitePlanUpdate { fence, .. }
         | MasterMessage::TrashVolume { fence, .. }
         | MasterMessage::RemoveVolume { fence, .. } => Some(fence),
         MasterMessage::Welcome { .. }

@@ -305,7 +305,7 @@ impl Book {
         };
     }
 
-    fn raise(&mut self, fence: Fence) {
+    pub fn raise(&mut self, fence: Fence) {
         self.fence = self.fence.max(fence);
     }
 

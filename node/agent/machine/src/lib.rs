@@ -47,6 +47,7 @@ mod shutdown;
 mod sidecars;
 mod site;
 mod site_jobs;
+mod site_plan;
 mod standby;
 mod text;
 mod timer;

@@ -26,6 +26,7 @@ use crate::record::{Record, Ticket};
 use crate::session::Session;
 use crate::shutdown::Shutdown;
 use crate::site::{self, SiteTasks};
+use crate::site_plan::PlanFeed;
 use crate::timer::{Timer, Timers};
 use crate::updates::Tombstone;
 use crate::view::TaskView;
@@ -103,6 +104,7 @@ pub struct Agent {
     pub(crate) written: Ticket,
     pub(crate) site: shoal_site::Site,
     pub(crate) site_tasks: SiteTasks,
+    pub(crate) plan_feed: PlanFeed,
     /// The tasks that can follow local overrides.
     pub(crate) followers: BTreeMap<TaskKey, crate::follow::Follower>,
     /// The numbers of the local commands that wait for a record.
@@ -154,6 +156,7 @@ impl Agent {
             run_dice: dice.child("run"),
             site: site::recover(now, &config, &book),
             site_tasks: SiteTasks::recovered(&book),
+            plan_feed: PlanFeed::recovered(&book),
             followers: crate::follow::Follower::recovered(&book),
             unanswered: VecDeque::new(),
             exclusive: Exclusive::recovered(now, &config, &book),

@@ -439,6 +439,11 @@ impl Agent {
                     self.take_site_plan(fence, plan);
                 }
             }
+            MasterMessage::SitePlanUpdate { fence, update } => {
+                if self.obeys(connection, fence) {
+                    self.update_site_plan(connection, fence, update);
+                }
+            }
             MasterMessage::TrashVolume { fence, volume } => {
                 if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
                     self.output(Output::TrashVolume(volume));
@@ -501,6 +506,7 @@ impl Agent {
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_)
             | MasterMessage::SitePlan { .. }
+            | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.counters.ignored += 1;
@@ -546,6 +552,7 @@ impl Agent {
         self.tell_room();
         self.tell_lent();
         self.report_overrides();
+        self.subscribe_to_plan(connection);
         self.send_all(&reported);
     }
 

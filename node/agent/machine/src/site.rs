@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use shoal_api::check::Found;
 use shoal_api::site::SiteTask;
-use shoal_api::{Fence, Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_api::{Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
 use shoal_site::note::{Mark, Port, Process};
-use shoal_site::{Local, Plan, Site, State, View};
+use shoal_site::{Local, Site, State, View};
 
 use crate::book::Book;
 use crate::config::Config;
@@ -16,6 +15,7 @@ use crate::machine::{Agent, Keeper};
 use crate::port::Output;
 use crate::process::Stage;
 use crate::record::Record;
+use crate::site_plan::own_plan;
 use crate::timer::Timer;
 
 /// The agent's tasks that belong to a site.
@@ -69,30 +69,10 @@ pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
     site
 }
 
-/// Decodes a plan, unless it is that of another site.
-fn own_plan(config: &Config, bytes: &[u8]) -> Option<Arc<Plan>> {
-    let plan = Plan::parse(bytes)?;
-    (*config.info.site()? == *plan.site).then(|| Arc::new(plan))
-}
-
 impl Agent {
     /// The agent's site, once it has a plan. The `Arc` is replaced only when the view changes.
     pub fn site(&self) -> Option<Arc<View>> {
         self.site.view().cloned()
-    }
-
-    /// Stores a plan from a master, unless the stored one is newer. Its fence has been checked.
-    pub(crate) fn take_site_plan(&mut self, fence: Fence, bytes: Bytes) {
-        let known = self.site.plan().map(|plan| plan.version());
-        let plan = own_plan(&self.config, &bytes);
-        let Some(plan) = plan.filter(|plan| Some(plan.version()) >= known) else {
-            self.counters.ignored += 1;
-            return;
-        };
-        self.record(Record::SitePlan { fence, plan: bytes });
-        self.step_site(shoal_site::Input::Plan(plan));
-        self.report_overrides();
-        self.look_at_jobs();
     }
 
     /// Gives the site machine an input, and executes its requests.

@@ -234,6 +234,7 @@ impl Played {
                 | MasterMessage::Words(_)
                 | MasterMessage::OpenTunnel(_)
                 | MasterMessage::SitePlan { .. }
+                | MasterMessage::SitePlanUpdate { .. }
                 | MasterMessage::TrashVolume { .. }
                 | MasterMessage::RemoveVolume { .. } => {}
             }

@@ -82,6 +82,7 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_)
             | MasterMessage::SitePlan { .. }
+            | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::RemoveVolume { .. } => continue,
         };

@@ -1,15 +1,20 @@
 //! Derives the plan of each site from the ledger, and sends it to the members whose sessions this master holds.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
 use shoal_api::ring::Ring;
 use shoal_api::session::MasterMessage;
-use shoal_api::{AgentId, FormatLevel, Index, Instant, ServiceId};
+use shoal_api::{Fence, FormatLevel, Index, Instant, ServiceId};
 use shoal_builtin::services::ServiceRow;
+use shoal_feed::{Publisher, Table, Version};
+use shoal_ledger::StateHash;
 use shoal_offers::AgentRow;
-use shoal_site::plan::{HttpPort, Job, Listener, Member, Plan, Published, Selector, Service};
+use shoal_site::plan::{
+    FEED_LEVEL, HttpPort, Job, Listener, Member, Plan, Published, Selector, Service,
+};
 
 use super::Site;
 use crate::input::Conn;
@@ -20,11 +25,53 @@ use crate::state::State;
 /// The plans that this master has sent.
 #[derive(Debug, Default)]
 pub(crate) struct SentPlans {
-    /// The last plan on each connection, without its version.
-    by_conn: BTreeMap<Conn, Arc<Plan>>,
-    /// The ledger index that they are current for.
+    /// The last plan of each site, with an index of 0. It outlives the sessions, so a reconnection needs no full copy.
+    sites: BTreeMap<Arc<str>, SiteFeed>,
+    /// The version that each connection has been sent.
+    sent: BTreeMap<Conn, Version>,
+    /// The versions that agents have reported since.
+    asked: BTreeMap<Conn, Version>,
+    /// The ledger index that the plans are current for.
     index: Index,
     next: Instant,
+}
+
+#[derive(Debug, Default)]
+struct SiteFeed {
+    /// The [`State::scheduling_hash`] from which the plan was derived.
+    inputs: Option<StateHash>,
+    publisher: Publisher,
+}
+
+impl SentPlans {
+    /// Notes the version that an agent holds. It gets an answer even if that is current, which gives it the index.
+    pub(crate) fn subscribe(&mut self, conn: Conn, version: &[u8]) {
+        self.asked
+            .insert(conn, Version::decode(version).unwrap_or_default());
+    }
+
+    /// What a subscriber lacks of its site's plan.
+    fn difference(&mut self, site: &str, conn: Conn, fence: Fence) -> Option<MasterMessage> {
+        let publisher = &self.sites[site].publisher;
+        let outdated = self
+            .sent
+            .get(&conn)
+            .filter(|it| **it != publisher.table().version());
+        let update = publisher.update(self.asked.remove(&conn).or(outdated.copied())?);
+        self.sent.insert(conn, update.version);
+        let update = update.encode_to_vec().into();
+        Some(MasterMessage::SitePlanUpdate { fence, update })
+    }
+
+    /// The whole plan for an agent below [`FEED_LEVEL`], if it has changed.
+    fn whole(&mut self, site: &str, conn: Conn, fence: Fence) -> Option<MasterMessage> {
+        let table = self.sites[site].publisher.table();
+        self.asked.remove(&conn);
+        (self.sent.insert(conn, table.version()) != Some(table.version())).then(|| {
+            let plan = Plan::with_index(table.bytes(), fence.index);
+            MasterMessage::SitePlan { fence, plan }
+        })
+    }
 }
 
 impl State {
@@ -162,39 +209,50 @@ fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> 
 }
 
 impl Master {
-    /// Sends each connected member of a site the plan that it lacks.
+    /// Sends each connected member of a site what it lacks of its plan.
     pub(crate) fn send_site_plans(&mut self) {
-        let index = self.quorum.applied();
-        let is_due = self.plans.next <= self.now && self.plans.index != index;
+        let (index, plans) = (self.quorum.applied(), &mut self.plans);
+        let is_due = plans.next <= self.now && (plans.index != index || !plans.asked.is_empty());
         if !is_due || self.state.level() == FormatLevel::FIRST {
             return;
         }
-        (self.plans.next, self.plans.index) = (self.now + SITE_PLAN_INTERVAL, index);
-        let members = self.sessions.open().filter_map(|(agent, conn)| {
+        (plans.next, plans.index) = (self.now + SITE_PLAN_INTERVAL, index);
+        for versions in [&mut plans.sent, &mut plans.asked] {
+            versions.retain(|conn, _| self.sessions.get(*conn).is_some());
+        }
+        let members = Vec::from_iter(self.sessions.open().filter_map(|(agent, conn)| {
             let row = self.state.offers.agent(agent)?;
             let site = row.info.site().filter(|_| supports_sites(row))?;
-            Some((site, agent, conn))
-        });
-        let members: Vec<(Arc<str>, AgentId, Conn)> = members.collect();
-        let earlier = std::mem::take(&mut self.plans.by_conn);
-        if members.is_empty() {
-            return;
-        }
-        let state = self.state.clone();
-        let (sites, mut plans) = (state.sites(), BTreeMap::new());
-        for (name, agent, conn) in members {
-            let Some(epoch) = self.commanded(agent) else {
-                continue;
+            let subscribes = FormatLevel::of_agent(&row.info.version) >= FEED_LEVEL
+                && self.protocols.allows(conn, FEED_LEVEL.protocol());
+            Some((site, conn, self.fence(self.commanded(agent)?), subscribes))
+        }));
+        self.derive_site_plans(members.iter().map(|(site, ..)| site));
+        for (site, conn, fence, subscribes) in members {
+            let message = match subscribes {
+                true => self.plans.difference(&site, conn, fence),
+                false => self.plans.whole(&site, conn, fence),
             };
-            let derive = |name: &Arc<str>| Arc::new(state.site_plan(name, &sites[name]));
-            let plan: &Arc<Plan> = plans.entry(name).or_insert_with_key(derive);
-            self.plans.by_conn.insert(conn, Arc::clone(plan));
-            if earlier.get(&conn) != Some(plan) {
-                let mut plan = Plan::clone(plan);
-                plan.index = index.0;
-                let (fence, plan) = (self.fence(epoch), plan.encode_to_vec().into());
-                self.tell_agent(conn, MasterMessage::SitePlan { fence, plan });
+            if let Some(message) = message {
+                self.tell_agent(conn, message);
             }
+        }
+    }
+
+    /// Derives those of these plans whose inputs have changed, and then drops the plans of removed sites.
+    fn derive_site_plans<'a>(&mut self, names: impl Iterator<Item = &'a Arc<str>>) {
+        let (state, before) = (&self.state, self.stats.scans);
+        let (inputs, sites) = (state.scheduling_hash(), LazyCell::new(|| state.sites()));
+        for name in names {
+            let feed = self.plans.sites.entry(Arc::clone(name)).or_default();
+            if feed.inputs.replace(inputs) != Some(inputs) {
+                self.stats.scans += 1;
+                feed.publisher
+                    .publish(Table::of(&state.site_plan(name, &sites[name])));
+            }
+        }
+        if self.stats.scans != before {
+            self.plans.sites.retain(|name, _| sites.contains_key(name));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Standbys, lane slots and dark sites, with agents whose tasks start and stop at once.
 
+mod cost;
+
 use shoal_api::lane::LaneSpec;
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind, ServicePort, Unreachable};
 use shoal_api::site::SitePolicy;

@@ -1,5 +1,6 @@
 //! The life of a standby, on one member of a site of two. The tests write the other member's notes.
 
+mod plans;
 mod pods;
 mod supervision;
 
