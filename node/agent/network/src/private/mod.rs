@@ -17,6 +17,7 @@ mod plan;
 mod protocol;
 mod router;
 mod rules;
+mod ruleset;
 mod server;
 #[cfg(test)]
 mod tests;

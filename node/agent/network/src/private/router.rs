@@ -56,7 +56,7 @@ pub struct Router {
 struct State {
     addresses: Addresses,
     departures: Departures,
-    /// The plan in effect, and how `nft` listed its rules.
+    /// The plan in effect, and how `nft` listed its fixed rules.
     installed: Option<(Plan, String)>,
     identity: Option<Identity>,
     /// The last table in which this agent has a subnet.
@@ -154,7 +154,7 @@ impl Router {
             return Ok(());
         };
         let subnet = plan.subnet;
-        if self.listing() != *listing {
+        if self.fixed_rules(plan).as_ref() != Some(listing) {
             state.installed = None;
             self.converge(networks, &mut state)?;
             Repair::Nftables.report(&self.space);
@@ -245,13 +245,32 @@ impl Router {
         networks.leases.keep(&lease)
     }
 
-    /// Replaces the rules if the plan has changed, and deletes the flows that it no longer allows.
+    /// Changes the rules as little as possible, and returns the listing of the fixed ones.
+    fn update_rules(
+        &self,
+        installed: Option<&(Plan, String)>,
+        plan: &Plan,
+    ) -> Result<String, String> {
+        let new = rules::of_router(plan);
+        let run = |script: &str| links::nft(&self.space, &["-f", "-"], script);
+        if let Some((old, listing)) = installed
+            && let Some(changes) = new.changes_since(&rules::of_router(old))
+        {
+            if changes.is_empty() || run(&changes).is_ok() {
+                return Ok(listing.clone());
+            }
+            Repair::Nftables.report(&self.space);
+        }
+        run(&new.replacement())?;
+        Ok(self.fixed_rules(plan).unwrap_or_default())
+    }
+
+    /// Updates the rules if the plan has changed, and deletes the flows that it no longer allows.
     fn install(&self, state: &mut State, plan: Plan) -> Result<(), String> {
         let old = state.installed.as_ref().map(|(plan, _)| plan);
-        let has_changed = old != Some(&plan);
-        if has_changed {
-            links::nft(&self.space, &["-f", "-"], &rules::of_router(&plan))?;
-        }
+        let listing =
+            (old != Some(&plan)).then(|| self.update_rules(state.installed.as_ref(), &plan));
+        let listing = listing.transpose()?;
         if old.is_none() {
             links::enable_routing(&self.space, plan.subnet)?;
         }
@@ -267,8 +286,8 @@ impl Router {
                 tracing::warn!(%error, "cannot delete stale flows; load the kernel module nf_conntrack_netlink");
             }
         }
-        if has_changed {
-            state.installed = Some((plan, self.listing()));
+        if let Some(listing) = listing {
+            state.installed = Some((plan, listing));
         }
         Ok(())
     }
@@ -285,8 +304,10 @@ impl Router {
         lease.map_or(Ok(()), |lease| networks.leases.remove(&lease))
     }
 
-    fn listing(&self) -> String {
-        links::nft(&self.space, &["list", "table", "ip", "shoal"], "").unwrap_or_default()
+    /// How `nft` lists the fixed rules. `None` if the table is missing, or has other addresses than `plan`.
+    fn fixed_rules(&self, plan: &Plan) -> Option<String> {
+        let listing = links::nft(&self.space, &["list", "table", "ip", "shoal"], "").ok()?;
+        rules::of_router(plan).fixed_lines(&listing)
     }
 
     fn mtu(&self, state: &State) -> u32 {

@@ -1,12 +1,9 @@
 //! The nftables rules of the router, and those in a task's namespace.
-//!
-//! The router's table has fixed chains and no named sets, so one transaction replaces all rules while the hooks and
-//! their drop policies stay in place.
 
-use std::fmt::Display;
 use std::net::Ipv4Addr;
 
 use super::plan::{Plan, gateway, resolver_alias};
+use super::ruleset::{Ruleset, with_set};
 use crate::settings::Subnet;
 
 /// The router's WireGuard device.
@@ -16,8 +13,24 @@ pub const UPLINK: &str = "uplink";
 /// The prefix of the router's links to tasks.
 pub const TASK: &str = "task";
 
-/// The whole table of the router. `leaving` keeps private traffic off the uplink while the tunnel has no route.
-pub fn of_router(plan: &Plan) -> String {
+/// The whole table of the router.
+pub fn of_router(plan: &Plan) -> Ruleset {
+    let networks = plan.networks.values().enumerate();
+    let networks = networks.map(|(at, all)| (format!("network{at}"), all.clone()));
+    let services = plan.services.values().enumerate();
+    let balancers =
+        services.map(|(at, all)| (format!("service{at}"), all.iter().copied().collect()));
+    Ruleset {
+        fixed: fixed_chains(plan),
+        sets: networks
+            .chain([("tasks".to_owned(), plan.tasks.clone())])
+            .collect(),
+        balancers: balancers.collect(),
+    }
+}
+
+/// `leaving` keeps private traffic off the uplink while the tunnel has no route.
+fn fixed_chains(plan: &Plan) -> String {
     let Plan { range, subnet, .. } = plan;
     let (gateway, alias) = (gateway(*subnet), resolver_alias(*subnet));
     let pairs = plan
@@ -30,9 +43,7 @@ pub fn of_router(plan: &Plan) -> String {
     let forward = forward_chain(plan);
     let translations = translations(plan).join("\n");
     format!(
-        r#"add table ip shoal
-flush table ip shoal
-table ip shoal {{
+        r#"table ip shoal {{
   chain refuse {{
     meta l4proto tcp reject with tcp reset
     reject
@@ -86,12 +97,9 @@ fn forward_chain(plan: &Plan) -> String {
     let outbound = with_set(open, |set| {
         format!("ip daddr != {range} ip saddr {set} accept")
     });
-    let neighbours = plan
-        .networks
-        .values()
-        .map(|all| with_set(all, |set| format!("ip saddr {set} ip daddr {set} accept")));
+    let neighbours = (0..plan.networks.len())
+        .map(|at| format!("ip saddr @network{at} ip daddr @network{at} accept"));
     let neighbours = neighbours.collect::<Vec<_>>().join("\n");
-    let strangers = with_set(&plan.tasks, |set| format!("ip saddr {set} goto refuse"));
     format!(
         r#"chain forward {{
     type filter hook forward priority filter; policy drop;
@@ -103,7 +111,7 @@ fn forward_chain(plan: &Plan) -> String {
     iifname "{UPLINK}" drop
     {neighbours}
     {outbound}
-    {strangers}
+    ip saddr @tasks goto refuse
     iifname "{TUNNEL}" oifname "{TASK}*" accept
     goto refuse
   }}"#
@@ -113,17 +121,10 @@ fn forward_chain(plan: &Plan) -> String {
 /// The rules for virtual addresses and host ports. The host forwards a port to the same port of the uplink.
 fn translations(plan: &Plan) -> Vec<String> {
     let mut rules = Vec::new();
-    for (address, backends) in &plan.services {
-        let count = backends.len();
-        let choices = backends
-            .iter()
-            .enumerate()
-            .map(|(at, to)| format!("{at} : {to}"));
-        rules.push(with_set(choices, |map| {
-            format!(
-                "iifname \"{TASK}*\" ip daddr {address} dnat to numgen inc mod {count} map {map}"
-            )
-        }));
+    for (at, address) in plan.services.keys().enumerate() {
+        rules.push(format!(
+            "iifname \"{TASK}*\" ip daddr {address} jump service{at}"
+        ));
     }
     for member in &plan.members {
         rules.extend(member.ports.iter().map(|port| {
@@ -135,18 +136,6 @@ fn translations(plan: &Plan) -> Vec<String> {
         }));
     }
     rules
-}
-
-/// A rule with an anonymous set; nothing if the set is empty, which `nft` refuses.
-fn with_set(
-    elements: impl IntoIterator<Item = impl Display>,
-    rule: impl FnOnce(String) -> String,
-) -> String {
-    let elements: Vec<String> = elements.into_iter().map(|it| it.to_string()).collect();
-    match elements.is_empty() {
-        true => String::new(),
-        false => rule(format!("{{ {} }}", elements.join(", "))),
-    }
 }
 
 /// Makes the DNS server answer at 127.0.0.11, which configurations written for Docker name. The translation is

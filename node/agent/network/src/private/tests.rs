@@ -224,3 +224,37 @@ fn a_server_finds_itself_first_and_never_its_predecessor() {
         "[192.0.2.1:53] own"
     );
 }
+
+fn ruleset(instances: &[Ipv4Addr]) -> super::ruleset::Ruleset {
+    super::rules::of_router(&plan(&table(instances), &[]))
+}
+
+#[test]
+fn a_task_elsewhere_changes_only_its_sets_and_its_balancer() {
+    let old = ruleset(&[ip(2, 3), ip(3, 3)]);
+    assert_eq!(
+        ruleset(&[ip(3, 3), ip(2, 3)]).changes_since(&old).unwrap(),
+        ""
+    );
+    assert_eq!(
+        ruleset(&[ip(3, 3)]).changes_since(&old).unwrap(),
+        "delete element ip shoal network1 { 10.213.2.3 }\n\
+         delete element ip shoal tasks { 10.213.2.3 }\n\
+         flush chain ip shoal service0\n\
+         add rule ip shoal service0 dnat to numgen inc mod 1 map { 0 : 10.213.3.3 }\n"
+    );
+}
+
+#[test]
+fn a_listing_shows_foreign_addresses_and_rules() {
+    let mut rules = ruleset(&[]);
+    rules.sets.retain(|name, _| name == "tasks");
+    let fixed = |last: Ipv4Addr, rule: &str| {
+        let set = format!("\tset tasks {{\n\t\telements = {{ {WEB},\n\t\t\t{last} }}\n\t}}\n");
+        rules.fixed_lines(&format!("{set}\tchain service0 {{\n{rule}\t}}\n"))
+    };
+    assert!(fixed(OTHER, "").is_some());
+    assert_ne!(fixed(OTHER, "drop\n"), fixed(OTHER, ""));
+    assert_eq!(fixed(OTHER, "dnat to 10.213.9.9\n"), None);
+    assert_eq!(fixed(DB, ""), None);
+}
