@@ -194,6 +194,18 @@ impl Cluster {
         if machines.clone().any(|machine| machine.site().is_none()) {
             return Some("an agent has no plan".to_owned());
         }
+        let sites = state.sites();
+        for view in machines.clone().filter_map(|machine| machine.site()) {
+            let name = &*view.plan.site;
+            let mut wanted = state.site_plan(name, &sites.get(name).cloned().unwrap_or_default());
+            wanted.index = view.plan.index;
+            if *view.plan != wanted {
+                return Some(format!(
+                    "{} holds {:?}, not {wanted:?}",
+                    view.node, view.plan
+                ));
+            }
+        }
         let mut tasks = machines.flat_map(|machine| machine.view().tasks);
         let orphan = tasks.find(|task| {
             let is_known = state.offers.task(&task.assignment.key).is_some();
