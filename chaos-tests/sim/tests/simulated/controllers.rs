@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use shoal_controllers::Kind;
+use shoal_sim::cluster::Cluster;
 use shoal_sim::worlds::World;
 
 const FAULTY: Duration = Duration::from_secs(60);
@@ -26,6 +28,15 @@ fn rollouts_restarts_and_rotations_are_safe_and_complete() {
         "failed passes",
     ] {
         assert!(seen.contains(&name), "no seed has {name}");
+    }
+}
+
+#[test]
+fn an_idle_leader_starts_no_round() {
+    for services in [10, 200] {
+        let [busy, idle] = Cluster::busy_and_idle_rounds(services);
+        assert!(busy[&Kind::Rollouts] > 0);
+        assert!(idle.is_empty(), "{services} services: {idle:?}");
     }
 }
 

@@ -4,6 +4,7 @@
 //! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
 
 mod effects;
+mod idle;
 mod list;
 mod operator;
 mod passes;
