@@ -153,6 +153,31 @@ fn a_deposed_leader_does_not_forward_a_fenced_command() {
 }
 
 #[test]
+fn a_deposed_leader_does_not_forward_a_fenced_kill() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(5));
+    let (leader, ask) = (cluster.leader(), Ask(u64::MAX));
+    let stage = Stage::set(&mut cluster, leader);
+    cluster.ask(leader, stage.accept(stage.offer.id));
+    let master = &cluster.masters[&leader];
+    let key = master.state().offers.tasks().next().unwrap().key.clone();
+    let kill = Request::KillTask {
+        framework: key.framework.clone(),
+        task: key.task.clone(),
+        grace: None,
+    };
+    let request = fenced(master.leadership().term, kill);
+    give(&mut cluster, leader, Input::Request { ask, request });
+    let paused = cluster.masters.remove(&leader).unwrap();
+    cluster.run(Duration::from_secs(5));
+    cluster.masters.insert(leader, paused);
+    cluster.run(Duration::from_secs(3));
+    assert!(is_refused(&cluster.answers[&ask], &Refused::Unanswered));
+    let offers = &cluster.masters[&leader].state().offers;
+    assert!(offers.tasks().all(|it| it.row.kill.is_none()));
+}
+
+#[test]
 fn a_fenced_read_is_refused_while_a_timed_out_command_can_still_apply() {
     let tuning = Tuning {
         request_timeout: Duration::from_millis(1),
