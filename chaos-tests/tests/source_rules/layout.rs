@@ -37,7 +37,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("spec", "api builtin chronos document marathon workload"),
     (
         "controllers",
-        "api builtin ledger master offers quorum site spec workload",
+        "api builtin kv ledger master offers quorum site spec workload",
     ),
     ("import", "document spec workload"),
     ("mesos", "api"),

@@ -7,6 +7,7 @@
 pub mod alerts;
 pub mod autoscaler;
 pub mod certificates;
+pub mod evictions;
 pub mod health;
 mod inputs;
 pub mod keys;

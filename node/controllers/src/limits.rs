@@ -117,6 +117,45 @@ pub const CUTOVER_ABSENCE: Duration = Duration::from_secs(10);
 /// How long a cutover waits for the tasks that use the source to end. Ours.
 pub const CUTOVER_STOP: Duration = Duration::from_secs(600);
 
+/// Snapshots of volumes in a cluster. Beyond it, only a snapshot that replaces another is taken. Ours.
+pub const VOLUME_SNAPSHOTS: usize = 10_000;
+/// Scheduled snapshots that the leader takes at once. The others wait. Ours.
+pub const SNAPSHOTS_AT_ONCE: usize = 4;
+/// The least time between two searches for snapshots that are due. Ours.
+pub const SNAPSHOT_TICK: Duration = Duration::from_secs(2);
+/// The longest wait before the first scheduled snapshot, and between the retries of a failed one. Ours.
+pub const SNAPSHOT_DELAY: Duration = Duration::from_secs(60);
+/// How long an agent may take to list or delete snapshots. The next snapshot cleans up what is left. Ours.
+pub const SNAPSHOT_CLEANUP: Duration = Duration::from_secs(30);
+
+/// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
+pub const IMAGE_COPIES: usize = 2;
+/// Deliveries of loaded images at once. More: they wait.
+pub const IMAGE_DELIVERIES: usize = 32;
+/// The least time between two searches for agents that need a loaded image.
+pub const IMAGE_TICK: Duration = Duration::from_millis(500);
+/// The pause after a failed delivery of an image.
+pub const IMAGE_RETRY: Duration = Duration::from_secs(5);
+/// How often agents delete the blobs of loaded images that they no longer need.
+pub const IMAGE_SWEEP: Duration = Duration::from_secs(3600);
+/// How long a baseline outlives its volume, which may return from the trash. Longer: it is removed.
+pub const BASELINE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Sweeps for which one leader must see a baseline expired before it removes it, because the clock may be wrong.
+pub const BASELINE_SWEEPS: u32 = 24;
+/// Bytes of baselines that one sweep rewrites. More: the others wait for the next sweep.
+pub const BASELINE_COMMIT_BYTES: usize = 2 << 20;
+/// How long an agent may take to delete blobs. Longer: the next sweep asks again.
+pub const IMAGE_CLEANUP: Duration = Duration::from_secs(60);
+
+/// The least time between two updates of the serversets.
+pub const SERVERSET_PAUSE: Duration = Duration::from_millis(250);
+/// Members of serversets that one update adds or removes. The rest follow in the next one.
+pub const SERVERSET_CHANGES: usize = 512;
+/// The pause after the store has refused an update of a serverset.
+pub const SERVERSET_RETRY: Duration = Duration::from_secs(5);
+
+/// The least time between two allocations of private addresses. A new task waits for one.
+pub const NETWORK_PAUSE: Duration = Duration::from_millis(50);
 /// How long an agent stays a peer of private networks after its last task, so that frequent jobs find the tunnel up.
 pub const NETWORK_LINGER: Duration = Duration::from_secs(600);
 /// How long a subnet that an agent no longer needs is kept from other agents.
