@@ -21,6 +21,7 @@ pub mod prefetches;
 pub mod promotions;
 pub mod restarts;
 pub mod rollouts;
+pub mod serversets;
 pub mod transfers;
 pub mod upgrades;
 mod windows;
