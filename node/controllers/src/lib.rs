@@ -22,8 +22,10 @@ pub mod promotions;
 pub mod restarts;
 pub mod rollouts;
 pub mod serversets;
+pub mod snapshots;
 pub mod transfers;
 pub mod upgrades;
+pub mod volumes;
 mod windows;
 
 pub use inputs::Inputs;
