@@ -1,0 +1,70 @@
+//! Finds the users of loaded images, and the agents that can store them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use shoal_api::{AgentId, FormatLevel};
+use shoal_master::State;
+
+use super::LEVEL;
+use super::record::{Need, id_in, ids_of};
+use crate::rollouts::record::Rollout;
+
+/// One user of each image, by the image's id.
+pub type Users = BTreeMap<String, String>;
+
+/// The tasks and the definitions that refer to loaded images.
+pub fn users(state: &State) -> Users {
+    let mut users = Users::from_iter(needs(state).map(|(_, id)| (id, "a task".to_owned())));
+    let services = state.services.services().flat_map(|(id, row)| {
+        let specs = row.goal.former.iter().map(|it| &it.spec).chain([&row.spec]);
+        specs.map(move |it| (id.as_str(), &it.definition[..]))
+    });
+    let jobs = state
+        .jobs
+        .jobs()
+        .map(|(name, row)| (name.as_str(), &row.spec.definition[..]));
+    let rollouts = Vec::from_iter(state.records.list::<Rollout>());
+    let rollouts = rollouts
+        .iter()
+        .map(|(name, it)| (*name, it.target.definition.as_bytes()));
+    for (name, definition) in services.chain(jobs).chain(rollouts) {
+        // All formats store JSON, and searching is much faster than parsing.
+        let text = str::from_utf8(definition)
+            .ok()
+            .filter(|it| it.contains("@sha256:"));
+        let ids = text
+            .unwrap_or_default()
+            .split('"')
+            .filter_map(|it| id_in(it).or_else(|| Some(it.strip_prefix('/')?.split_once('@')?.1)));
+        users.extend(ids.map(|id| (id.to_owned(), name.to_owned())));
+    }
+    users
+}
+
+/// The loaded images of all live tasks.
+pub(super) fn needs(state: &State) -> impl Iterator<Item = Need> {
+    let tasks = state
+        .offers
+        .tasks()
+        .filter(|it| it.row.holds())
+        .map(|it| &it.row.assignment);
+    tasks.flat_map(|it| ids_of(&it.spec).map(|id| (it.agent, id)))
+}
+
+/// The connected agents that can store images: first those outside sites, then those with the largest disks.
+pub fn candidates(state: &State) -> Vec<AgentId> {
+    let all = state
+        .offers
+        .agents()
+        .filter(|(_, it)| it.is_connected() && FormatLevel::of_agent(&it.info.version) >= LEVEL);
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|(_, it)| {
+        (
+            it.info.site().is_some(),
+            !it.has_room(),
+            Reverse(it.info.resources.scalar("disk").0),
+        )
+    });
+    all.into_iter().map(|(id, _)| id).collect()
+}
