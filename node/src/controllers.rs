@@ -12,6 +12,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_security::trust::Local;
 use shoal_serve_core::state::Api;
 use shoal_serve_edge::rollouts;
+use shoal_serve_kv::zookeeper::serversets;
 use shoal_serve_native::v1;
 
 type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -56,7 +57,10 @@ fn shell(
             config.prometheus.clone(),
         )),
         Kind::Certificates => Box::pin(shoal_serve_native::ingress::issue(driver, api)),
+        Kind::Evictions => Box::pin(shoal_security::leader::evict(driver, key?.clone())),
+        Kind::Images => Box::pin(v1::run_images(driver, api)),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
+        Kind::Networks => Box::pin(shoal_serve_native::networks::run(driver)),
         Kind::Notifications => Box::pin(shoal_master_shell::notify::dispatcher::run(
             driver,
             config.notify.clone(),
@@ -67,6 +71,9 @@ fn shell(
         Kind::Promotions => Box::pin(auto_promote::run(driver)),
         Kind::Restarts => Box::pin(shoal_security::leader::restart(driver)),
         Kind::Rollouts => Box::pin(rollouts::leader::run(driver, api)),
+        Kind::Serversets if config.kv.zookeeper.or(config.kv.tls_address).is_none() => return None,
+        Kind::Serversets => Box::pin(serversets::run(driver, config.kv.serversets.clone())),
+        Kind::Snapshots => Box::pin(v1::run_snapshots(driver, api)),
         Kind::Transfers => Box::pin(v1::run_transfers(driver, api)),
         Kind::Upgrades => Box::pin(shoal_upgrade::service::control(driver)),
     })

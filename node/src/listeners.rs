@@ -145,7 +145,6 @@ fn bind_zookeeper(config: &NodeConfig, https: Option<&Https>) -> Result<Option<P
         plain: kv.zookeeper.filter(|_| !kv.uses_tls),
         secure: kv.tls_address.or(kv.zookeeper.filter(|_| kv.uses_tls)),
         anonymous: kv.anonymous.clone(),
-        serversets: kv.serversets.clone(),
         frame_bytes: kv.frame_bytes,
         max_session_timeout: kv.max_session_timeout,
         write_rate: kv.write_rate,

@@ -415,12 +415,7 @@ impl Node {
     fn start_leader_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
-        tokio::spawn(shoal_serve_native::v1::run_image_deliveries(
-            Arc::clone(&self.api),
-            master.clone(),
-            stop.clone(),
-        ));
-        tokio::spawn(shoal_serve_native::v1::run_volume_copies(
+        tokio::spawn(shoal_serve_native::v1::run_image_inspections(
             Arc::clone(&self.api),
             master.clone(),
             stop.clone(),

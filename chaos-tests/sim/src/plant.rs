@@ -82,6 +82,16 @@ pub enum Plant {
     FailedSendCountsAsDelivered,
     /// The issuer overlooks the host names of a service with a pending instance.
     PendingServiceNeedsNoCertificate,
+    /// The leader compares the addresses of tasks with another agent's subnet.
+    KillsByWrongSubnet,
+    /// Older snapshots are deleted although the commit of the new one was refused.
+    RefusedSnapshotReplacesOlder,
+    /// The collection of bundles sees no service and no task.
+    ImageUsersIgnored,
+    /// An evicted master is revoked while it still votes.
+    RevokeBeforeRemoval,
+    /// An update of the serversets sees no instance.
+    ServersetsForgetInstances,
     /// A controller acts on a transaction that lost a conflict.
     ControllersIgnoreConflicts,
     /// The controllers of a later leader do not start.
@@ -347,6 +357,31 @@ pub const PLANTED: &[Planted] = {
             World::Whole,
             Plant::SubnetGivenTwice,
             &[crate::invariants::ADDRESSES_ARE_UNIQUE],
+        ),
+        planted(
+            World::Whole,
+            Plant::KillsByWrongSubnet,
+            &[crate::invariants::addressed_tasks_survive::NAME],
+        ),
+        planted(
+            World::Whole,
+            Plant::RefusedSnapshotReplacesOlder,
+            &[crate::invariants::snapshots_are_retained::NAME],
+        ),
+        planted(
+            World::Whole,
+            Plant::ImageUsersIgnored,
+            &[crate::invariants::used_images_stay::NAME],
+        ),
+        planted(
+            World::Whole,
+            Plant::RevokeBeforeRemoval,
+            &[crate::invariants::evictions_keep_their_order::NAME],
+        ),
+        planted(
+            World::Whole,
+            Plant::ServersetsForgetInstances,
+            &[crate::invariants::serving_members_stay::NAME],
         ),
         planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),

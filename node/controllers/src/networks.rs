@@ -3,16 +3,19 @@
 //! The search for an address starts at a hash of its owner. A restored ledger and a recreated service therefore
 //! usually get the same address again, and another owner rarely does.
 
+mod controller;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use shoal_api::{AgentInfo, Dice, FormatLevel, NodeId, Timestamp};
+use shoal_api::{Dice, FormatLevel, NodeId, Timestamp};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::networks::{CLUSTER, Lease, Pool, address_of, scope_of};
 use shoal_master::{Request, State};
 use shoal_site::network::{Subnet, Tunnel};
 
+pub use self::controller::{Agents, Networks, Usage};
 use crate::limits::{NETWORK_LINGER, SUBNET_REUSE, VIRTUAL_ADDRESSES};
 
 /// The first format level with private networks.
@@ -96,23 +99,12 @@ fn search(owner: &str, count: u32) -> impl Iterator<Item = u32> + use<> {
     (start..count).chain(0..start)
 }
 
-/// What the shell knows about agents.
-pub trait Agents {
-    /// Whether it publishes a port or runs the ingress for a service in a private network.
-    fn is_gateway(&self, agent: &AgentInfo) -> bool;
-    /// Whether its certificate is revoked.
-    fn is_evicted(&self, node: NodeId) -> bool;
-    /// The tunnel that it asks to register.
-    fn tunnel(&self, node: NodeId) -> Option<Tunnel>;
-}
-
 /// An agent that may be a peer.
 #[derive(Clone, Debug, Default)]
 struct Candidate {
     is_needed: bool,
     /// The address of one of its tasks.
     claim: Option<u32>,
-    tunnel: Option<Tunnel>,
 }
 
 /// What one scope needs.
@@ -120,15 +112,32 @@ struct Candidate {
 struct Wanted<'a> {
     workloads: BTreeSet<&'a str>,
     agents: BTreeMap<NodeId, Candidate>,
+    /// The nodes whose idle subnets stay reserved, whatever the calendar says.
+    reserved: BTreeSet<NodeId>,
 }
 
-/// Whether the ledger has workloads or addresses of private networks.
-pub fn is_in_use(state: &State) -> bool {
-    state.records.list::<Pool>().next().is_some() || !state.private_workloads().is_empty()
+/// Records the tunnels that peers have reported. Any master may commit this.
+pub fn register(tunnels: &BTreeMap<NodeId, Tunnel>, records: &Records, writes: &mut Transaction) {
+    for (scope, mut pool) in records.list::<Pool>() {
+        let mut has_changed = false;
+        for lease in pool.leases.iter_mut().filter(|it| !it.is_released) {
+            if let Some(tunnel) = tunnels.get(&lease.node.into()) {
+                has_changed |= lease.tunnel.replace(tunnel.clone()) != lease.tunnel;
+            }
+        }
+        if has_changed {
+            writes.put(scope, &pool);
+        }
+    }
 }
 
 /// The writes that give every workload and every needed agent its addresses, and free the others.
-pub fn allocate(state: &State, agents: &impl Agents, now: Timestamp) -> Transaction {
+fn allocate(
+    state: &State,
+    agents: &impl Agents,
+    reserved: &BTreeSet<NodeId>,
+    now: Timestamp,
+) -> Transaction {
     let mut scopes = BTreeMap::<Arc<str>, Wanted<'_>>::new();
     let pools: BTreeMap<&str, Pool> = state.records.list().collect();
     scopes.extend(
@@ -139,29 +148,28 @@ pub fn allocate(state: &State, agents: &impl Agents, now: Timestamp) -> Transact
     for (scope, workloads) in state.private_workloads() {
         scopes.entry(scope).or_default().workloads = workloads;
     }
+    let gateways = std::cell::LazyCell::new(|| agents.gateways(state));
     for (agent, row) in state.offers.agents() {
         let node = row.info.node;
         if let Some(wanted) = scopes.get_mut(&scope_of(&row.info))
             && state.offers.agent_of(node) == Some(agent)
             && FormatLevel::of_agent(&row.info.version) >= LEVEL
-            && !agents.is_evicted(node)
+            && !agents.is_evicted(&state.records, node)
         {
             let mut tasks = state.private_tasks(agent).peekable();
-            let is_needed = tasks.peek().is_some() || agents.is_gateway(&row.info);
+            let is_needed = tasks.peek().is_some() || gateways.contains(&node);
             let claim = tasks.find_map(|it| address_of(&it));
-            wanted.agents.insert(
-                node,
-                Candidate {
-                    is_needed,
-                    claim,
-                    tunnel: agents.tunnel(node),
-                },
-            );
+            wanted.agents.insert(node, Candidate { is_needed, claim });
         }
     }
     let mut writes = Transaction::new(&state.records);
-    for (scope, wanted) in scopes {
+    for (scope, mut wanted) in scopes {
         let old = pools.get(&*scope);
+        let holders = old
+            .iter()
+            .flat_map(|it| &it.leases)
+            .map(|it| it.node.into());
+        wanted.reserved = holders.filter(|it| reserved.contains(it)).collect();
         let new = wanted.pool(old, Range::of(&state.records, &scope), now);
         if new.leases.is_empty() && new.addresses.is_empty() {
             writes.delete::<Pool>(&scope);
@@ -173,7 +181,7 @@ pub fn allocate(state: &State, agents: &impl Agents, now: Timestamp) -> Transact
 }
 
 /// Kills the tasks whose address is outside their agent's subnet, after a restore or a change of the range.
-pub fn kill_misaddressed(state: &State) -> Vec<Request> {
+fn kill_misaddressed(state: &State) -> Vec<Request> {
     let leases = state
         .records
         .list::<Pool>()
@@ -248,9 +256,6 @@ impl Wanted<'_> {
     /// Updates a lease, and returns whether it stays.
     fn renew(&self, lease: &mut Lease, now: Timestamp) -> bool {
         let agent = self.agents.get(&lease.node.into());
-        if let Some(tunnel) = agent.and_then(|it| it.tunnel.clone()) {
-            lease.tunnel = Some(tunnel);
-        }
         if agent.is_some_and(|it| it.is_needed) {
             (lease.idle_since, lease.is_released) = (None, false);
             return true;
@@ -265,7 +270,7 @@ impl Wanted<'_> {
         lease.is_released |=
             agent.is_none() || self.workloads.is_empty() || since + NETWORK_LINGER <= now;
         lease.tunnel.take_if(|_| lease.is_released);
-        now < since + SUBNET_REUSE
+        now < since + SUBNET_REUSE || self.reserved.contains(&lease.node.into())
     }
 }
 
@@ -284,10 +289,10 @@ mod tests {
         let needed = Candidate {
             is_needed: true,
             claim: None,
-            tunnel: Some(Tunnel::default()),
         };
         Wanted {
             workloads: ["/db"].into(),
+            reserved: BTreeSet::new(),
             agents: nodes
                 .iter()
                 .map(|it| (NodeId(*it), needed.clone()))
@@ -302,7 +307,8 @@ mod tests {
 
     #[test]
     fn a_gone_agent_leaves_at_once_and_its_subnet_is_reused_late() {
-        let first = wanted(&[1, 2, 3]).pool(None, small(), START);
+        let mut first = wanted(&[1, 2, 3]).pool(None, small(), START);
+        first.leases[0].tunnel = Some(Tunnel::default());
         let next = |old: &Pool, now| wanted(&[2, 3, 4]).pool(Some(old), small(), now);
         let second = next(&next(&first, START), START + NETWORK_LINGER);
         assert_eq!(
@@ -315,6 +321,19 @@ mod tests {
             (vec![2, 3, 4], first.leases[0].subnet)
         );
         assert_eq!(third.addresses, first.addresses);
+    }
+
+    #[test]
+    fn a_calendar_that_is_ahead_frees_no_reserved_subnet() {
+        let (busy, mut gone) = (wanted(&[1]).pool(None, small(), START), wanted(&[]));
+        gone.reserved.insert(NodeId(1));
+        let idle = gone.pool(Some(&busy), small(), START);
+        assert_eq!(
+            gone.pool(Some(&idle), small(), START + SUBNET_REUSE)
+                .leases
+                .len(),
+            1
+        );
     }
 
     #[test]

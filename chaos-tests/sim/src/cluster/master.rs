@@ -439,6 +439,8 @@ impl Cluster {
             | Output::CommandSkipped { .. }
             | Output::Stopped => {}
             Output::Events(events) => self.note(format_args!("{host:?}: {events:?}")),
+            Output::Halt { why }
+                if why.contains("removed from the quorum") && self.is_evicted(host) => {}
             Output::Halt { why } | Output::TooOld { why } => {
                 let detail = format!("master {} halts: {why}", host.0);
                 self.tell(&Fact::Unsettled(detail));

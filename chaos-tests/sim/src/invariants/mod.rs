@@ -2,6 +2,7 @@
 //! what it needs and says when it is broken.
 
 mod acknowledged_is_durable;
+pub(crate) mod addressed_tasks_survive;
 mod addresses_are_unique;
 mod applied_once;
 mod certificates_are_kept;
@@ -10,6 +11,7 @@ mod dark_sites_are_spared;
 mod delivery_is_kept;
 mod drains_keep_minimum;
 mod equal_hashes;
+pub(crate) mod evictions_keep_their_order;
 mod exclusive_runs_once;
 mod given_up_jobs_rest;
 mod heals_cause_no_outage;
@@ -50,10 +52,12 @@ mod rollouts_remove_on_request;
 mod scaling_keeps_capacity;
 mod secrets_reach_instances;
 mod secrets_restart_once;
+pub(crate) mod serving_members_stay;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
 mod sites_heal;
+pub(crate) mod snapshots_are_retained;
 mod snapshots_read_back;
 mod standbys_start_when_needed;
 mod standbys_stay_while_needed;
@@ -66,6 +70,7 @@ mod times_run_once;
 mod updates_are_kept;
 mod updates_are_orderly;
 mod upgrades_keep_their_order;
+pub(crate) mod used_images_stay;
 mod volumes_have_one_user;
 mod volumes_keep_their_index;
 mod votes_are_kept;
@@ -352,6 +357,37 @@ pub enum Fact<'a> {
         /// What the agent has.
         total: &'a Resources,
     },
+    /// The leader asks to kill a task because of its private address.
+    KillsForAddress(&'a shoal_api::TaskId),
+    /// An agent deletes the data of a snapshot of volumes.
+    SnapshotDeleted {
+        /// The newest ledger.
+        state: &'a State,
+        /// The snapshot.
+        id: &'a str,
+        /// How many later snapshots of its volumes are stored.
+        newer: usize,
+        /// The service's `snapshots.keep`.
+        keep: usize,
+    },
+    /// The leader has an agent delete loaded images.
+    RetainsImages {
+        /// The newest ledger before and after the leader's read.
+        states: [&'a State; 2],
+        /// The agent.
+        agent: AgentId,
+        /// The images that it keeps.
+        ids: &'a std::collections::BTreeSet<String>,
+    },
+    /// The controller of evictions makes a request.
+    Evicts {
+        /// All evictions, once the request is applied.
+        evictions: &'a [(NodeId, shoal_controllers::evictions::Stage)],
+        /// The voters.
+        quorum: &'a [NodeId],
+        /// The master or agent that the request removes.
+        removed: Option<NodeId>,
+    },
     /// An agent accesses its copy of a volume.
     Volume(NodeId, &'a shoal_api::Volume, Access),
     /// The leader asks for the output of a run, at this true time.
@@ -613,6 +649,14 @@ impl Watch {
         watch.invariants.push(Box::new(
             certificates_are_kept::CertificatesAreKept::default(),
         ));
+        let deletions: [Box<dyn Invariant>; 5] = [
+            Box::new(addressed_tasks_survive::AddressedTasksSurvive::default()),
+            Box::new(snapshots_are_retained::SnapshotsAreRetained),
+            Box::new(used_images_stay::UsedImagesStay::default()),
+            Box::new(evictions_keep_their_order::EvictionsKeepTheirOrder),
+            Box::new(serving_members_stay::ServingMembersStay::default()),
+        ];
+        watch.invariants.extend(deletions);
         watch
     }
 

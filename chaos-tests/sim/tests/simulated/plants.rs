@@ -122,6 +122,18 @@ fn bugs_in_the_coordination_store_are_found() {
 }
 
 #[test]
+fn wrong_kills_and_deletions_of_controllers_are_found() {
+    let names = [
+        "KillsByWrongSubnet",
+        "RefusedSnapshotReplacesOlder",
+        "ImageUsersIgnored",
+        "RevokeBeforeRemoval",
+        "ServersetsForgetInstances",
+    ];
+    find_all(World::Whole, &names);
+}
+
+#[test]
 fn the_shared_section_of_release_0_2_is_found() {
     find_all(World::Whole, &["ShareSection", "SubnetGivenTwice"]);
 }

@@ -24,12 +24,6 @@ pub const ZOOKEEPER_READ_BYTES: usize = 16 << 10;
 pub const ZOOKEEPER_SYNCED_LAG: u64 = 1_000;
 /// How often a master renews its node below `/mesos`. Ours: a quarter of the shortest session timeout.
 pub const REGISTRATION_RENEWAL: Duration = Duration::from_secs(1);
-/// The least time between two updates of the serversets.
-pub const SERVERSET_PAUSE: Duration = Duration::from_millis(250);
-/// Members of serversets that one update adds or removes. The rest follow in the next one.
-pub const SERVERSET_CHANGES: usize = 512;
-/// The pause after the store has refused an update of a serverset.
-pub const SERVERSET_RETRY: Duration = Duration::from_secs(5);
 /// Digests that are remembered for the tokens of one name and prefix. More: the second oldest is dropped. Ours.
 pub const TOKEN_DIGESTS: usize = 16;
 /// Pairs of a token's name and prefix with remembered digests. More: further ones have only their name. Ours.

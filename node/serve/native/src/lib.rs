@@ -10,7 +10,7 @@ pub mod ingress;
 pub mod keyring;
 pub mod limits;
 pub mod members;
-mod networks;
+pub mod networks;
 pub mod placement;
 pub mod routes;
 pub mod v1;

@@ -153,16 +153,6 @@ pub const COPY_ORDER_BYTES: usize = 60 * 1024;
 
 /// How often the leader records the progress of a volume transfer. Ours.
 pub const VOLUME_PROGRESS: Duration = Duration::from_secs(1);
-/// Snapshots of volumes in a cluster. Beyond it, only a snapshot that replaces another is taken. Ours.
-pub const VOLUME_SNAPSHOTS: usize = 10_000;
-/// Scheduled snapshots that the leader takes at once. The others wait. Ours.
-pub const SNAPSHOTS_AT_ONCE: usize = 4;
-/// How often the leader looks for snapshots that are due. Ours.
-pub const SNAPSHOT_TICK: Duration = Duration::from_secs(2);
-/// The longest wait before the first scheduled snapshot, and between the retries of a failed one. Ours.
-pub const SNAPSHOT_DELAY: Duration = Duration::from_secs(60);
-/// How long an agent may take to list or delete snapshots. The next snapshot cleans up what is left. Ours.
-pub const SNAPSHOT_CLEANUP: Duration = Duration::from_secs(30);
 /// How long the target of a volume transfer may take to download a service's images and files. Ours.
 pub const VOLUME_PREFETCH: Duration = Duration::from_secs(3_600);
 
@@ -170,8 +160,6 @@ pub const VOLUME_PREFETCH: Duration = Duration::from_secs(3_600);
 pub const LOADED_IMAGES: usize = 1_000;
 /// Versions that are kept of one loaded name, besides those in use. More: the oldest is removed.
 pub const IMAGE_VERSIONS: usize = 5;
-/// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
-pub const IMAGE_COPIES: usize = 2;
 /// The images that one request has agents inspect at a time. Others wait.
 pub const INSPECTIONS: usize = 16;
 /// The agents that are asked in turn for one image.
@@ -184,14 +172,6 @@ pub const INSPECTION_REUSE: Duration = Duration::from_secs(300);
 pub const INSPECTIONS_KEPT: usize = 256;
 /// The longest name of an anonymous volume within its group. A longer one is cut.
 pub const ANONYMOUS_NAME_BYTES: usize = 120;
-/// Deliveries of loaded images at once. More: they wait.
-pub const IMAGE_DELIVERIES: usize = 32;
-/// How often the leader looks for agents that need a loaded image.
-pub const IMAGE_TICK: Duration = Duration::from_millis(500);
-/// The pause after a failed delivery of an image.
-pub const IMAGE_RETRY: Duration = Duration::from_secs(5);
-/// How long after its upload a bundle is kept without a user. Longer: it is removed.
-pub const BUNDLE_GRACE: Duration = Duration::from_secs(3600);
 /// Bytes in the name of a bundle, or of a volume with a baseline. More: refused.
 pub const FILES_NAME_BYTES: usize = 1024;
 /// Values of `shoal apply --overwrite` in one volume. More: refused.
@@ -200,10 +180,3 @@ pub const OVERWRITE_PATHS: usize = 100;
 pub const BASELINE_VERSIONS: usize = 8;
 /// Bytes in all baselines of a cluster. More: a baseline cannot grow.
 pub const BASELINE_BYTES: usize = 64 * 1024 * 1024;
-/// How long a baseline outlives its volume, which may return from the trash. Longer: it is removed.
-pub const BASELINE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
-/// How often agents delete the blobs of loaded images that they no longer need.
-pub const IMAGE_SWEEP: Duration = Duration::from_secs(3600);
-
-/// How often an idle master checks for expired subnets of private networks.
-pub const NETWORK_TICK: Duration = Duration::from_secs(5);

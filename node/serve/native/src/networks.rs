@@ -1,25 +1,24 @@
-//! A master's part in private networks: runs the allocator, and offers the table to agents.
+//! A master's part in private networks: runs the controller, registers tunnels, and offers the table to agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 use shoal_api::{AgentInfo, NodeId};
-use shoal_controllers::networks::{self, Agents, Range};
-use shoal_host::clock;
+use shoal_controllers::Inputs;
+use shoal_controllers::limits::NETWORK_PAUSE;
+use shoal_controllers::networks::{self, Agents, Networks};
 use shoal_host::telemetry::metrics::{catalogue, gauge};
-use shoal_master::networks::{CLUSTER, Pool};
-use shoal_master::{Answer, Request, State};
+use shoal_ledger::records::Records;
+use shoal_master::State;
+use shoal_master::networks::CLUSTER;
+use shoal_master_shell::controllers::Driver;
+use shoal_master_shell::records::update;
 use shoal_pki::records::NodeRecord;
-use shoal_proxy::exposure::Selection;
-use shoal_proxy::limits::ROUTES_INTERVAL;
+use shoal_proxy::exposure::{Selection, exposures};
 use shoal_proxy::protocol::Routes;
-use shoal_proxy::table::Deriver;
+use shoal_proxy::setup::Settings;
 use shoal_serve_core::state::Api;
-use shoal_site::network::Tunnel;
 use tokio::time::sleep;
-
-use crate::limits::NETWORK_TICK;
 
 /// Offers the cluster's table, and names its peers in `routes`. Returns whether any entry can change it.
 pub(crate) fn offer(api: &Api, state: &State, routes: &mut Routes) -> bool {
@@ -35,87 +34,56 @@ pub(crate) fn offer(api: &Api, state: &State, routes: &mut Routes) -> bool {
     is_in_use
 }
 
-/// Runs the allocator while this master leads, and whenever an agent registers a tunnel with it.
-pub(crate) async fn allocate(api: &Api) {
-    let (mut definitions, mut records) = (api.board.watch_definitions(), api.board.watch_records());
-    let (mut tunnels, mut deriver) = (api.routes.networks.tunnels.subscribe(), Deriver::default());
-    loop {
-        let mut applied = Some(api.board.watch_applied());
-        if round(api, &mut deriver).await == Some(false) {
-            applied = None;
+/// Runs the controller until it is dropped.
+pub async fn run(driver: Driver) {
+    let driving = driver.run(
+        || Networks::new(Fleet),
+        |usage, _| {
+            gauge(&catalogue::NETWORK_ADDRESSES_USED, &["agents"]).set(usage.agents);
+            gauge(&catalogue::NETWORK_ADDRESSES_USED, &["services"]).set(usage.services);
+        },
+    );
+    driving.await;
+}
+
+/// Commits the tunnels that agents report to this master.
+pub(crate) async fn register_tunnels(api: &Api) {
+    let pending = &api.routes.networks.tunnels;
+    let mut reported = pending.subscribe();
+    while let Ok(tunnels) = reported
+        .wait_for(|it| !it.is_empty())
+        .await
+        .map(|it| it.clone())
+    {
+        let write = |records: &Records, writes: &mut _| {
+            networks::register(&tunnels, records, writes);
+            Ok::<(), ()>(())
+        };
+        if let Some(master) = api.master.get()
+            && update(master, write).await.is_ok()
+        {
+            pending.send_modify(|all| all.retain(|node, it| tunnels.get(node) != Some(it)));
         }
-        let is_in_use = applied.is_some();
-        tokio::select! {
-            _ = definitions.changed() => {}
-            _ = records.changed() => {}
-            _ = tunnels.changed() => {}
-            Some(_) = async { Some(applied.as_mut()?.changed().await) } => {}
-            () = sleep(NETWORK_TICK), if is_in_use => {}
-        }
+        sleep(NETWORK_PAUSE).await;
     }
 }
 
-/// Returns whether private networks are in use, if the ledger could be read.
-async fn round(api: &Api, deriver: &mut Deriver) -> Option<bool> {
-    let (master, pending) = (api.master.get()?, &api.routes.networks.tunnels);
-    let tunnels = pending.borrow().clone();
-    let Answer::State(view) = master.ask(Request::ReadStale).await else {
-        return None;
-    };
-    let (began, state) = (Instant::now(), view.state);
-    export(&state);
-    let is_in_use = networks::is_in_use(&state);
-    let leads = api.board.leadership().is_some_and(|it| it.leading);
-    let mut requests = Vec::new();
-    if is_in_use && (leads || !tunnels.is_empty()) {
-        let writes = networks::allocate(
-            &state,
-            &Fleet::of(&state, &tunnels, deriver),
-            clock::calendar(),
-        );
-        if !writes.is_empty() {
-            requests.push(Request::ChangeRecords(writes));
-        } else if leads {
-            requests = networks::kill_misaddressed(&state);
-        }
-    }
-    drop(state);
-    // This keeps the computation below a fifth of one CPU.
-    let pause = sleep(ROUTES_INTERVAL.max(began.elapsed() * 4));
-    let mut is_done = true;
-    for request in requests {
-        is_done &= matches!(master.ask(request).await, Answer::Done);
-    }
-    if is_done && !tunnels.is_empty() {
-        pending.send_modify(|all| all.retain(|node, it| tunnels.get(node) != Some(it)));
-    }
-    pause.await;
-    Some(is_in_use)
-}
+#[derive(Debug)]
+struct Fleet;
 
-fn export(state: &State) {
-    let (mut agents, mut services) = (0.0_f64, 0.0_f64);
-    for (_, pool) in state.records.list::<Pool>() {
-        let range = Range { all: pool.range };
-        agents = agents.max(pool.leases.len() as f64 / f64::from(range.agents()));
-        services = services.max(pool.addresses.len() as f64 / f64::from(range.services()));
+impl Agents for Fleet {
+    fn inputs(&self, records: &Records) -> Inputs {
+        Inputs::default()
+            .records::<NodeRecord>(records)
+            .records::<Settings>(records)
     }
-    gauge(&catalogue::NETWORK_ADDRESSES_USED, &["agents"]).set(agents);
-    gauge(&catalogue::NETWORK_ADDRESSES_USED, &["services"]).set(services);
-}
 
-struct Fleet<'a> {
-    state: &'a State,
-    tunnels: &'a BTreeMap<NodeId, Tunnel>,
-    gateways: BTreeSet<NodeId>,
-}
+    fn is_evicted(&self, records: &Records, node: NodeId) -> bool {
+        let record = records.get::<NodeRecord>(&node.to_string());
+        record.is_some_and(|it| it.evicted.is_some())
+    }
 
-impl<'a> Fleet<'a> {
-    fn of(
-        state: &'a State,
-        tunnels: &'a BTreeMap<NodeId, Tunnel>,
-        deriver: &mut Deriver,
-    ) -> Fleet<'a> {
+    fn gateways(&self, state: &State) -> BTreeSet<NodeId> {
         // The agents that route to the services of each site, and to those without a site.
         let mut routers = BTreeMap::<Option<Arc<str>>, Vec<&AgentInfo>>::new();
         for (_, row) in state.offers.agents() {
@@ -125,16 +93,23 @@ impl<'a> Fleet<'a> {
             }
         }
         let private: BTreeSet<&str> = state.private_workloads().into_values().flatten().collect();
-        let ingress = shoal_proxy::setup::Settings::of(&state.records);
+        let ingress = Settings::of(&state.records);
         let runs_ingress = ingress.as_ref().map(|it| it.filter(state));
         let mut gateways = BTreeSet::new();
-        for endpoint in deriver.endpoints(state) {
-            let others = routers.get_mut(&endpoint.site);
-            let Some(others) = others.filter(|_| private.contains(endpoint.service.as_str()))
-            else {
+        let services = state
+            .services
+            .services()
+            .filter(|it| private.contains(it.0.as_str()));
+        let ports = services.flat_map(|(_, row)| {
+            let site = row.spec.site();
+            exposures(&row.spec)
+                .into_values()
+                .map(move |port| (site.map(|it| Arc::clone(&it.site)), port))
+        });
+        for (site, port) in ports {
+            let Some(others) = routers.get_mut(&site) else {
                 continue;
             };
-            let port = &endpoint.exposure;
             let selection = Selection::of(&port.publish_on);
             let publishes = port.publish.map(|_| selection.filter());
             let serves = runs_ingress.as_ref().filter(|_| !port.hostnames.is_empty());
@@ -143,25 +118,6 @@ impl<'a> Fleet<'a> {
             });
             gateways.extend(found.map(|it| it.node));
         }
-        Fleet {
-            state,
-            tunnels,
-            gateways,
-        }
-    }
-}
-
-impl Agents for Fleet<'_> {
-    fn is_gateway(&self, agent: &AgentInfo) -> bool {
-        self.gateways.contains(&agent.node)
-    }
-
-    fn is_evicted(&self, node: NodeId) -> bool {
-        let record = self.state.records.get::<NodeRecord>(&node.to_string());
-        record.is_some_and(|it| it.evicted.is_some())
-    }
-
-    fn tunnel(&self, node: NodeId) -> Option<Tunnel> {
-        self.tunnels.get(&node).cloned()
+        gateways
     }
 }

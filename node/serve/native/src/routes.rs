@@ -20,7 +20,7 @@ pub fn start(api: &Arc<Api>, stop: &Stop) -> mpsc::Sender<Connection> {
     tokio::spawn(async move {
         tokio::select! {
             () = run(&api, connections) => {}
-            () = crate::networks::allocate(&api) => {}
+            () = crate::networks::register_tunnels(&api) => {}
             () = stop.wanted() => {}
         }
         api.routes.withdraw();

@@ -6,9 +6,9 @@ use shoal_peer::Connection;
 use tokio::sync::{mpsc, watch};
 
 use crate::master::Master;
+use crate::seed;
 use crate::trust::publisher::{self, Feed};
 use crate::trust::{self, Local};
-use crate::{leader, seed};
 
 /// Runs the services until `stop` is set.
 pub fn start(
@@ -29,7 +29,6 @@ pub fn start(
             tokio::select! {
                 () = accepting => {}
                 () = publisher::run(&master, &local, published) => {}
-                () = leader::evict(&master, feed.clone()) => {}
             }
         };
         tokio::select! {

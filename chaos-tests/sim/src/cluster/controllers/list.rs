@@ -6,12 +6,14 @@ use shoal_controllers::prefetches::Prefetches;
 use shoal_controllers::promotions::Promotions;
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::Rollouts;
+use shoal_controllers::snapshots::Snapshots;
 use shoal_controllers::transfers::Transfers;
 
 use super::effects::{AllAlive, Ports};
 use super::records::Store;
 use super::shell::{Running, drive};
 use crate::cluster::Cluster;
+use crate::cluster::whole::{evictions, images, networks, serversets};
 use crate::network::Host;
 
 impl Cluster {
@@ -23,13 +25,18 @@ impl Cluster {
             Kind::Certificates => {
                 drive(host, crate::cluster::whole::certificates::controller(self))
             }
+            Kind::Evictions => drive(host, evictions::controller()),
+            Kind::Images => drive(host, images::controller()),
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
+            Kind::Networks => drive(host, networks::controller()),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),
             Kind::Rollouts => drive(host, Rollouts::new(Ports(self.plant))),
+            Kind::Serversets => drive(host, serversets::controller()),
+            Kind::Snapshots => drive(host, Snapshots::default()),
             Kind::Transfers => drive(host, Transfers::default()),
             Kind::Upgrades => drive(
                 host,

@@ -20,6 +20,12 @@ pub(in crate::cluster) trait Simulated: Controller + 'static {
     /// Performs an effect on the master `tasks.host`.
     fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Self::Report>);
 
+    /// Shows a request, without its fence, to the invariants.
+    fn requested(_world: &mut Cluster, _host: Host, _request: &Request) {}
+
+    /// Falsifies an answer, if the bug is one of this controller.
+    fn inject(_world: &mut Cluster, _bug: Plant, _answer: &mut Answer) {}
+
     /// The reports that arrive other than from [`Tasks`].
     fn reports(_world: &mut Cluster, _host: Host) -> Vec<Self::Report> {
         Vec::new()
@@ -148,7 +154,10 @@ impl<C: Simulated> Running for Driven<C> {
             self.machine.step(now, Input::Leading(term));
         }
         if let Some((ask, timeout)) = self.asked {
-            if let Some(answer) = world.take_answer(ask, timeout) {
+            if let Some(mut answer) = world.take_answer(ask, timeout) {
+                if let Some(bug) = world.plant {
+                    C::inject(world, bug, &mut answer);
+                }
                 self.asked = None;
                 self.machine.step(now, Input::Answer(answer));
             }
@@ -164,6 +173,7 @@ impl<C: Simulated> Running for Driven<C> {
             match output {
                 Output::Effect(effect) => C::perform(world, effect, &mut self.tasks),
                 Output::Request(request) => {
+                    C::requested(world, host, request.unfenced());
                     let is_round = matches!(request.unfenced(), Request::Read);
                     *world.shells().rounds.entry(kind).or_default() += u64::from(is_round);
                     self.asked = Some((world.submit(host, *request), time + 30 * SECOND));

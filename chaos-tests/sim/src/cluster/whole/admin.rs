@@ -16,15 +16,15 @@ use shoal_lanes::LaneRecord;
 use shoal_ledger::records::Transaction;
 use shoal_master::teams::{self, TeamRecord};
 use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
-use shoal_offers::{AgentOrder, QuotaChange};
+use shoal_offers::QuotaChange;
 
 use super::{Feature, Phase, VERSION, is_of_stranger, may_run};
 use crate::cluster::builtin::steady_service;
 use crate::cluster::controllers::records::{is_member, owns};
 use crate::cluster::services::change;
-use crate::cluster::{Cluster, Driver, Event, MASTERS};
+use crate::cluster::{Cluster, Driver, Event};
 use crate::disk::Loss;
-use crate::network::{Death, Host};
+use crate::network::Death;
 
 const SECOND: Duration = Duration::from_secs(1);
 const SECRET: &str = "/db";
@@ -81,7 +81,10 @@ impl Cluster {
         requests.extend(self.operate_layers());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());
-        requests.extend(self.allocate_addresses());
+        requests.extend(self.operate_networks());
+        requests.extend(self.operate_snapshots());
+        requests.extend(self.operate_images());
+        requests.extend(self.announce_foreign_member());
         if self.newest.1.level() < FormatLevel::NEWEST {
             // The leader refuses this until all masters are upgraded.
             requests.push(Request::FinalizeUpgrade);
@@ -243,16 +246,6 @@ impl Cluster {
             is_removing && !is_built_in(id) && schedulers.all(|it| it.info.id.as_ref() != Some(*id))
         });
         abandoned.cloned().map(Request::RemoveFramework).collect()
-    }
-
-    /// Switches the first agent off and marks it gone.
-    pub(super) fn retire_an_agent(&mut self) {
-        let Some(agent) = self.newest.1.offers.agent_of(self.agents[0].node) else {
-            return;
-        };
-        self.crash(Host(MASTERS), Death::Machine, Loss::UnderWay);
-        self.ask_leader(Request::OrderAgent(AgentOrder::Gone { agent }));
-        self.run_until(self.queue.now() + 2 * SECOND);
     }
 }
 

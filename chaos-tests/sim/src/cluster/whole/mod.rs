@@ -8,15 +8,19 @@ pub(super) mod alerts;
 pub(crate) mod autoscaler;
 pub(super) mod certificates;
 mod clock;
+pub(super) mod evictions;
 mod features;
 mod files;
 mod gates;
+pub(super) mod images;
 mod lanes;
 mod layers;
 mod mesos;
-mod networks;
+pub(super) mod networks;
 pub(crate) mod notifications;
 mod outputs;
+pub(super) mod serversets;
+mod snapshots;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -78,6 +82,10 @@ pub(super) struct Whole {
     fired: clock::Fired,
     /// The subnet of private networks that each agent has stored.
     subnets: std::collections::BTreeMap<shoal_api::NodeId, shoal_site::network::Subnet>,
+    /// The snapshots of volumes that agents store, oldest first.
+    stored: Vec<shoal_controllers::snapshots::record::SnapshotRecord>,
+    /// The newest ledger when the latest round of each master's image controller began.
+    image_rounds: [Option<State>; super::MASTERS],
     /// The numbers of the services that the ledger has known since the last restore.
     known: (Incarnation, BTreeSet<u64>),
 }
@@ -122,6 +130,8 @@ impl Whole {
             jump: features.has(Feature::WrongClock).then_some(jump),
             fired: clock::Fired::new(),
             subnets: Default::default(),
+            stored: Vec::new(),
+            image_rounds: Default::default(),
             features,
             coverage: Coverage::of_ledger(),
             snapshots: 0,
@@ -194,7 +204,7 @@ impl Cluster {
         self.oversubscribe();
         self.begin_phase(Phase::Removing);
         self.expect_within(CALM, Cluster::unremoved_whole);
-        self.retire_an_agent();
+        self.evict_nodes();
         self.check_snapshot();
     }
 
@@ -237,6 +247,8 @@ impl Cluster {
             .or_else(|| self.missing_certificate())
             .or_else(|| self.stuck_lane())
             .or_else(|| self.unconverged_networks())
+            .or_else(|| self.unconverged_serversets())
+            .or_else(|| self.unconverged_images())
             .or_else(|| self.unconverged_sites())
             .or_else(|| self.unfinished_controllers())
             .or_else(|| self.unsettled_runs())

@@ -1,20 +1,27 @@
 //! Private networks: the leader's allocator, changes of the range, and agents that use the subnet that they saw last.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use shoal_api::network::Joined;
 use shoal_api::private_network::{JOINED, Membership, PrivateNetworks};
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{AgentInfo, NodeId, ServiceId, ServiceSpec};
-use shoal_controllers::networks::{self, Agents, Range};
-use shoal_master::Request;
+use shoal_api::{NodeId, ServiceId, ServiceSpec};
+use shoal_controllers::Inputs;
+use shoal_controllers::evictions::{NodeStore, Stage};
+use shoal_controllers::networks::{self, Agents, Networks, Range};
+use shoal_ledger::records::{Records, Transaction};
 use shoal_master::networks::{CLUSTER, Pool, address_of};
+use shoal_master::{Answer, Request, State};
 use shoal_site::network::Tunnel;
 
 use super::Phase;
+use super::evictions::Nodes;
 use crate::cluster::builtin::any;
+use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::{Cluster, MASTERS};
+use crate::invariants::Fact;
 use crate::network::Host;
 use crate::plant::Plant;
 
@@ -38,33 +45,65 @@ pub(in crate::cluster) fn join_network(id: &ServiceId, spec: &mut ServiceSpec) {
     }
 }
 
-/// No agent publishes a port, and each has a tunnel.
+/// Every agent is a gateway while a service in a private network has a port.
+#[derive(Debug)]
 struct Fleet;
 
 impl Agents for Fleet {
-    fn is_gateway(&self, _: &AgentInfo) -> bool {
-        false
+    fn inputs(&self, records: &Records) -> Inputs {
+        Nodes.inputs(records)
     }
 
-    fn is_evicted(&self, _: NodeId) -> bool {
-        false
+    fn gateways(&self, state: &State) -> BTreeSet<NodeId> {
+        let mut specs = state.services.services().map(|it| &it.1.spec);
+        let publishes = specs.any(|it| it.private_networks().is_some() && !it.ports.is_empty());
+        state
+            .offers
+            .agents()
+            .filter(|_| publishes)
+            .map(|it| it.1.info.node)
+            .collect()
     }
 
-    fn tunnel(&self, _: NodeId) -> Option<Tunnel> {
-        Some(Tunnel::default())
+    fn is_evicted(&self, records: &Records, node: NodeId) -> bool {
+        Nodes.evictions(records).contains(&(node, Stage::Revoked))
+    }
+}
+
+pub(in crate::cluster) fn controller() -> impl Simulated {
+    Networks::new(Fleet)
+}
+
+impl Simulated for Networks<Fleet> {
+    fn perform(_: &mut Cluster, _: Self::Effect, _: &mut Tasks<Self::Report>) {}
+
+    fn requested(world: &mut Cluster, _: Host, request: &Request) {
+        if let Request::KillTask { task, .. } = request {
+            world.count_effect("misaddressed tasks");
+            world.tell(&Fact::KillsForAddress(task));
+        }
+    }
+
+    fn inject(world: &mut Cluster, bug: Plant, answer: &mut Answer) {
+        if let (Plant::KillsByWrongSubnet, Answer::State(view)) = (bug, answer)
+            && let Some(mut pool) = view.state.records.get::<Pool>(CLUSTER)
+            && world.injects(100)
+        {
+            pool.leases
+                .iter_mut()
+                .for_each(|it| it.subnet.address ^= 256);
+            let mut writes = Transaction::new(&view.state.records);
+            writes.put(CLUSTER, &pool);
+            assert!(Arc::make_mut(&mut view.state).records.apply(writes));
+        }
     }
 }
 
 impl Cluster {
-    /// Runs one round of the allocator, and delivers their subnets to the connected agents.
-    pub(super) fn allocate_addresses(&mut self) -> Vec<Request> {
-        let (leader, state) = (self.leader(), &self.newest.1);
-        let (Some(whole), Some(leader), true) =
-            (&mut self.whole, leader, networks::is_in_use(state))
-        else {
-            return Vec::new();
-        };
-        let mut pool: Pool = state.records.get(CLUSTER).unwrap_or_default();
+    /// Delivers their subnets to the connected agents, registers their tunnels, and may change the range.
+    pub(super) fn operate_networks(&mut self) -> Option<Request> {
+        let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
+        let mut pool: Pool = state.records.get(CLUSTER)?;
         for lease in &pool.leases {
             let agent = state
                 .offers
@@ -74,8 +113,9 @@ impl Cluster {
                 whole.subnets.insert(lease.node.into(), lease.subnet);
             }
         }
-        let mut writes =
-            networks::allocate(state, &Fleet, self.hosts.calendar(leader, self.queue.now()));
+        let mut writes = Transaction::new(&state.records);
+        let tunnels = whole.subnets.keys().map(|it| (*it, Tunnel::default()));
+        networks::register(&tunnels.collect(), &state.records, &mut writes);
         if whole.phase == Phase::Operating && whole.dice.chance(20) {
             // The ranges overlap, so an agent's old subnet can go to another agent.
             let range = Range::parse(any(&mut whole.dice, ["10.1.0.0/19", "10.1.16.0/20"]));
@@ -87,10 +127,7 @@ impl Cluster {
             second.subnet = first.subnet;
             writes.put(CLUSTER, &pool);
         }
-        match writes.is_empty() {
-            true => networks::kill_misaddressed(state),
-            false => vec![Request::ChangeRecords(writes)],
-        }
+        (!writes.is_empty()).then_some(Request::ChangeRecords(writes))
     }
 
     /// Gives a starting task an address, if its agent knows a subnet.

@@ -29,8 +29,6 @@ pub struct Settings {
     pub secure: Option<SocketAddr>,
     /// What a client may do without a token.
     pub anonymous: Vec<Scope>,
-    /// The node below which serversets are announced.
-    pub serversets: String,
     /// Bytes of the longest request.
     pub frame_bytes: usize,
     /// The longest session timeout.

@@ -4,7 +4,7 @@ mod credentials;
 mod holders;
 mod hub;
 mod registration;
-mod serversets;
+pub mod serversets;
 mod socket;
 mod traffic;
 mod words;
@@ -55,12 +55,6 @@ pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) 
     else {
         return Ok(());
     };
-    tokio::spawn(serversets::keep(
-        Arc::clone(api),
-        master.clone(),
-        settings.serversets.clone(),
-        stop.clone(),
-    ));
     let (api, master, mut stop) = (Arc::clone(api), master.clone(), stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -70,7 +70,7 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
 use shoal_v1::responses::Empty;
 
-pub use images::leader::run as run_image_deliveries;
+pub use images::leader::{run as run_image_inspections, run_images};
 pub use images::records::visible as loaded_images;
 use inside::Session;
 pub use quorum::leader;
@@ -79,7 +79,8 @@ pub use runs::read_run;
 pub use status::{metrics, watch};
 pub use trash::patiently;
 pub use usage::used_on;
-pub use volume_data::leader::{run as run_volume_copies, run_transfers};
+pub use volume_data::leader::run_transfers;
+pub use volume_data::snapshots::run as run_snapshots;
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

@@ -4,7 +4,6 @@ mod bundles;
 pub mod leader;
 pub mod records;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::{Request, StatusCode};
@@ -12,7 +11,8 @@ use hyper::body::Incoming;
 use shoal_api::{AgentId, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_client::copy::Order;
-use shoal_controllers::rollouts::record::Rollout;
+use shoal_controllers::images::{LEVEL, Users, candidates, users};
+use shoal_controllers::limits::IMAGE_COPIES;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Refused, State};
@@ -24,16 +24,12 @@ use shoal_serve_core::route::orders::ImageRoute;
 use shoal_serve_core::state::Api;
 use shoal_v1::images::ImageList;
 
-use self::leader::LEVEL;
-use self::records::{ImageRecord, id_in, visible};
+use self::records::{ImageRecord, describe, is_named, visible};
 use super::copy::Copier;
 use super::trash::patiently;
 use super::volume_data::records::now;
 use super::{Call, Outcome, refusal};
-use crate::limits::{IMAGE_COPIES, IMAGE_VERSIONS, LOADED_IMAGES};
-
-/// One user of each image, by the image's id.
-type Users = BTreeMap<String, String>;
+use crate::limits::{IMAGE_VERSIONS, LOADED_IMAGES};
 
 /// Answers a load, whose body is too large to be read first.
 pub(super) async fn load(
@@ -51,7 +47,7 @@ pub(super) async fn load(
     if state.level() < level {
         return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
     }
-    let mut agents = leader::candidates(&state);
+    let mut agents = candidates(&state);
     agents.retain(|it| {
         state
             .offers
@@ -141,7 +137,7 @@ fn record(
     for (position, image) in new.iter().enumerate() {
         let mut versions = 1;
         all.retain(|(key, old)| {
-            if old.prefix != image.prefix || !old.is_named(&image.name) {
+            if old.prefix != image.prefix || !is_named(old, &image.name) {
                 return true;
             }
             versions += usize::from(old.id != image.id);
@@ -159,35 +155,6 @@ fn record(
         return Err(conflict(why, "remove some with `shoal image remove`"));
     }
     Ok(())
-}
-
-/// The tasks and the definitions that refer to loaded images.
-fn users(state: &State) -> Users {
-    let mut users = Users::from_iter(leader::needs(state).map(|(_, id)| (id, "a task".to_owned())));
-    let services = state.services.services().flat_map(|(id, row)| {
-        let specs = row.goal.former.iter().map(|it| &it.spec).chain([&row.spec]);
-        specs.map(move |it| (id.as_str(), &it.definition[..]))
-    });
-    let jobs = state
-        .jobs
-        .jobs()
-        .map(|(name, row)| (name.as_str(), &row.spec.definition[..]));
-    let rollouts = Vec::from_iter(state.records.list::<Rollout>());
-    let rollouts = rollouts
-        .iter()
-        .map(|(name, it)| (*name, it.target.definition.as_bytes()));
-    for (name, definition) in services.chain(jobs).chain(rollouts) {
-        // All formats store JSON, and searching is much faster than parsing.
-        let text = str::from_utf8(definition)
-            .ok()
-            .filter(|it| it.contains("@sha256:"));
-        let ids = text
-            .unwrap_or_default()
-            .split('"')
-            .filter_map(|it| id_in(it).or_else(|| Some(it.strip_prefix('/')?.split_once('@')?.1)));
-        users.extend(ids.map(|id| (id.to_owned(), name.to_owned())));
-    }
-    users
 }
 
 impl Call<'_> {
@@ -213,7 +180,7 @@ impl Call<'_> {
         let is_selected = |it: &ImageRecord| {
             let is_allowed =
                 own.is_none_or(|own| it.prefix.as_ref().is_some_and(|it| own.covers(it)));
-            (it.is_named(&name) && it.prefix == own.map(ToString::to_string))
+            (is_named(it, &name) && it.prefix == own.map(ToString::to_string))
                 || (is_allowed && it.is_bundle && it.name == name)
                 || (is_allowed && id.len() >= "sha256:".len() + 12 && it.id.starts_with(&id))
         };
@@ -254,7 +221,7 @@ impl Call<'_> {
 fn listed(state: &State, records: Vec<ImageRecord>) -> Reply {
     let images = records
         .into_iter()
-        .filter_map(|it| it.describe(state))
+        .filter_map(|it| describe(it, state))
         .collect();
     reply::json(StatusCode::OK, &ImageList { images })
 }

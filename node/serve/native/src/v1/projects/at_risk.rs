@@ -9,6 +9,7 @@ use shoal_api::image::{DaemonOptions, Rules};
 use shoal_api::{AgentId, FormatLevel, ServiceId};
 use shoal_builtin::services::ServiceRow;
 use shoal_client::copy::Inspection;
+use shoal_controllers::limits::IMAGE_RETRY;
 use shoal_master::{Answer, Request, State};
 use shoal_serve_core::state::Api;
 use shoal_workload::model::Service;
@@ -19,7 +20,6 @@ use super::additions::{is_kernel_path, is_mounted, obstacle};
 use super::inspect::{ask_all, can_inspect};
 use super::rules::{LEVEL, has_docker_rules};
 use super::subject::containers;
-use crate::limits::IMAGE_RETRY;
 
 /// The images of a single Compose instance that has started, with its agent.
 fn running(state: &State, row: &ServiceRow) -> Vec<(AgentId, Inspection)> {

@@ -1,11 +1,11 @@
 //! The problems of volumes: stalled moves, failing snapshots, and lost volumes that wait for a restore.
 
 use shoal_builtin::services::transfers::{Subject, Transfer};
+use shoal_controllers::snapshots::schedule::{self, Schedule};
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Problem, Severity};
 
 use super::super::volume_data::records::{FailureRecord, now};
-use super::super::volume_data::schedule::{self, Schedule};
 use super::super::volume_data::select;
 use super::{Inspector, problem};
 

@@ -3,40 +3,18 @@
 //! A volume stores the generation that it has received. After a restore or an interrupted upload, the comparison therefore
 //! starts from the older generation.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use shoal_client::limits::{SYNC_ENTRIES, SYNC_PATH_BYTES};
 use shoal_client::sync::{Fingerprint, Listing};
-use shoal_ledger::records::{Record, Records, Transaction};
-use shoal_master::State;
+use shoal_controllers::images::record::Baseline;
 use shoal_v1::volumes::{CompareFiles, FileComparison};
 
-use crate::limits::{BASELINE_RETENTION, BASELINE_VERSIONS};
+use crate::limits::BASELINE_VERSIONS;
 
-/// The record has the name of its volume.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Baseline {
-    /// The newest generation.
-    #[prost(uint64, tag = "1")]
-    pub generation: u64,
-    #[prost(btree_map = "string, message", tag = "2")]
-    files: BTreeMap<String, History>,
-    /// Since when the volume does not exist, in seconds since 1970.
-    #[prost(uint64, optional, tag = "3")]
-    orphaned: Option<u64>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct History {
-    /// Fingerprints, by the generation that introduced them.
-    #[prost(btree_map = "uint64, fixed64", tag = "1")]
-    versions: BTreeMap<u64, u64>,
-}
-
-impl Record for Baseline {
-    const KIND: u32 = 55;
-}
+/// Compares directories with a baseline, and updates it.
+#[derive(Default)]
+pub struct Merger(pub Baseline);
 
 /// Whether this many paths are within the limits.
 pub fn fits<'a>(paths: impl ExactSizeIterator<Item = &'a String>) -> bool {
@@ -50,9 +28,10 @@ fn overwrites(request: &CompareFiles, path: &str) -> bool {
         .any(|it| Path::new(path).starts_with(it))
 }
 
-impl Baseline {
+impl Merger {
     fn at(&self, path: &str, generation: u64) -> Fingerprint {
         let version = self
+            .0
             .files
             .get(path)
             .and_then(|it| it.versions.range(..=generation).next_back());
@@ -72,7 +51,7 @@ impl Baseline {
 
     /// The recorded paths that the local directory lacks.
     pub fn removed<'a>(&'a self, local: &Listing) -> impl Iterator<Item = &'a String> {
-        self.files.keys().filter(|it| !local.contains_key(*it))
+        self.0.files.keys().filter(|it| !local.contains_key(*it))
     }
 
     /// Decides about the edited and the removed paths, given their state in a volume of generation `since`. Then it
@@ -91,7 +70,7 @@ impl Baseline {
                 ]
                 .contains(&found) =>
                 {
-                    _ = self.files.remove(&path)
+                    _ = self.0.files.remove(&path)
                 }
                 None if wins => _ = result.send.insert(path, found),
                 None => result.kept.push(path),
@@ -109,44 +88,25 @@ impl Baseline {
         }
         self.record(&request.files);
         result.generation =
-            (since != self.generation || !result.send.is_empty()).then_some(self.generation);
+            (since != self.0.generation || !result.send.is_empty()).then_some(self.0.generation);
         result
     }
 
     /// Adds a generation, if a file differs from the newest one.
     pub fn record(&mut self, local: &Listing) {
-        let next = self.generation + 1;
+        let next = self.0.generation + 1;
         for (path, Fingerprint(new)) in local {
-            let versions = &mut self.files.entry(path.clone()).or_default().versions;
+            let versions = &mut self.0.files.entry(path.clone()).or_default().versions;
             if versions.values().next_back() != Some(new) {
                 versions.insert(next, *new);
-                self.generation = next;
+                self.0.generation = next;
             }
             if versions.len() > BASELINE_VERSIONS {
                 versions.pop_first();
             }
         }
-        if !fits(self.files.keys()) {
-            self.files.retain(|path, _| local.contains_key(path));
-        }
-    }
-}
-
-/// Removes the baselines whose volumes have been gone for long.
-pub fn collect(state: &State, now: u64, records: &Records, writes: &mut Transaction) {
-    for (name, mut record) in records.list::<Baseline>() {
-        let is_orphan = state.services.named.get(name).is_none();
-        if is_orphan != record.orphaned.is_some() {
-            record.orphaned = is_orphan.then_some(now);
-            // One large record in each round keeps the transaction small.
-            if prost::Message::encoded_len(writes) < SYNC_PATH_BYTES {
-                writes.put(name, &record);
-            }
-        } else if record
-            .orphaned
-            .is_some_and(|it| it + BASELINE_RETENTION.as_secs() < now)
-        {
-            writes.delete::<Baseline>(name);
+        if !fits(self.0.files.keys()) {
+            self.0.files.retain(|path, _| local.contains_key(path));
         }
     }
 }
@@ -159,7 +119,7 @@ mod tests {
     fn fate(since: u64, local: u64, volume: u64, overwrite: &str) -> &'static str {
         let listing =
             |it| Listing::from_iter((it != 0).then(|| ("d/f".to_owned(), Fingerprint(it))));
-        let mut baseline = Baseline::default();
+        let mut baseline = Merger::default();
         baseline.record(&listing(10));
         baseline.record(&listing(20));
         let request = CompareFiles {

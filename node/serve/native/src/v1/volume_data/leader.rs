@@ -6,11 +6,9 @@ use std::sync::Arc;
 use shoal_builtin::services::transfers;
 use shoal_client::copy::{self, Fence, Progress, Source};
 use shoal_controllers::transfers::{Effect, Pass, Report, Transfers};
-use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::Request;
 use shoal_master_shell::controllers::Driver;
-use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::read;
 use shoal_serve_core::downloads;
 use shoal_serve_core::state::Api;
@@ -19,20 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::super::copy::Copier;
 use super::records::{Part, SnapshotRecord};
-use super::schedule;
 use crate::limits::{VOLUME_PREFETCH, VOLUME_PROGRESS};
-
-/// Takes the scheduled snapshots while this master leads.
-pub async fn run(api: Arc<Api>, master: Mailbox, mut stop: Stop) {
-    let copier = Copier {
-        tunnels: api.tunnels.clone(),
-        master,
-    };
-    tokio::select! {
-        () = schedule::run(&api.board, &copier) => {}
-        () = stop.wanted() => {}
-    }
-}
 
 /// Runs until it is dropped.
 pub async fn run_transfers(driver: Driver, api: Arc<Api>) {

@@ -3,17 +3,16 @@
 //! The ledger decides which copy of a volume is authoritative, and agents copy the data. This module connects the two.
 
 mod archives;
-pub(super) mod baseline;
+mod baseline;
 pub mod leader;
 pub(super) mod records;
-pub(super) mod schedule;
 pub(super) mod select;
-mod snapshots;
+pub(super) mod snapshots;
 mod sync;
 mod transfers;
 
 use http::StatusCode;
-use shoal_api::FormatLevel;
+use shoal_controllers::snapshots::LEVEL;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Refused, View};
 use shoal_serve_core::route::orders::VolumeRoute;
@@ -21,9 +20,6 @@ use shoal_serve_core::route::orders::VolumeRoute;
 pub(super) use self::archives::upload;
 use super::copy::Copier;
 use super::{Call, Outcome, refusal};
-
-/// The first level with moves and snapshots.
-const LEVEL: FormatLevel = FormatLevel(3);
 
 impl Call<'_> {
     pub(super) async fn volume_data(&self, route: VolumeRoute) -> Outcome {

@@ -1,9 +1,10 @@
 //! Finds the volumes that a request names, and checks the caller's permissions for them.
 
-use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::{List, Object, Sight};
-use shoal_builtin::services::ServiceRow;
 use shoal_builtin::services::transfers::Subject;
+pub use shoal_controllers::volumes::{
+    agent_name, is_moving, known_agent, service, services_of, settled_agent, subjects,
+};
 use shoal_http::reply::Reply;
 use shoal_master::State;
 use shoal_serve_core::authorization;
@@ -14,30 +15,6 @@ use super::{invalid, not_found};
 /// A name with one leading slash.
 pub(super) fn full_name(name: &str) -> String {
     format!("/{}", name.trim_matches('/'))
-}
-
-pub(super) fn service<'a>(state: &'a State, name: &str) -> Option<&'a ServiceRow> {
-    state.services.service(&ServiceId::new(name).ok()?)
-}
-
-/// The homes of a service and then its named volumes; or else the named volume with this full name.
-pub fn subjects(state: &State, name: &str) -> Vec<Subject> {
-    let services = &state.services;
-    let named = |name: &str| {
-        services
-            .named
-            .get(name)
-            .map(|_| Subject::Named(name.to_owned()))
-    };
-    let Some(row) = service(state, name).filter(|row| row.spec.has_volumes()) else {
-        return Vec::from_iter(named(name));
-    };
-    let homes = services.homes_of(row.number).filter(|(_, it)| !it.doomed);
-    let mut all = Vec::from_iter(homes.map(|(home, _)| Subject::Home(home)));
-    all.extend(row.spec.named_volumes().filter_map(|it| named(&it.name)));
-    all.sort();
-    all.dedup();
-    all
 }
 
 /// One of each group of subjects that move together.
@@ -63,16 +40,6 @@ pub fn name_of(state: &State, subject: &Subject) -> Option<(String, Option<u32>)
     Some((name, index_of(state, subject)))
 }
 
-/// The services that mount it.
-pub(super) fn services_of(state: &State, subject: &Subject) -> Vec<ServiceId> {
-    match subject {
-        Subject::Home(home) => {
-            Vec::from_iter(state.services.service_of(*home).map(|it| it.0.clone()))
-        }
-        Subject::Named(name) => state.volume_users(name).services,
-    }
-}
-
 /// Whether a caller sees the service or named volume with this full name.
 pub fn is_visible(state: &State, sight: &Sight, name: &str) -> bool {
     let sees_tasks = match service(state, name) {
@@ -80,39 +47,6 @@ pub fn is_visible(state: &State, sight: &Sight, name: &str) -> bool {
         None => sight.built_in(None),
     };
     sight.covers(name) && sees_tasks
-}
-
-/// The name of an agent, unless it is gone.
-pub(super) fn known_agent(state: &State, agent: AgentId) -> Option<String> {
-    let up = state.offers.agent(agent).map(|row| &row.info.name);
-    let down = || state.offers.down_agents().find(|(id, _)| *id == agent);
-    up.or_else(|| down().map(|(_, row)| &row.name))
-        .map(ToString::to_string)
-}
-
-/// The name of an agent, or its id if it is gone.
-pub fn agent_name(state: &State, agent: AgentId) -> String {
-    known_agent(state, agent).unwrap_or_else(|| agent.to_string())
-}
-
-/// Whether a move or a restore of it is in progress.
-pub fn is_moving(state: &State, subject: &Subject) -> bool {
-    state.services.transfers.running(subject).is_some()
-}
-
-/// The agent of volumes whose data can be read or replaced now.
-pub(super) fn settled_agent(state: &State, subject: &Subject) -> Result<AgentId, String> {
-    match state.services.agent_of(subject) {
-        _ if is_moving(state, subject) => {
-            Err("a move or a restore of the volumes is in progress".to_owned())
-        }
-        Some(agent) if state.has_session(agent) => Ok(agent),
-        Some(agent) => Err(format!(
-            "the volumes' agent {} is not connected",
-            agent_name(state, agent)
-        )),
-        None => Err("the volumes' agent is gone".to_owned()),
-    }
 }
 
 impl Call<'_> {

@@ -11,6 +11,7 @@ use shoal_auth::authorize::{List, Object};
 use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::Order;
 use shoal_client::sync::Found;
+use shoal_controllers::images::record::Baseline;
 use shoal_http::reply::{self, Reply};
 use shoal_master::State;
 use shoal_master_shell::records::{read, update};
@@ -21,7 +22,7 @@ use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten};
 use super::super::copy::Copier;
 use super::super::trash::patiently;
 use super::super::{Call, Outcome, allowed, refusal};
-use super::baseline::{Baseline, fits};
+use super::baseline::{Merger, fits};
 use super::leader::count;
 use super::{conflict, invalid, select};
 use crate::limits::{BASELINE_BYTES, FILES_NAME_BYTES, OVERWRITE_PATHS};
@@ -132,7 +133,7 @@ async fn compare(
             "the cluster has no record of the files that the volume started with",
         ));
     }
-    let mut baseline = stored.clone().unwrap_or_default();
+    let mut baseline = Merger(stored.clone().unwrap_or_default());
     let result = match locate(state, &request.name) {
         Ok((agent, volume)) => {
             let find = |paths: &[String]| {
@@ -141,8 +142,8 @@ async fn compare(
             };
             let own = find(&[]).await.map_err(|it| it.reply())?.generation;
             // A higher generation is from another baseline, such as one that a restore of the cluster has discarded.
-            let since = Some(own.unwrap_or(baseline.generation))
-                .filter(|it| *it <= baseline.generation)
+            let since = Some(own.unwrap_or(baseline.0.generation))
+                .filter(|it| *it <= baseline.0.generation)
                 .unwrap_or(0);
             let paths = Vec::from_iter(
                 baseline
@@ -155,7 +156,7 @@ async fn compare(
         }
         Err(why) => {
             if let Some(path) = baseline
-                .edited(request, baseline.generation)
+                .edited(request, baseline.0.generation)
                 .next()
                 .filter(|_| !request.start)
             {
@@ -168,8 +169,8 @@ async fn compare(
             skipped(&why)
         }
     };
-    if request.record && result.conflicts.is_empty() && stored.as_ref() != Some(&baseline) {
-        store(copier, &request.name, stored.as_ref(), &baseline).await?;
+    if request.record && result.conflicts.is_empty() && stored.as_ref() != Some(&baseline.0) {
+        store(copier, &request.name, stored.as_ref(), &baseline.0).await?;
     }
     Ok(result)
 }

@@ -82,7 +82,7 @@ impl Call<'_> {
                 .map_err(|why| conflict(why, "choose an agent with --to"))?,
         };
         let mut restore = VolumeRestore {
-            snapshot: snapshot.describe(&state),
+            snapshot: super::records::describe(&snapshot, &state),
             must_be_off: agent.and_then(|it| select::known_agent(&state, it)),
             transfer: None,
         };
