@@ -53,18 +53,14 @@ impl Publisher {
             true => Some(self.history.len()),
             false => self.history.iter().rposition(|(base, _)| *base == held),
         };
-        let patches = match first {
-            Some(first) => self
-                .history
-                .range(first..)
-                .map(|(_, it)| Patch::clone(it))
-                .collect(),
-            None => vec![Patch::full(self.table.bytes())],
+        let Some(first) = first else {
+            return Update::full(&self.table);
         };
+        let patches = self.history.range(first..).map(|(_, it)| Patch::clone(it));
         Update {
-            base: first.map(|_| held),
+            base: Some(held),
             version,
-            patches,
+            patches: patches.collect(),
         }
     }
 }

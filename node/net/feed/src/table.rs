@@ -40,6 +40,17 @@ pub struct Update {
 #[error("the update does not apply to this version of the table")]
 pub struct Gap;
 
+impl Update {
+    /// A full copy, which applies to any version.
+    pub fn full(table: &Table) -> Update {
+        Update {
+            base: None,
+            version: table.version,
+            patches: vec![Patch::full(&table.bytes)],
+        }
+    }
+}
+
 impl Table {
     /// The table of an encoded message.
     pub fn new(bytes: Bytes) -> Table {

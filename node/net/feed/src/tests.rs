@@ -1,11 +1,12 @@
-//! Tests of tables, patches and publishers together.
+//! Tests of single rules. The simulator's `feed` world tests them together.
 
 use prost::Message;
-use shoal_api::Dice;
+use shoal_api::{Dice, Generation, HostPort, Instant, NodeId};
 
-use crate::limits::HISTORY;
+use crate::client::{Client, Input, LinkId, Output};
+use crate::limits::{HISTORY, REDIAL_MIN};
 use crate::patch::Patch;
-use crate::{Gap, Publisher, Table};
+use crate::{Gap, Inbox, Publisher, Stamp, Table};
 
 /// 1,000 rows inside one nested message. One row depends on `revision`.
 fn table(revision: usize) -> Table {
@@ -53,4 +54,52 @@ fn a_patch_rebuilds_bytes_that_are_not_protobuf() {
         let (old, new) = (bytes(), bytes());
         assert_eq!(Patch::between(&old, &new).apply(&old), Some(new));
     }
+}
+
+#[test]
+fn an_outdated_report_that_is_served_last_does_not_remove_the_current_one() {
+    let stamp = |number, link| Stamp {
+        generation: Generation(1),
+        number,
+        link: LinkId(link),
+    };
+    for (current, meanwhile) in [(1, "current"), (0, "outdated")] {
+        let (mut inbox, node) = (Inbox::default(), NodeId(1));
+        inbox.insert(node, stamp(current, 1), "current");
+        inbox.insert(node, stamp(0, 2), "outdated");
+        assert_eq!(inbox.get(node), Some(&meanwhile));
+        inbox.close(node, LinkId(2));
+        assert_eq!(inbox.get(node), Some(&"current"));
+        inbox.close(node, LinkId(1));
+        assert_eq!(inbox.iter().count(), 0);
+    }
+}
+
+#[test]
+fn reports_use_the_open_links_and_a_failover_waits() {
+    let mut client = Client::new(vec![table(0)], Dice::new(1));
+    let mut step = |now, input| {
+        client.step(now, input);
+        let outputs = std::iter::from_fn(|| client.poll_output()).map(|it| match it {
+            Output::Dial(_, to, request) => format!("dial {to} for {}", request.versions.len()),
+            Output::Send(link, request) => format!("send {} on {}", request.number, link.0),
+            Output::Close(link) => format!("close {}", link.0),
+            Output::Changed(..) => "changed".to_owned(),
+        });
+        Vec::from_iter(outputs).join(", ")
+    };
+    let masters = vec![HostPort::new("a", 1), HostPort::new("b", 1)];
+    for (input, expected) in [
+        (Input::Masters(masters), "dial a:1 for 1"),
+        (Input::Report("x".into()), "send 1 on 1, dial b:1 for 0"),
+        (Input::Report("y".into()), "send 2 on 1, send 2 on 2"),
+        (Input::Report("".into()), "send 3 on 1, close 2"),
+        (Input::Closed(LinkId(1)), "close 1"),
+    ] {
+        assert_eq!(step(Instant::ZERO, input), expected);
+    }
+    assert_eq!(
+        step(Instant::ZERO + REDIAL_MIN, Input::Wake),
+        "dial b:1 for 1"
+    );
 }
