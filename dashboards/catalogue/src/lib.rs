@@ -88,6 +88,10 @@ catalogue! {
         "Frames exchanged with peers, by direction and purpose.";
     PEER_BYTES = Kind::Counter, "shoal_peer_bytes_total", ["direction", "purpose"],
         "Bytes exchanged with peers, by direction and purpose.";
+    FEED_UPDATES = Kind::Counter, "shoal_feed_updates_total", ["purpose", "kind"],
+        "Updates of routes, private networks and certificates that a master sent to agents, by purpose and kind: difference, full.";
+    FEED_ROUTE_BUILDS = Kind::Counter, "shoal_feed_route_builds_total", [],
+        "Times that a master derived the routes and the table of private networks from the ledger.";
     PEER_DROPPED = Kind::Counter, "shoal_peer_frames_dropped_total", ["cause"],
         "Frames to or from peers that were dropped, by cause.";
     PEER_REFUSED = Kind::Counter, "shoal_peer_handshakes_refused_total", ["cause"],

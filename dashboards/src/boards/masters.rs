@@ -2,7 +2,7 @@
 
 use shoal_catalogue as catalogue;
 
-use crate::panel::{Board, Row, Unit, lines, row};
+use crate::panel::{Board, Panel, Row, Unit, lines, row};
 use crate::query::{mean, quantile, rate, shown, total};
 
 /// The dashboard.
@@ -302,6 +302,18 @@ fn followers() -> Row {
     )
 }
 
+fn feed() -> Panel {
+    let updates = rate(&catalogue::FEED_UPDATES, &[]);
+    let builds = rate(&catalogue::FEED_ROUTE_BUILDS, &[]);
+    lines(
+        "Updates sent to agents",
+        Unit::PerSecond,
+        "{{purpose}} {{kind}}",
+        format!("sum by (purpose, kind) ({updates})"),
+    )
+    .with("route builds", format!("sum({builds})"))
+}
+
 fn peers() -> Row {
     let frames = rate(&catalogue::PEER_FRAMES, &[]);
     let bytes = rate(&catalogue::PEER_BYTES, &[]);
@@ -332,6 +344,7 @@ fn peers() -> Row {
                 "{{purpose}} {{direction}}",
                 format!("sum by (purpose, direction) ({bytes})"),
             ),
+            feed(),
             lines(
                 "Dropped and refused",
                 Unit::PerSecond,

@@ -17,7 +17,7 @@ use shoal_peer::Identity;
 use shoal_serve_core::state::Api;
 use shoal_upgrade::limits::UPGRADE_RETRY_MAX;
 use shoal_upgrade::store::{OWN, Store};
-use shoal_upgrade::{Dialer, follower, health};
+use shoal_upgrade::{dialer, follower, health};
 use tokio::sync::Notify;
 
 use crate::address::restart;
@@ -115,7 +115,7 @@ pub fn watch(data: &Path) -> Option<Result<ExitCode, Failure>> {
 pub fn start(api: &Arc<Api>, me: &Identity, masters: &Masters) {
     let (api, dialer) = (
         Arc::clone(api),
-        Dialer::new(me.clone(), masters.addresses.clone()),
+        dialer(me.clone(), masters.addresses.clone()),
     );
     if trial::is_active() {
         tokio::spawn(health::report(api, dialer));

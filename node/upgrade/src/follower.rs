@@ -42,10 +42,10 @@ pub async fn run(api: Arc<Api>, mut dialer: Dialer) {
         sleep(UPGRADE_RETRY_MAX).await;
     };
     // The first report lets the next node restart.
-    while !is_healthy(&api, dialer.me.roles).await {
+    while !is_healthy(&api, dialer.me().roles).await {
         sleep(TRIAL_HEARTBEAT).await;
     }
-    if local.report.answered.is_some() && dialer.me.roles.agent {
+    if local.report.answered.is_some() && dialer.me().roles.agent {
         sleep(UPGRADE_SETTLE).await;
     }
     let mut follower = Follower {
@@ -131,7 +131,7 @@ impl Follower {
         }
         let binaries = match release.binary_for(&report.running) {
             // A master serves all architectures.
-            _ if self.dialer.me.roles.master => release.binaries.clone(),
+            _ if self.dialer.me().roles.master => release.binaries.clone(),
             Ok(binary) if binary.digest != report.running.digest => vec![binary.clone()],
             Ok(_) | Err(_) => return,
         };

@@ -33,7 +33,7 @@ pub(crate) async fn is_healthy(api: &Api, roles: NodeRoles) -> bool {
 /// Writes heartbeats while the node's loops respond. A healthy trial also receives orders, so it can be upgraded again.
 pub async fn report(api: Arc<Api>, mut dialer: Dialer) {
     let passed = watch::Sender::new(None::<Instant>);
-    let has_agent = dialer.me.roles.agent;
+    let has_agent = dialer.me().roles.agent;
     let checks = async {
         loop {
             let result = check(&api, &mut dialer, &passed).await;
@@ -77,7 +77,7 @@ async fn check(
     loop {
         expect::<Order>(&mut connection).await?;
         dialer.succeeded();
-        passed.send_replace(is_healthy(api, dialer.me.roles).await.then(Instant::now));
+        passed.send_replace(is_healthy(api, dialer.me().roles).await.then(Instant::now));
         sleep(TRIAL_HEARTBEAT).await;
         connection.send(&Call::default()).await?;
     }

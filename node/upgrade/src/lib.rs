@@ -13,4 +13,4 @@ pub mod service;
 pub mod store;
 pub mod verify;
 
-pub use protocol::Dialer;
+pub use protocol::dialer;

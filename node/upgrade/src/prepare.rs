@@ -65,7 +65,7 @@ async fn download(api: &Api, dialer: &mut Dialer, digest: &str) -> io::Result<Pa
             .error
             .map_or(Ok(chunk.data), |it| Err(io::Error::other(it)))
     };
-    if let Some(agent) = api.agent.get().filter(|_| !dialer.me.roles.master) {
+    if let Some(agent) = api.agent.get().filter(|_| !dialer.me().roles.master) {
         data(connection.receive().await.map_err(io::Error::other)?)?;
         return agent
             .images()

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
 use shoal_controllers::upgrades::record::Report;
+pub use shoal_peer::masters::Dialer;
+use shoal_peer::masters::{Masters, backoff};
 use shoal_peer::{Connection, Identity};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::limits::{UPGRADE_RETRY_MAX, UPGRADE_RETRY_MIN, UPGRADE_STALL};
 
@@ -34,48 +36,14 @@ pub struct Chunk {
     pub error: Option<String>,
 }
 
-/// Dials the masters in turn, with a growing pause.
-#[derive(Clone, Debug)]
-pub struct Dialer {
-    pub(crate) me: Identity,
-    masters: watch::Receiver<Vec<HostPort>>,
-    attempts: usize,
-    failures: u32,
-}
-
-impl Dialer {
-    /// A dialer whose first attempt is immediate.
-    pub fn new(me: Identity, masters: watch::Receiver<Vec<HostPort>>) -> Dialer {
-        Dialer {
-            me,
-            masters,
-            attempts: 0,
-            failures: 0,
-        }
-    }
-
-    /// Opens a connection with its first call. It counts as a failure until [`Dialer::succeeded`].
-    pub(crate) async fn call(&mut self, call: &Call) -> io::Result<Connection> {
-        sleep(UPGRADE_RETRY_MAX.min(UPGRADE_RETRY_MIN * self.failures.saturating_pow(2))).await;
-        self.failures = self.failures.saturating_add(1);
-        let masters = self
-            .masters
-            .wait_for(|it| !it.is_empty())
-            .await
-            .map_err(io::Error::other)?
-            .clone();
-        let master = &masters[self.attempts % masters.len()];
-        self.attempts += 1;
-        let mut connection = shoal_peer::dial(&self.me, master, Purpose::Upgrade)
-            .await
-            .map_err(io::Error::other)?;
-        connection.send(call).await?;
-        Ok(connection)
-    }
-
-    pub(crate) fn succeeded(&mut self) {
-        self.failures = 1;
-    }
+/// The dialer of a node's upgrade connections.
+pub fn dialer(me: Identity, addresses: watch::Receiver<Vec<HostPort>>) -> Dialer {
+    let masters = Masters {
+        me,
+        addresses,
+        purpose: Purpose::Upgrade,
+    };
+    Dialer::new(masters, backoff(UPGRADE_RETRY_MIN, UPGRADE_RETRY_MAX))
 }
 
 /// Receives a message that is due now.

@@ -2,28 +2,22 @@
 
 use std::error::Error;
 
-use shoal_api::HostPort;
 use shoal_auth::audit::limits::{REPORT_TIME, REPORTED};
 use shoal_auth::audit::{self, Entry};
-use shoal_auth::purpose::Purpose;
 use tokio::time::timeout;
 
-use crate::{Connection, Identity, dial};
+use crate::Connection;
+use crate::masters::Masters;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// Sends entries to a master.
 ///
 /// # Errors
-/// The master has not confirmed them. It may have stored them.
-pub async fn send(me: &Identity, master: &HostPort, entries: &[Entry]) -> Result<(), Failure> {
-    let sending = async {
-        let mut connection = dial(me, master, Purpose::Audit).await?;
-        connection.send(&serde_json::to_vec(entries)?).await?;
-        connection.receive::<bool>().await?;
-        Ok(())
-    };
-    timeout(REPORT_TIME, sending).await?
+/// No master has confirmed them. Any may have stored them.
+pub async fn send(masters: &Masters, entries: &[Entry]) -> Result<(), Failure> {
+    let json = serde_json::to_vec(entries)?;
+    Ok(masters.ask(&json, REPORT_TIME, |_: bool| Ok(())).await?)
 }
 
 /// Stores the entries that an agent sends.

@@ -12,6 +12,7 @@ pub mod audit;
 mod chain;
 mod connection;
 mod dialer;
+pub mod feed;
 mod frame;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -21,6 +22,7 @@ mod level;
 pub mod limits;
 mod link;
 mod listener;
+pub mod masters;
 mod methods;
 pub mod node_proof;
 mod proxy;

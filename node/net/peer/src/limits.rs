@@ -32,6 +32,9 @@ pub const PEER_READ_BYTES: usize = 256 * 1024;
 /// Payloads queued for one connection to another master. Full: dropped and counted.
 pub const PEER_QUEUE: usize = 8 * 1024;
 
+/// Messages from masters that wait for an agent's feed client. Full: the connections wait.
+pub const FEED_EVENTS: usize = 4;
+
 /// Payloads in one write.
 pub const PEER_BATCH: usize = 256;
 /// The first pause before reconnecting to a master.
@@ -45,6 +48,7 @@ pub const PEER_REMOTE_KEEPALIVE: Duration = Duration::from_secs(60);
 
 const _: () = assert!(PEER_FRAME_BYTES > shoal_api::limits::SESSION_MESSAGE_BYTES);
 const _: () = assert!(PEER_FRAME_BYTES >= shoal_quorum::limits::ENTRY_BYTES + (512 << 10));
+const _: () = assert!(PEER_FRAME_BYTES >= shoal_feed::limits::TABLE_BYTES + (512 << 10));
 const _: () = assert!(PEER_HANDSHAKE_BYTES < PEER_FRAME_BYTES);
 
 /// The status line and headers of a proxy's response. More: the connection fails. Ours.

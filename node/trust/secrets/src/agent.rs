@@ -10,6 +10,7 @@ use shoal_api::{HostPort, TaskKey};
 use shoal_auth::purpose::Purpose;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_peer::Identity;
+use shoal_peer::masters::{Masters, backoff};
 use shoal_pki::ClusterKey;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -33,43 +34,21 @@ pub trait Source: Send + Sync + 'static {
     }
 }
 
-/// The masters, over mutual TLS.
-#[derive(Debug)]
-pub struct Masters {
-    identity: Identity,
-    addresses: watch::Receiver<Vec<HostPort>>,
-}
-
-impl Masters {
-    async fn ask_one(&self, address: &HostPort, request: &Request) -> Result<Outcome, String> {
-        let dialled = shoal_peer::dial(&self.identity, address, Purpose::Secrets).await;
-        let mut connection = dialled.map_err(|error| error.to_string())?;
-        let sent = connection.send(request).await;
-        sent.map_err(|error| error.to_string())?;
-        let response = connection.receive::<Response>().await;
-        let outcome = response.map_err(|error| error.to_string())?.outcome;
-        outcome.ok_or_else(|| "its response is unknown to this version".to_owned())
-    }
-}
-
 impl Source for Masters {
     async fn ask(&self, request: &Request) -> Outcome {
-        let addresses = self.addresses.borrow().clone();
-        let mut last = "no master is reachable".to_owned();
-        let uplink = self.identity.uplink.as_ref();
+        let uplink = self.me.uplink.as_ref();
         let limit = uplink.map_or(limits::REQUEST, |_| limits::REMOTE_REQUEST);
-        for address in addresses {
-            last = match timeout(limit, self.ask_one(&address, request)).await {
-                Ok(Ok(Outcome::Unavailable(why)) | Err(why)) => format!("master {address}: {why}"),
-                Ok(Ok(outcome @ (Outcome::Delivered(_) | Outcome::Refused(_)))) => return outcome,
-                Err(_) => format!("master {address} did not answer in time"),
-            };
-        }
-        Outcome::Unavailable(last)
+        let accept = |response: Response| match response.outcome {
+            Some(outcome @ (Outcome::Delivered(_) | Outcome::Refused(_))) => Ok(outcome),
+            Some(Outcome::Unavailable(why)) => Err(why),
+            None => Err("its response is unknown to this version".to_owned()),
+        };
+        let outcome = Masters::ask(self, request, limit, accept).await;
+        outcome.unwrap_or_else(Outcome::Unavailable)
     }
 
     fn refresh_interval(&self) -> std::time::Duration {
-        let uplink = self.identity.uplink.as_ref();
+        let uplink = self.me.uplink.as_ref();
         uplink.map_or(limits::REFRESH, |_| limits::REMOTE_REFRESH)
     }
 }
@@ -94,7 +73,8 @@ impl TaskSecrets {
             None => identity.dev_secrets_key.clone()?,
         };
         let masters = Masters {
-            identity: identity.clone(),
+            me: identity.clone(),
+            purpose: Purpose::Secrets,
             addresses,
         };
         Some(TaskSecrets::new(directory, key, masters))
@@ -207,6 +187,7 @@ impl<S: Source> Fetcher<S> {
     }
 
     async fn fetch_with_retries(&self, task: &TaskKey) -> Result<Values, String> {
+        let mut backoff = backoff(limits::RETRY, limits::RETRY_MAX);
         let deadline = Instant::now() + limits::LAUNCH_WAIT;
         loop {
             match self.fetch(task).await {
@@ -218,7 +199,7 @@ impl<S: Source> Fetcher<S> {
                 }
                 Outcome::Unavailable(why) => tracing::debug!(%task, why, "waiting for secrets"),
             }
-            sleep(limits::RETRY).await;
+            sleep(backoff.pause()).await;
         }
     }
 

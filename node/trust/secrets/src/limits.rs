@@ -14,8 +14,10 @@ pub const TASK_BYTES: usize = 1024 * 1024;
 pub const REQUEST: Duration = Duration::from_secs(5);
 /// How long an agent retries while no master can answer. After that the launch fails.
 pub const LAUNCH_WAIT: Duration = Duration::from_secs(120);
-/// The pause between those attempts.
+/// The first pause between those attempts. It doubles, and up to half of it is random.
 pub const RETRY: Duration = Duration::from_millis(500);
+/// The longest such pause.
+pub const RETRY_MAX: Duration = Duration::from_secs(2);
 /// How long a run of an agent-local job waits for the latest versions. After that it uses the agent's copy.
 pub const LOCAL_RUN_WAIT: Duration = Duration::from_secs(2);
 /// How often an agent refreshes its copy for an agent-local job.

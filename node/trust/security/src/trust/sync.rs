@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use shoal_api::{Dice, HostPort};
 use shoal_auth::purpose::Purpose;
 use shoal_host::address::parse_host_port;
+use shoal_peer::masters::backoff;
 use shoal_peer::{Connection, Identity, dial};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -28,21 +29,22 @@ pub struct Syncer {
     pub join: Vec<HostPort>,
     /// The peer addresses of the masters that gossip reports alive; in a remote site, all known ones.
     pub gossiped: watch::Receiver<Vec<HostPort>>,
-    /// Spreads nodes over masters and over time.
+    /// Spreads nodes over masters.
     pub dice: Dice,
 }
 
 impl Syncer {
     /// Runs until the node is evicted.
     pub async fn run(mut self) {
-        let (mut pause, mut warn_at) = (limits::TRUST_RETRY_FIRST, limits::TRUST_WARNING);
+        let mut backoff = backoff(limits::TRUST_RETRY_FIRST, limits::TRUST_RETRY_MAX);
+        let mut warn_at = limits::TRUST_WARNING;
         while self.local.standing() != Standing::Evicted {
             let cause = match self.connect().await {
                 Ok((to, connection)) => {
                     let since = Instant::now();
                     let Err(cause) = self.follow(&to, connection).await;
                     if since.elapsed() >= limits::TRUST_HEARTBEAT {
-                        pause = limits::TRUST_RETRY_FIRST;
+                        backoff.reset();
                     }
                     cause
                 }
@@ -57,12 +59,10 @@ impl Syncer {
                 tracing::warn!(seconds, cause, "cannot update the trust bundle");
                 warn_at = age * 2;
             }
-            let share = 0.5 + self.dice.below(500) as f64 / 1000.0;
             tokio::select! {
-                () = sleep(pause.mul_f64(share)) => {}
+                () = sleep(backoff.pause()) => {}
                 Ok(()) = self.gossiped.changed() => {}
             }
-            pause = (pause * 2).min(limits::TRUST_RETRY_MAX);
         }
     }
 
