@@ -148,6 +148,11 @@ impl Offers {
             .with(self.down.hash())
     }
 
+    /// Changes with every task's row, and with the drains of agents.
+    pub fn workload_hash(&self) -> StateHash {
+        self.tasks.hash().with(self.orders.hash())
+    }
+
     /// The hash as it is when every row's is taken anew.
     pub fn rehash(&self) -> StateHash {
         self.agents

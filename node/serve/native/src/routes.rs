@@ -4,10 +4,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shoal_api::Index;
+use shoal_controllers::Inputs;
 use shoal_host::stop::Stop;
-use shoal_master::{Answer, Request};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_master::networks::Pool;
+use shoal_master::{Answer, Request, State};
 use shoal_peer::Connection;
 use shoal_proxy::limits::{ROUTES_ARRIVALS, ROUTES_INTERVAL, ROUTES_LEADERLESS};
+use shoal_proxy::setup::Settings;
 use shoal_proxy::table::{self, Deriver};
 use shoal_serve_core::state::Api;
 use tokio::sync::{mpsc, watch};
@@ -35,7 +39,7 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
         (api.board.watch_has_leader(), api.board.watch_disk_full());
     // Entries that change no definition matter only while a port is published.
     let mut applied: Option<watch::Receiver<Index>> = None;
-    let mut deriver = Deriver::default();
+    let (mut deriver, mut offered, mut is_in_use) = (Deriver::default(), None, false);
     loop {
         let mut arrivals = Vec::new();
         tokio::select! {
@@ -61,22 +65,43 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
         };
         let Ok(Some(Answer::State(view))) = timeout(ROUTES_LEADERLESS, read).await else {
             api.routes.withdraw();
-            applied = None;
+            (applied, offered) = (None, None);
             continue;
         };
         let began = Instant::now();
-        let mut routes = table::routes(&deriver.endpoints(&view.state));
-        let has_networks = crate::networks::offer(api, &view.state, &mut routes);
-        routes.ingress_enabled = shoal_proxy::setup::Settings::of(&view.state.records).is_some();
-        routes.drained = view.state.drained_nodes(view.state.offers.agents());
-        api.routes.offer(&routes);
-        applied =
-            (has_networks || !routes.routes.is_empty() || !routes.http.is_empty()).then_some(later);
-        drop((view, routes));
+        if offered.replace(inputs(&view.state)) != offered {
+            is_in_use = offer(api, &view.state, &mut deriver);
+        }
+        applied = is_in_use.then_some(later);
+        drop(view);
         for connection in arrivals {
             tokio::spawn(Arc::clone(&api.routes).serve(connection));
         }
         // In a very large cluster, this keeps the computation below a fifth of one CPU.
         sleep(ROUTES_INTERVAL.max(began.elapsed() * 4)).await;
     }
+}
+
+/// Everything that [`offer`] reads. Offers, the coordination store and other records leave it unchanged.
+fn inputs(state: &State) -> Inputs {
+    Inputs::default()
+        .value(state.incarnation().0)
+        .module(&state.services)
+        .module(&state.drains)
+        .tables(state.jobs.demands_hash())
+        .tables(state.offers.agents_hash())
+        .tables(state.offers.workload_hash())
+        .records::<Pool>(&state.records)
+        .records::<Settings>(&state.records)
+}
+
+/// Offers the routes and the table of private networks. Returns whether they depend on tasks.
+fn offer(api: &Api, state: &State, deriver: &mut Deriver) -> bool {
+    counter(&catalogue::FEED_ROUTE_BUILDS, &[]).increment(1);
+    let mut routes = table::routes(&deriver.endpoints(state));
+    let has_networks = crate::networks::offer(api, state, &mut routes);
+    routes.ingress_enabled = Settings::of(&state.records).is_some();
+    routes.drained = state.drained_nodes(state.offers.agents());
+    api.routes.offer(&routes);
+    has_networks || !routes.routes.is_empty() || !routes.http.is_empty()
 }
