@@ -10,14 +10,13 @@ use shoal_config::node::NodeConfig;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::Form;
+use shoal_proxy::follow::Feed;
 use shoal_proxy::protocol::Forwarding;
 use shoal_serve_core::basics;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1;
 use shoal_telemetry::{Forwarder, Problems, TaskLogs, Tasks};
 use tokio::sync::watch;
-
-use crate::uplink::Masters;
 
 /// Starts to forward if the node has a destination, and makes the agent announce its tasks.
 ///
@@ -27,7 +26,7 @@ pub fn start(
     config: &NodeConfig,
     agent: &mut ExecutorConfig,
     api: &Arc<Api>,
-    masters: &Masters,
+    feed: &Feed,
     stop: &Stop,
 ) -> Result<(), Failure> {
     let Some(mut settings) = config.forwarding.clone() else {
@@ -49,15 +48,12 @@ pub fn start(
         agent.output_observer = Some(Arc::new(Observer(tasks)));
     }
     let (found, mut problems) = watch::channel(Problems::default());
-    let (me, mut masters) = (agent.identity.clone(), masters.addresses.clone());
+    let feed = feed.clone();
     tokio::spawn(async move {
-        loop {
+        while problems.changed().await.is_ok() {
             let Problems { failing, dropping } = problems.borrow_and_update().clone();
             let report = Forwarding { failing, dropping };
-            tokio::select! {
-                () = shoal_proxy::forwarding::report(&me, &mut masters, report) => {}
-                changed = problems.changed() => if changed.is_err() { return },
-            }
+            feed.report(|it| it.forwarding = (report != Forwarding::default()).then_some(report));
         }
     });
     let (api, mut stop) = (Arc::clone(api), stop.clone());

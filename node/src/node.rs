@@ -465,20 +465,15 @@ impl Node {
         let dataplane =
             publish::supervise(&self.config, self.data.agent(), lifeline.as_ref(), &stopped)
                 .map_err(|error| refused(&error))?;
-        let (networks, channels) = shoal_proxy::networks::Client::open(&self.data.agent());
+        let feed = shoal_proxy::follow::Feed::new(self.masters.addresses.clone());
+        let (networks, channels) = shoal_proxy::networks::Client::open(&self.data.agent(), &feed);
         let mut config = self.runtime_config(lifeline);
-        crate::forwarding::start(
-            &self.config,
-            &mut config,
-            &self.api,
-            &self.masters,
-            &stopped,
-        )?;
-        let (site_routes, is_listed) = publish::start(
+        crate::forwarding::start(&self.config, &mut config, &self.api, &feed, &stopped)?;
+        let site_routes = publish::start(
             &self.config,
             &config,
             &self.gossip,
-            &self.masters.addresses,
+            &feed,
             &dataplane,
             &self.floating,
             &stopped,
@@ -489,9 +484,17 @@ impl Node {
         agent.compare_clocks(self.gossip.times());
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);
-        let sources = publish::sources(&self.me, &agent.window, &self.masters, is_listed);
+        let sources = publish::sources(&self.me, &agent.window);
         publish::route(&agent, channels, &dataplane, &stopped);
-        publish::float(&self.floating, &sources, &agent, &self.gossip, &self.api);
+        publish::float(
+            &self.floating,
+            &self.me,
+            &feed,
+            &agent,
+            &self.gossip,
+            &self.api,
+        );
+        publish::follow_session(feed, &agent);
         tokio::spawn(networks.run(sources, stopped));
         shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);
         if let Some(tunnels) = agent.tunnels.take() {

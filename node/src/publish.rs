@@ -16,6 +16,7 @@ use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::masters;
 use shoal_host::stop::Stop;
 use shoal_proxy::agent::{self, Settings};
+use shoal_proxy::follow::Feed;
 use shoal_proxy::networks::{Channels, Sources};
 use shoal_proxy::protocol::Routes;
 use tokio::sync::watch;
@@ -42,18 +43,16 @@ pub fn supervise(
     Ok(Supervisor::start(settings, stop.clone()))
 }
 
-/// Starts the proxy, which stops with the agent. Returns its link to the site, and whether
-/// the agent is a peer of private networks.
+/// Starts the proxy, which stops with the agent. Returns its link to the site.
 pub fn start(
     config: &NodeConfig,
     agent: &ExecutorConfig,
     gossip: &Gossip,
-    masters: &watch::Receiver<Vec<shoal_api::HostPort>>,
+    feed: &Feed,
     dataplane: &Supervisor,
     floating: &Floating,
     stop: &Stop,
-) -> (shoal_proxy::site::Link, watch::Receiver<bool>) {
-    let (is_listed, listed) = watch::channel(false);
+) -> shoal_proxy::site::Link {
     let (sender, site_routes) = watch::channel(Routes::default());
     let (link, site_faults) = shoal_proxy::site::Link::new(sender);
     let settings = Settings {
@@ -65,32 +64,47 @@ pub fn start(
         site_routes,
         site_faults,
         ingress: shoal_proxy::ingress::Channels {
-            masters: masters.clone(),
+            masters: feed.masters.clone(),
             dataplane: dataplane.component::<shoal_dataplane::components::Ingress>(),
         },
-        is_listed,
+        feed: feed.clone(),
         ports: dataplane.component::<Ports>(),
     };
     // Masters of release 0.1.0 serve no routes.
     let masters =
         masters::watch_supporting(gossip.watch_members(), agent.info.node, FormatLevel(2));
     tokio::spawn(agent::run(settings, masters, stop.clone()));
-    (link, listed)
+    link
+}
+
+/// Reconnects the feed whenever the session returns, because TCP can take minutes to notice the outage.
+pub fn follow_session(feed: Feed, agent: &Executor) {
+    let mut status = agent.window.status.clone();
+    tokio::spawn(async move {
+        let _stopping = status.wait_for(|it| it.connected).await.is_err();
+        while status.wait_for(|it| !it.connected).await.is_ok()
+            && status.wait_for(|it| it.connected).await.is_ok()
+        {
+            feed.reconnect();
+        }
+    });
 }
 
 /// Enters the agent in the election for its floating address.
 pub fn float(
     floating: &Floating,
-    sources: &Sources,
+    me: &shoal_peer::Identity,
+    feed: &Feed,
     agent: &Executor,
     gossip: &Gossip,
     api: &shoal_serve_core::state::Api,
 ) {
+    let own = api.routes.floating.own.subscribe();
+    tokio::spawn(shoal_proxy::floating::report(me.node, feed.clone(), own));
     floating.start(shoal_floating::Parts {
-        identity: sources.identity.clone(),
+        identity: me.clone(),
         window: agent.window.clone(),
         gossip: gossip.clone(),
-        masters: sources.masters.clone(),
         report: api.routes.floating.own.clone(),
     });
 }
@@ -113,17 +127,10 @@ pub fn route(agent: &Executor, masters: Channels, dataplane: &Supervisor, stop: 
 }
 
 /// Where an agent learns the table of private networks.
-pub fn sources(
-    me: &shoal_peer::Identity,
-    window: &Window,
-    masters: &crate::uplink::Masters,
-    is_listed: watch::Receiver<bool>,
-) -> Sources {
+pub fn sources(me: &shoal_peer::Identity, window: &Window) -> Sources {
     Sources {
         identity: me.clone(),
         boot: shoal_keeper::BootId::current().map_or(0, |it| it.0 as u64),
-        masters: masters.addresses.clone(),
-        is_listed,
         site: window.site.clone(),
         is_remote: window.info.is_confined(),
     }

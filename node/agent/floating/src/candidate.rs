@@ -78,22 +78,14 @@ impl<'a> Candidate<'a> {
     /// Takes part until `end` completes.
     pub async fn run(mut self, end: impl Future<Output = Departure>) {
         let Parts {
-            identity,
             window,
             gossip,
-            masters,
             report,
             ..
         } = self.parts;
         let mut tasks = JoinSet::new();
         tasks.spawn(ping(window.clone(), self.answered.clone()));
-        tasks.spawn(shoal_proxy::floating::report(
-            identity.clone(),
-            masters.clone(),
-            report.subscribe(),
-        ));
-        let (mut datagrams, mut status, mut was_connected) =
-            (gossip.direct(), window.status.clone(), false);
+        let (mut datagrams, mut status) = (gossip.direct(), window.status.clone());
         let mut inspections = interval(limits::FLOATING_INSPECT);
         inspections.set_missed_tick_behavior(MissedTickBehavior::Delay);
         if self.inspect().await {
@@ -114,13 +106,7 @@ impl<'a> Candidate<'a> {
                 Ok((from, bytes)) = datagrams.recv() => if let Some(message) = Message::parse(&bytes) {
                     self.step(Input::Message(from, message)).await;
                 },
-                Ok(()) = status.changed() => {
-                    // A cut of the uplink may have broken the connections of the report unnoticed.
-                    let is_connected = status.borrow().connected;
-                    report.send_if_modified(|_| is_connected && !was_connected);
-                    was_connected = is_connected;
-                    self.step(Input::Health(self.health())).await;
-                }
+                Ok(()) = status.changed() => self.step(Input::Health(self.health())).await,
                 _ = inspections.tick() => { self.inspect().await; }
                 () = sleep(wait) => self.step(Input::Wake).await,
             }

@@ -13,7 +13,6 @@ pub mod limits;
 use std::net::{IpAddr, Ipv4Addr};
 
 use shoal_agent_shell::runtime::Window;
-use shoal_api::HostPort;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_peer::Identity;
 use shoal_proxy::floating::{Channels, Report, Serving};
@@ -42,8 +41,6 @@ pub struct Parts {
     pub window: Window,
     /// Carries the messages.
     pub gossip: Gossip,
-    /// The peer addresses of the masters.
-    pub masters: watch::Receiver<Vec<HostPort>>,
     /// Receives the holder and the agent's problem.
     pub report: watch::Sender<Option<Report>>,
 }

@@ -5,17 +5,20 @@ use std::path::PathBuf;
 
 use prost::Message;
 use shoal_api::{AgentInfo, HostPort};
+use shoal_auth::purpose::Purpose;
 use shoal_host::stop::Stop;
 use shoal_peer::Identity;
+use shoal_peer::masters::Masters;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::floating::Serving;
+use crate::follow::Feed;
+use crate::limits;
 use crate::listeners::{Config, Status};
 use crate::protocol::{Failure, Routes};
 use crate::site::Entrances;
 use crate::store::Store;
-use crate::{follow, limits};
 
 /// The last routes, in the agent's directory.
 const FILE: &str = "routes";
@@ -39,8 +42,8 @@ pub struct Settings {
     pub site_faults: crate::site::FaultChannels,
     /// The channels of the ingress.
     pub ingress: crate::ingress::Channels,
-    /// Whether the routes name this agent as a peer of private networks.
-    pub is_listed: watch::Sender<bool>,
+    /// The feed, which the proxy runs.
+    pub feed: Feed,
     /// The configuration and the status of the listeners in the data plane.
     pub ports: (
         watch::Sender<Option<Config>>,
@@ -52,10 +55,14 @@ pub struct Settings {
 pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mut stop: Stop) {
     let (store, stored) = Store::<Routes>::open(settings.directory.join(FILE));
     let (received, routes) = watch::channel(stored);
-    let (failed, failures) = watch::channel(Vec::new());
-    let recipients = match settings.info.is_confined() {
-        true => settings.ingress.masters.clone(),
-        false => masters.clone(),
+    let (addresses, followed) = match settings.info.is_confined() {
+        true => (settings.feed.masters.clone(), None),
+        false => (masters, Some(&received)),
+    };
+    let masters = Masters {
+        me: settings.identity.clone(),
+        addresses,
+        purpose: Purpose::Routes,
     };
     let ingress = settings.ingress.run(
         &settings.identity,
@@ -66,20 +73,26 @@ pub async fn run(settings: Settings, masters: watch::Receiver<Vec<HostPort>>, mu
         routes.clone(),
     );
     tokio::select! {
-        () = listen(&settings, routes.clone(), failed) => {}
+        () = listen(&settings, routes.clone()) => {}
         () = ingress => {}
         () = store.keep(routes) => {}
-        () = follow::follow(settings.identity.clone(), masters.clone(), received) => {}
-        () = follow::report(settings.identity.clone(), recipients, failures, settings.site_faults.1.clone()) => {}
+        () = settings.feed.run(masters, followed) => {}
+        () = report_faults(&settings) => {}
         () = stop.wanted() => {}
     }
 }
 
-async fn listen(
-    settings: &Settings,
-    mut routes: watch::Receiver<Routes>,
-    failed: watch::Sender<Vec<Failure>>,
-) {
+async fn report_faults(settings: &Settings) {
+    let mut faults = settings.site_faults.1.clone();
+    faults.mark_changed();
+    while faults.changed().await.is_ok() {
+        let current = faults.borrow_and_update().clone();
+        settings.feed.report(|it| it.faults = current);
+    }
+    std::future::pending().await
+}
+
+async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
     let (mut site_routes, mut status) = (settings.site_routes.clone(), settings.ports.1.clone());
     let mut ingress = settings.ingress.dataplane.1.clone();
     let mut ingress_config = settings.ingress.dataplane.0.subscribe();
@@ -89,11 +102,6 @@ async fn listen(
             &site_routes.borrow_and_update(),
             &routes.borrow_and_update(),
         );
-        let is_listed = routes
-            .borrow()
-            .network_nodes
-            .contains(&settings.info.node.into());
-        settings.is_listed.send_replace(is_listed);
         let config = Config::of(&settings.info, &settings.addresses, &all);
         let mut config = config.with_floating(*floating.borrow_and_update());
         let reported = status.borrow_and_update().clone();
@@ -121,13 +129,15 @@ async fn listen(
             .serving
             .send_replace(serving(settings, &config, &all));
         (settings.ports.0).send_if_modified(|sent| sent.replace(config) != *sent);
-        log_new(&failures, &failed.borrow());
         let faults = entrances.faults(&failures, &reported.unreachable);
         settings
             .site_faults
             .0
             .send_if_modified(|known| std::mem::replace(known, faults) != *known);
-        failed.send_if_modified(|known| std::mem::replace(known, failures) != *known);
+        settings.feed.report(|report| {
+            log_new(&failures, &report.failures);
+            report.failures = failures;
+        });
         tokio::select! {
             changed = routes.changed() => if changed.is_err() { return },
             Ok(()) = site_routes.changed() => {}

@@ -3,17 +3,15 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use shoal_api::AgentInfo;
+use shoal_api::{AgentInfo, NodeId};
+use shoal_feed::Stamp;
 use shoal_master::State;
-use shoal_peer::{Connection, Identity};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::follow::Feed;
 pub use crate::protocol::FloatingReport as Report;
-use crate::protocol::Greeting;
-use crate::reports::Reports;
-use crate::{follow, limits};
+use crate::reports::{Reports, printable};
 
 /// Connects the proxy to the election.
 #[derive(Debug)]
@@ -42,30 +40,12 @@ pub(crate) fn listen_on(own: &[IpAddr], floating: Option<Ipv4Addr>) -> Vec<IpAdd
         .collect()
 }
 
-/// Keeps every master informed until it is dropped. It dials none unless the agent is the holder or has a problem.
-pub async fn report(
-    me: Identity,
-    mut masters: follow::Masters,
-    mut own: watch::Receiver<Option<Report>>,
-) {
-    loop {
+/// Reports to the masters while the agent is the holder or has a problem.
+pub async fn report(me: NodeId, feed: Feed, mut own: watch::Receiver<Option<Report>>) {
+    while own.changed().await.is_ok() {
         let floating = own.borrow_and_update().clone();
-        let floating =
-            floating.filter(|it| it.holder == Some(me.node.into()) || it.problem.is_some());
-        let greeting = Greeting {
-            floating,
-            ..Greeting::default()
-        };
-        let all = masters.borrow_and_update().clone();
-        let mut connections = JoinSet::new();
-        for master in all.into_iter().filter(|_| greeting.floating.is_some()) {
-            connections.spawn(follow::hold_report(me.clone(), master, greeting.clone()));
-        }
-        tokio::select! {
-            Ok(()) = own.changed() => {}
-            Ok(()) = masters.changed() => {}
-            else => return,
-        }
+        let floating = floating.filter(|it| it.holder == Some(me.into()) || it.problem.is_some());
+        feed.report(|it| it.floating = floating);
     }
 }
 
@@ -90,17 +70,12 @@ impl Hub {
         connected.collect()
     }
 
-    /// Keeps a report for as long as its connection is open.
-    pub(crate) async fn hold_report(&self, mut connection: Connection, mut report: Report) {
-        let node = connection.peer.node;
-        report.holder.take_if(|it| *it != node.into());
-        report.problem = report.problem.map(|text| {
-            text.chars()
-                .filter(|it| !it.is_control())
-                .take(limits::ROUTES_FAILURE_CHARS)
-                .collect()
+    pub(crate) fn store(&self, node: NodeId, stamp: Stamp, report: Option<Report>) {
+        let entry = report.map(|mut report| {
+            report.holder.take_if(|it| *it != node.into());
+            report.problem = report.problem.as_deref().map(printable);
+            (Instant::now(), Arc::new(report))
         });
-        let (entry, closed) = ((Instant::now(), Arc::new(report)), connection.reader.next());
-        self.received.hold(node, entry, closed).await;
+        self.received.set(node, stamp, entry);
     }
 }

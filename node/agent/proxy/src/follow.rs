@@ -1,136 +1,109 @@
-//! An agent's connections to masters: follows the routes of one master, and reports failures to all of them.
+//! An agent's feed for routes: receives the routes and the table of private networks, and sends the agent's report.
 
-use std::convert::Infallible;
-use std::time::Duration;
+use std::sync::Arc;
 
+use prost::Message;
 use shoal_api::HostPort;
-use shoal_auth::purpose::Purpose;
-use shoal_peer::{Connection, Identity};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use shoal_feed::{FeedRequest, Table};
+use shoal_peer::feed::{Follower, LegacyStream, deliver};
+use shoal_peer::limits::PEER_HANDSHAKE;
+use shoal_peer::masters::Masters;
+use tokio::sync::{Notify, watch};
 
-use crate::limits;
-use crate::protocol::{Failure, Greeting, Routes};
+use crate::protocol::{Greeting, NETWORKS, Networks, ROUTES, Routes};
 
-/// The peer addresses of the live masters that serve routes, the preferred one first.
-pub type Masters = watch::Receiver<Vec<HostPort>>;
-
-/// Keeps `routes` equal to those of a master. It leaves them unchanged while no master answers.
-pub async fn follow(me: Identity, masters: Masters, routes: watch::Sender<Routes>) {
-    let greeting = Greeting {
-        follows: true,
-        ..Greeting::default()
-    };
-    follow_with(me, masters, greeting, routes).await;
+/// Connects the parts of an agent to its feed. A clone shares the state.
+#[derive(Clone, Debug)]
+pub struct Feed {
+    /// The peer addresses of all masters, the preferred one first.
+    pub masters: watch::Receiver<Vec<HostPort>>,
+    /// The masters' table of private networks, at first the stored one.
+    pub(crate) networks: watch::Sender<Networks>,
+    report: watch::Sender<Greeting>,
+    reconnect: Arc<Notify>,
 }
 
-/// As [`follow`], for the message that `greeting` asks for.
-pub async fn follow_with<M: prost::Message + Default + PartialEq>(
-    me: Identity,
-    mut masters: Masters,
-    greeting: Greeting,
-    routes: watch::Sender<M>,
-) {
-    let mut pause = Pause::default();
-    let mut failures = 0;
-    while let Ok(all) = (masters.wait_for(|all| !all.is_empty()).await).map(|all| all.clone()) {
-        let (master, began) = (&all[failures % all.len()], Instant::now());
-        tokio::select! {
-            Err(error) = receive(&me, master, &greeting, &routes) => {
-                tracing::debug!(%master, error, "the routes of published ports are not being updated");
+impl Feed {
+    /// A feed with nothing to report.
+    pub fn new(masters: watch::Receiver<Vec<HostPort>>) -> Feed {
+        Feed {
+            masters,
+            networks: watch::Sender::default(),
+            report: watch::Sender::default(),
+            reconnect: Arc::default(),
+        }
+    }
+
+    /// Changes a part of the report. While the report is not empty, the agent is connected to every master.
+    pub fn report(&self, change: impl FnOnce(&mut Greeting)) {
+        self.report.send_if_modified(|report| {
+            let before = report.clone();
+            change(report);
+            before != *report
+        });
+    }
+
+    pub(crate) fn repeat_report(&self) {
+        self.report.send_modify(|_| ());
+    }
+
+    /// Replaces all connections, because an outage may have broken them unnoticed.
+    pub fn reconnect(&self) {
+        self.reconnect.notify_one();
+    }
+
+    /// Runs until it is dropped. Without `routes` it only reports. Tables stay unchanged while no master answers.
+    pub(crate) async fn run(&self, masters: Masters, routes: Option<&watch::Sender<Routes>>) {
+        let tables = routes.map(|it| {
+            vec![
+                Table::of(&*it.borrow()),
+                Table::of(&*self.networks.borrow()),
+            ]
+        });
+        let mut follower = Follower::new(
+            masters,
+            tables.unwrap_or_default(),
+            Some(PEER_HANDSHAKE),
+            legacy_streams,
+        );
+        let mut report = self.report.subscribe();
+        report.mark_changed();
+        loop {
+            tokio::select! {
+                (position, table) = follower.changed() => match routes.filter(|_| position == ROUTES) {
+                    Some(routes) => deliver(&table, routes),
+                    None => deliver(&table, &self.networks),
+                },
+                _ = report.changed() => follower.report(&*report.borrow_and_update()),
+                () = self.reconnect.notified() => follower.reconnect(),
             }
-            // Gossip notices a frozen master, whose kernel keeps the connection open.
-            _ = masters.wait_for(|all| !all.contains(master)) => {}
         }
-        failures += 1;
-        pause.wait(began).await;
     }
 }
 
-async fn receive<M: prost::Message + Default + PartialEq>(
-    me: &Identity,
-    master: &HostPort,
-    greeting: &Greeting,
-    routes: &watch::Sender<M>,
-) -> Result<Infallible, String> {
-    let mut connection = greet(me, master, greeting).await?;
-    let first = timeout(shoal_peer::limits::PEER_HANDSHAKE, connection.receive()).await;
-    let mut next = first.map_err(|_| "the master sent no routes")?;
-    loop {
-        let new: M = next.map_err(|error| error.to_string())?;
-        routes.send_if_modified(|held| std::mem::replace(held, new) != *held);
-        next = connection.receive().await;
-    }
-}
-
-/// Reports the failures to every master, so that any of them can show them. Without failures it dials none.
-pub async fn report(
-    me: Identity,
-    mut masters: Masters,
-    mut failures: watch::Receiver<Vec<Failure>>,
-    mut faults: watch::Receiver<Vec<shoal_site::fault::Fault>>,
-) {
-    loop {
+/// A master without the feed takes one table or one kind of report from each greeting.
+fn legacy_streams(request: &FeedRequest) -> Vec<LegacyStream> {
+    let mut rest =
+        Greeting::decode(request.report.clone()).expect("this agent has encoded the report");
+    let [mut network, mut forwarding, mut floating] = <[Greeting; 3]>::default();
+    network.network = rest.network.take();
+    forwarding.forwarding = rest.forwarding.take();
+    floating.floating = rest.floating.take();
+    let reports = [rest, network, forwarding, floating]
+        .into_iter()
+        .filter(|it| it.encoded_len() > 0);
+    let tables = (0..request.versions.len() as u32).map(|table| {
         let greeting = Greeting {
-            follows: false,
-            failures: failures.borrow_and_update().clone(),
-            faults: faults.borrow_and_update().clone(),
-            network: None,
-            forwarding: None,
-            floating: None,
+            follows: true,
+            network: (table == NETWORKS).then(Default::default),
+            ..Greeting::default()
         };
-        let all = masters.borrow_and_update().clone();
-        let mut reports = JoinSet::new();
-        for master in all.into_iter().filter(|_| greeting != Greeting::default()) {
-            reports.spawn(hold_report(me.clone(), master, greeting.clone()));
-        }
-        let changed = tokio::select! {
-            changed = failures.changed() => changed,
-            Ok(()) = faults.changed() => Ok(()),
-            changed = masters.changed() => changed,
-        };
-        if changed.is_err() {
-            return;
-        }
-    }
-}
-
-/// Keeps a connection with this greeting open to one master.
-pub async fn hold_report(me: Identity, master: HostPort, greeting: Greeting) {
-    let mut pause = Pause::default();
-    loop {
-        let began = Instant::now();
-        match greet(&me, &master, &greeting).await {
-            Ok(mut connection) => drop(connection.reader.next().await),
-            Err(error) => tracing::debug!(%master, error, "cannot report taken ports"),
-        }
-        pause.wait(began).await;
-    }
-}
-
-async fn greet(
-    me: &Identity,
-    master: &HostPort,
-    greeting: &Greeting,
-) -> Result<Connection, String> {
-    let dialled = shoal_peer::dial(me, master, Purpose::Routes).await;
-    let mut connection = dialled.map_err(|error| error.to_string())?;
-    let sent = connection.send(greeting).await;
-    sent.map(|()| connection).map_err(|error| error.to_string())
-}
-
-/// Exponential backoff between dials.
-#[derive(Default)]
-pub struct Pause(Duration);
-
-impl Pause {
-    /// Waits after an attempt. An attempt that lasted longer than the longest pause resets the backoff.
-    pub async fn wait(&mut self, began: Instant) {
-        self.0 = match began.elapsed() > limits::ROUTES_REDIAL_MAX {
-            true => limits::ROUTES_REDIAL_MIN,
-            false => (self.0 * 2).clamp(limits::ROUTES_REDIAL_MIN, limits::ROUTES_REDIAL_MAX),
-        };
-        sleep(self.0).await;
-    }
+        (Some(table), greeting)
+    });
+    let all = tables.chain(reports.map(|it| (None, it)));
+    all.map(|(table, greeting)| LegacyStream {
+        greeting: Some(greeting.encode_to_vec().into()),
+        table,
+    })
+    .collect()
 }

@@ -1,26 +1,32 @@
 //! A master's side of the connections for routes: sends routes to agents, and collects their reports.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use prost::Message;
 use shoal_api::NodeId;
-use shoal_host::telemetry::metrics::{catalogue, gauge};
-use shoal_peer::Connection;
+use shoal_feed::client::LinkId;
+use shoal_feed::limits::TABLE_BYTES;
+use shoal_feed::{FeedRequest, Publisher, Stamp, Table, Version};
+use shoal_peer::feed::{Sender, is_legacy};
+use shoal_peer::{Connection, ReadError};
 use shoal_site::fault::Fault;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::limits;
-use crate::protocol::{Failure, Forwarding, Greeting, Routes};
-use crate::reports::Reports;
+use crate::protocol::{Failure, Forwarding, Greeting, NETWORKS, ROUTES, Routes};
+use crate::reports::{Reports, printable};
 
 /// The routes that one master offers, and the failures that agents have reported to it.
 #[derive(Debug, Default)]
 pub struct Hub {
-    /// Encoded once for all agents. `None` while this master cannot keep them current.
-    routes: watch::Sender<Option<Bytes>>,
+    /// `None` while this master cannot keep them current.
+    routes: watch::Sender<Option<Arc<Publisher>>>,
+    /// Numbers the connections.
+    links: AtomicU64,
     reports: Reports<(Arc<[Failure]>, Vec<Fault>)>,
     /// The same for private networks.
     pub networks: crate::networks::Hub,
@@ -31,23 +37,23 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Sends routes to all followers, if they have changed.
+    /// Sends the changes of the routes to all followers.
     pub fn offer(&self, routes: &Routes) {
-        let encoded = Bytes::from(routes.encode_to_vec());
-        if encoded.len() > limits::ROUTES_BYTES {
-            let bytes = encoded.len();
+        let table = Table::of(routes);
+        let bytes = table.bytes().len();
+        if bytes > TABLE_BYTES {
             return tracing::error!(bytes, "the routes of published ports are too large to send");
         }
-        self.routes.send_if_modified(|offered| {
-            let previous = offered.replace(encoded);
-            previous != *offered
-        });
+        let offered = self.routes.borrow().as_deref().cloned();
+        let (is_first, mut publisher) = (offered.is_none(), offered.unwrap_or_default());
+        if publisher.publish(table) || is_first {
+            self.routes.send_replace(Some(Arc::new(publisher)));
+        }
     }
 
     /// Disconnects all followers. They keep their routes and dial another master.
     pub fn withdraw(&self) {
         self.routes.send_replace(None);
-        self.networks.withdraw();
     }
 
     /// The ports that agents cannot publish, by node.
@@ -69,92 +75,120 @@ impl Hub {
 
     /// Serves one agent. The offered routes must come from a linearizable read that began after it connected.
     pub async fn serve(self: Arc<Self>, mut connection: Connection) {
-        let greeting = connection.receive::<Greeting>();
-        let Ok(Ok(greeting)) = timeout(shoal_peer::limits::PEER_HANDSHAKE, greeting).await else {
+        let first = timeout(
+            shoal_peer::limits::PEER_HANDSHAKE,
+            first_request(&mut connection),
+        );
+        let Ok(Ok((request, tables))) = first.await else {
             return;
         };
-        if let Some(report) = greeting.forwarding {
-            return crate::forwarding::hold_report(&self.forwarding, connection, report).await;
-        }
-        let certificate = connection.peer.certificate.as_ref();
-        if certificate.is_some_and(|it| it.identity.site.is_some()) && !is_open_to_sites(&greeting)
-        {
+        let (peer, link) = (
+            &connection.peer,
+            LinkId(self.links.fetch_add(1, Ordering::Relaxed)),
+        );
+        let certificate = peer.certificate.as_ref();
+        if certificate.is_some_and(|it| it.identity.site.is_some()) && !is_open_to_sites(&request) {
             return;
         }
-        let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
-        open.increment(1.0);
-        match (greeting.follows, greeting.network) {
-            (true, None) => self.send_routes(connection).await,
-            (false, None) => match greeting.floating {
-                Some(report) => self.floating.hold_report(connection, report).await,
-                None => {
-                    self.hold_report(connection, greeting.failures, greeting.faults)
-                        .await
-                }
+        let (node, stamp) = (
+            peer.node,
+            Stamp {
+                generation: peer.generation,
+                number: 0,
+                link,
             },
-            (true, Some(_)) => self.networks.send_table(connection).await,
-            (false, Some(report)) => self.networks.hold_report(connection, report).await,
+        );
+        let sender = Sender::new(connection, &request.versions);
+        if let Err(error) = self.exchange(sender, stamp, request, tables).await {
+            tracing::debug!(%node, %error, "a connection for routes ended");
         }
-        open.decrement(1.0);
+        self.store(node, stamp, Greeting::default());
     }
 
-    async fn send_routes(&self, mut connection: Connection) {
-        let mut routes = self.routes.subscribe();
+    async fn exchange(
+        &self,
+        mut sender: Sender,
+        stamp: Stamp,
+        first: FeedRequest,
+        tables: &[u32],
+    ) -> io::Result<()> {
+        let (node, follows) = (sender.connection.peer.node, !first.versions.is_empty());
+        let (mut routes, mut networks) = (self.routes.subscribe(), self.networks.table.subscribe());
+        let mut request = Some(first);
         loop {
-            let Some(newest) = routes.borrow_and_update().clone() else {
-                return;
-            };
-            if connection.writer.write(&mut vec![newest]).await.is_err() {
-                return;
+            if let Some(FeedRequest { number, report, .. }) = request.take() {
+                self.store(node, Stamp { number, ..stamp }, Greeting::decode(report)?);
+            }
+            if follows {
+                let Some(offered) = routes.borrow_and_update().clone() else {
+                    return Ok(());
+                };
+                // A route may lead to an address that the agent's router must know first.
+                for (table, publisher) in [
+                    (NETWORKS, self.networks.visible_to(node)),
+                    (ROUTES, Some(offered)),
+                ] {
+                    if let Some(publisher) = publisher.filter(|_| tables.contains(&table)) {
+                        sender.update(table, &publisher).await?;
+                    }
+                }
             }
             tokio::select! {
-                _ = routes.changed() => {}
-                _ = connection.reader.next() => return,
+                _ = routes.changed(), if follows => {}
+                _ = networks.changed(), if follows => {}
+                next = sender.connection.receive() => request = Some(next.map_err(io::Error::other)?),
             }
         }
     }
 
-    async fn hold_report(
-        &self,
-        mut connection: Connection,
-        mut failures: Vec<Failure>,
-        faults: Vec<Fault>,
-    ) {
-        let faults = faults.into_iter().take(shoal_site::limits::FAULTS);
-        let faults = faults
-            .map(|it| Fault::new(it.kind(), &it.subject, it.port, &it.error))
-            .collect();
-        failures.truncate(limits::ROUTES_FAILURES);
-        for failure in &mut failures {
-            let printable = failure.error.chars().filter(|c| !c.is_control());
-            failure.error = printable.take(limits::ROUTES_FAILURE_CHARS).collect();
-        }
-        let (node, closed) = (connection.peer.node, connection.reader.next());
-        self.reports
-            .hold(node, (failures.into(), faults), closed)
-            .await;
+    fn store(&self, node: NodeId, stamp: Stamp, report: Greeting) {
+        let has_failures = !report.failures.is_empty() || !report.faults.is_empty();
+        let faults = report.faults.iter().take(shoal_site::limits::FAULTS);
+        let faults = faults.map(|it| Fault::new(it.kind(), &it.subject, it.port, &it.error));
+        let failures = report.failures.into_iter().take(limits::ROUTES_FAILURES);
+        let failures = failures.map(|it| Failure {
+            error: printable(&it.error),
+            ..it
+        });
+        let both = has_failures.then(|| (failures.collect(), faults.collect()));
+        self.reports.set(node, stamp, both);
+        let forwarding = report.forwarding.map(|it| Forwarding {
+            failing: printable(&it.failing),
+            dropping: printable(&it.dropping),
+        });
+        self.forwarding.set(node, stamp, forwarding);
+        self.floating.store(node, stamp, report.floating);
+        self.networks.store(node, stamp, report.network);
+    }
+}
+
+/// Also returns the tables that the connection can carry.
+async fn first_request(
+    connection: &mut Connection,
+) -> Result<(FeedRequest, &'static [u32]), ReadError> {
+    match is_legacy(connection) {
+        true => Ok(legacy_request(&connection.receive().await?)),
+        false => Ok((connection.receive().await?, &[ROUTES, NETWORKS])),
+    }
+}
+
+/// An agent without the feed follows one table, or sends one kind of report.
+fn legacy_request(greeting: &Greeting) -> (FeedRequest, &'static [u32]) {
+    let mut request = FeedRequest::default();
+    match greeting.follows {
+        true => request.versions = vec![Version::default(); 2],
+        false => request.report = greeting.encode_to_vec().into(),
+    }
+    match greeting.network {
+        Some(_) => (request, &[NETWORKS]),
+        None => (request, &[ROUTES]),
     }
 }
 
 /// The routes and the table list the instances of the whole cluster, which an agent of a remote site must not learn.
-fn is_open_to_sites(greeting: &Greeting) -> bool {
-    !greeting.follows
+fn is_open_to_sites(request: &FeedRequest) -> bool {
+    request.versions.is_empty()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_agent_of_a_remote_site_may_report_but_not_follow() {
-        let is_open = |(follows, is_network): (bool, bool)| {
-            is_open_to_sites(&Greeting {
-                follows,
-                network: is_network.then(Default::default),
-                ..Greeting::default()
-            })
-        };
-        let greetings = [(false, true), (true, true), (true, false), (false, false)];
-        assert_eq!(greetings.map(is_open), [true, false, false, true]);
-    }
-}
+mod tests;

@@ -1,6 +1,5 @@
 //! The ingress of one agent: follows its setup, stores it, and passes it to the data plane with the routes.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -8,13 +7,15 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
+use shoal_feed::Table;
 use shoal_ingress::config::{Config, Status};
 use shoal_peer::Identity;
+use shoal_peer::feed::{Follower, LegacyStream, deliver};
+use shoal_peer::masters::Masters;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use crate::follow::Pause;
-use crate::limits::ROUTES_REDIAL_MAX;
+use crate::limits::INGRESS_SAVE_RETRY;
 use crate::protocol::{Failure, Routes};
 use crate::setup::Setup;
 
@@ -108,36 +109,24 @@ pub(crate) fn failures(status: Option<&Status>) -> impl Iterator<Item = Failure>
 
 async fn follow(
     me: &Identity,
-    mut masters: watch::Receiver<Vec<HostPort>>,
+    addresses: watch::Receiver<Vec<HostPort>>,
     setup: &watch::Sender<Setup>,
 ) {
-    let (mut pause, mut failures) = (Pause::default(), 0);
-    while let Ok(all) = (masters.wait_for(|all| !all.is_empty()).await).map(|all| all.clone()) {
-        let (master, began) = (&all[failures % all.len()], Instant::now());
-        tokio::select! {
-            Err(error) = receive(me, master, setup) => {
-                tracing::debug!(%master, error, "the settings of the ingress are not being updated");
-            }
-            true = async { masters.wait_for(|all| !all.contains(master)).await.is_ok() } => {}
-        }
-        failures += 1;
-        pause.wait(began).await;
-    }
-}
-
-async fn receive(
-    me: &Identity,
-    master: &HostPort,
-    setup: &watch::Sender<Setup>,
-) -> Result<Infallible, String> {
-    let dialled = shoal_peer::dial(me, master, Purpose::Ingress).await;
-    let mut connection = dialled.map_err(|error| error.to_string())?;
+    let masters = Masters {
+        me: me.clone(),
+        addresses,
+        purpose: Purpose::Ingress,
+    };
+    let stored = vec![Table::of(&*setup.borrow())];
+    // There is no time limit, because a master sends nothing until the agent has registered.
+    let mut follower = Follower::new(masters, stored, None, |_| {
+        vec![LegacyStream {
+            greeting: None,
+            table: Some(0),
+        }]
+    });
     loop {
-        let new = connection
-            .receive()
-            .await
-            .map_err(|error| error.to_string())?;
-        setup.send_if_modified(|held| std::mem::replace(held, new) != *held);
+        deliver(&follower.changed().await.1, setup);
     }
 }
 
@@ -165,7 +154,7 @@ async fn save(file: PathBuf, mut setup: watch::Receiver<Setup>) {
         }
         is_failing = result.is_err();
         if is_failing {
-            sleep(ROUTES_REDIAL_MAX).await;
+            sleep(INGRESS_SAVE_RETRY).await;
         }
     }
 }

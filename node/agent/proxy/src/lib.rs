@@ -9,8 +9,7 @@
 
 pub mod agent;
 pub mod floating;
-mod follow;
-pub mod forwarding;
+pub mod follow;
 pub mod http;
 pub mod hub;
 pub mod ingress;

@@ -46,18 +46,12 @@ pub const ROUTES_INTERVAL: Duration = Duration::from_millis(50);
 pub const ROUTES_LEADERLESS: Duration = Duration::from_secs(2);
 /// Agents that wait for their first routes from a master. More: closed, and the agent dials again.
 pub const ROUTES_ARRIVALS: usize = 1024;
-/// An agent's first pause before it dials a master for routes again. It doubles after each failure.
-pub const ROUTES_REDIAL_MIN: Duration = Duration::from_millis(100);
-/// The longest such pause.
-pub const ROUTES_REDIAL_MAX: Duration = Duration::from_secs(2);
-/// Bytes in the routes of all published ports. More: logged, and agents keep their last routes.
-pub const ROUTES_BYTES: usize = 16 * 1024 * 1024;
+/// The pause before an agent tries again to save its certificates.
+pub const INGRESS_SAVE_RETRY: Duration = Duration::from_secs(2);
 /// Ports that one agent reports as taken. More: omitted.
 pub const ROUTES_FAILURES: usize = 1024;
 /// Characters in the reason that an agent gives for such a port. More: cut off.
 pub const ROUTES_FAILURE_CHARS: usize = 300;
-
-const _: () = assert!(ROUTES_BYTES < shoal_peer::limits::PEER_FRAME_BYTES);
 
 /// How often an agent repeats the registration of its tunnel until its table shows it.
 pub const NETWORK_REGISTER: Duration = Duration::from_secs(20);

@@ -1,9 +1,14 @@
 //! The messages on a `Purpose::Routes` connection.
 //!
-//! The agent sends one [`Greeting`]. A master answers a follower with [`Routes`], and again after each change. The
-//! first answer comes from a linearizable read, so it is never older than what another master has sent.
+//! The feed carries two tables, [`Routes`] and [`Networks`], and a [`Greeting`] as the agent's report. Below protocol 4,
+//! the agent sends one greeting, and the master answers a follower with a whole table, again after each change.
 
 pub use shoal_master::listeners::Listener;
+
+/// The position of [`Routes`] in the feed.
+pub const ROUTES: u32 = 0;
+/// The position of [`Networks`].
+pub const NETWORKS: u32 = 1;
 
 /// The routes of all published ports. Every agent receives the same message, and stores the last one.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -11,7 +16,7 @@ pub struct Routes {
     /// Oldest service first. If two routes claim a port on one agent, the first one gets it.
     #[prost(message, repeated, tag = "1")]
     pub routes: Vec<Route>,
-    /// The agents that take part in private networks. They follow that table on another connection.
+    /// The agents that take part in private networks. An agent without the feed then follows that table.
     #[prost(message, repeated, tag = "10")]
     pub network_nodes: Vec<shoal_site::plan::Node>,
     /// The routes of the ingress, oldest service first.
@@ -81,22 +86,22 @@ pub struct Address {
     pub port: u32,
 }
 
-/// An agent's only message.
+/// An agent's report. Without the feed, each connection has one greeting with one kind of report.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Greeting {
-    /// Whether the agent wants routes on this connection.
+    /// Whether an agent without the feed wants a table on this connection.
     #[prost(bool, tag = "1")]
     pub follows: bool,
     /// The ports that it cannot publish. They count for as long as the connection is open.
     #[prost(message, repeated, tag = "2")]
     pub failures: Vec<Failure>,
-    /// Present if this connection is about private networks.
+    /// Its tunnel and its problems with private networks. With `follows`, it selects that table.
     #[prost(message, optional, tag = "10")]
     pub network: Option<shoal_site::network::Report>,
-    /// Present if this connection reports problems with forwarding logs and metrics.
+    /// Its problems with forwarding logs and metrics.
     #[prost(message, optional, tag = "90")]
     pub forwarding: Option<Forwarding>,
-    /// Present if it is about a floating address.
+    /// Present if it holds a floating address, or cannot.
     #[prost(message, optional, tag = "55")]
     pub floating: Option<FloatingReport>,
     /// Its faults as a member of a site. They count for as long, too.

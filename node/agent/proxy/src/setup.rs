@@ -17,7 +17,7 @@ use crate::protocol::Selector;
 /// The first level with an ingress.
 pub const LEVEL: FormatLevel = FormatLevel(3);
 
-/// What a master sends on a `Purpose::Ingress` connection, first and after each change. Empty for no ingress.
+/// The only table on a `Purpose::Ingress` connection. Empty for no ingress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Setup {
     /// The port for plain HTTP, or 0 for none.

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prost::Message;
 use shoal_api::{AgentInfo, NodeId};
-use shoal_host::telemetry::metrics::{catalogue, gauge};
+use shoal_feed::limits::TABLE_BYTES;
+use shoal_feed::{FeedRequest, Publisher, Table, Version};
 use shoal_master::{Request, State};
 use shoal_peer::Connection;
+use shoal_peer::feed::{Sender, is_legacy};
+use shoal_peer::limits::PEER_HANDSHAKE;
 use shoal_proxy::limits::{ROUTES_ARRIVALS, ROUTES_LEADERLESS};
 use shoal_proxy::setup::Setup;
 use tokio::sync::{mpsc, watch};
@@ -60,10 +62,20 @@ impl Audience {
 }
 
 /// One connected agent. Dropping it closes the connection.
-type Follower = (NodeId, watch::Sender<Option<Arc<Setup>>>);
+struct Follower {
+    node: NodeId,
+    gets_keys: bool,
+    publisher: watch::Sender<Option<Arc<Publisher>>>,
+}
 
-/// What was last sent to each audience. `None` stands for the agents that run no ingress.
-type Setups = BTreeMap<Option<Audience>, Arc<Setup>>;
+/// The table of each audience that has a follower.
+#[derive(Default)]
+struct Setups {
+    /// What the tables were derived from.
+    inventory: Option<Arc<Inventory>>,
+    /// By audience, and whether it gets keys. `None` stands for the agents that run no ingress.
+    publishers: BTreeMap<(Option<Audience>, bool), Arc<Publisher>>,
+}
 
 /// Serves the connections of agents until the node stops.
 pub async fn run(mut master: Master, mut connections: mpsc::Receiver<Connection>) {
@@ -72,9 +84,9 @@ pub async fn run(mut master: Master, mut connections: mpsc::Receiver<Connection>
         master.board.watch_definitions(),
     );
     let (mut followers, mut cache) = (Vec::<Follower>::new(), Cache::default());
-    let mut setups = Setups::new();
+    let mut setups = Setups::default();
     loop {
-        followers.retain(|(_, sender)| !sender.is_closed());
+        followers.retain(|it| !it.publisher.is_closed());
         let (mut arrivals, is_followed) = (Vec::new(), !followers.is_empty());
         tokio::select! {
             count = connections.recv_many(&mut arrivals, ROUTES_ARRIVALS) => if count == 0 { return },
@@ -106,78 +118,86 @@ pub async fn run(mut master: Master, mut connections: mpsc::Receiver<Connection>
             continue;
         };
         for connection in arrivals {
-            let (sender, receiver) = watch::channel(None);
-            followers.push((connection.peer.node, sender));
-            let gets_keys = connection.peer.is_verified || master.trusts_unverified;
-            tokio::spawn(send(connection, receiver, gets_keys));
+            let (publisher, receiver) = watch::channel(None);
+            followers.push(Follower {
+                node: connection.peer.node,
+                gets_keys: connection.peer.is_verified || master.trusts_unverified,
+                publisher,
+            });
+            tokio::spawn(send(connection, receiver));
         }
         let inventory = cache.get(&state, master.key.as_ref()).await;
-        offer(&state, inventory.as_deref(), &followers, &mut setups);
+        setups.offer(&state, inventory, &followers);
         sleep(limits::PAUSE).await;
     }
 }
 
-/// Passes each follower its setup, if that has changed.
-fn offer(
-    state: &State,
-    inventory: Option<&Inventory>,
-    followers: &[Follower],
-    setups: &mut Setups,
-) {
-    let selects = inventory.map(|it| it.settings.filter(state));
-    let mut previous = std::mem::take(setups);
-    for (node, sender) in followers {
-        // An agent that has not registered yet keeps what it has.
-        let Some(agent) = state
-            .offers
-            .agent_of(*node)
-            .and_then(|id| state.offers.agent(id))
-        else {
-            continue;
-        };
-        let is_selected = selects.as_ref().is_some_and(|selects| selects(&agent.info));
-        let setup = setups
-            .entry(is_selected.then(|| Audience::of(&agent.info)))
-            .or_insert_with_key(|audience| {
-                let both = audience.as_ref().zip(inventory);
-                let new = both.map_or_else(Setup::default, |(audience, inventory)| {
-                    audience.setup(inventory)
-                });
-                previous
-                    .remove(audience)
-                    .filter(|old| **old == new)
-                    .unwrap_or_else(|| Arc::new(new))
+impl Setups {
+    /// Passes each follower its table, if that has changed.
+    fn offer(&mut self, state: &State, inventory: Option<Arc<Inventory>>, followers: &[Follower]) {
+        let selects = inventory.as_ref().map(|it| it.settings.filter(state));
+        let is_current =
+            self.inventory.as_ref().map(Arc::as_ptr) == inventory.as_ref().map(Arc::as_ptr);
+        let mut previous = std::mem::take(&mut self.publishers);
+        for follower in followers {
+            // An agent that has not registered yet keeps what it has.
+            let agent = state.offers.agent_of(follower.node);
+            let Some(agent) = agent.and_then(|id| state.offers.agent(id)) else {
+                continue;
+            };
+            let is_selected = selects.as_ref().is_some_and(|selects| selects(&agent.info));
+            let key = (
+                is_selected.then(|| Audience::of(&agent.info)),
+                follower.gets_keys,
+            );
+            let publisher =
+                self.publishers
+                    .entry(key)
+                    .or_insert_with_key(|key| match previous.remove(key) {
+                        Some(known) if is_current => known,
+                        known => {
+                            let both = key.0.as_ref().zip(inventory.as_deref());
+                            let mut setup = both
+                                .map_or_else(Setup::default, |(audience, all)| audience.setup(all));
+                            if !follower.gets_keys {
+                                setup.config.certificates.clear();
+                            }
+                            let mut publisher = known.as_deref().cloned().unwrap_or_default();
+                            publisher.publish(Table::of(&setup));
+                            Arc::new(publisher)
+                        }
+                    });
+            follower.publisher.send_if_modified(|sent| {
+                let old = sent.replace(Arc::clone(publisher));
+                old.is_none_or(|it| it.table().version() != publisher.table().version())
             });
-        sender.send_if_modified(|sent| {
-            sent.replace(Arc::clone(setup))
-                .is_none_or(|old| !Arc::ptr_eq(&old, setup))
-        });
+        }
+        self.inventory = inventory;
     }
 }
 
 async fn send(
     mut connection: Connection,
-    mut setups: watch::Receiver<Option<Arc<Setup>>>,
-    gets_keys: bool,
-) {
-    let open = gauge(&catalogue::PEER_CONNECTIONS, &[connection.purpose.label()]);
-    open.increment(1.0);
+    mut publishers: watch::Receiver<Option<Arc<Publisher>>>,
+) -> Option<()> {
+    let versions = match is_legacy(&connection) {
+        true => vec![Version::default()],
+        false => {
+            let request = timeout(PEER_HANDSHAKE, connection.receive::<FeedRequest>());
+            request.await.ok()?.ok()?.versions
+        }
+    };
+    let mut sender = Sender::new(connection, &versions);
     loop {
         tokio::select! {
-            changed = setups.changed() => if changed.is_err() { break },
-            _ = connection.reader.next() => break,
+            changed = publishers.changed() => changed.ok()?,
+            _ = sender.connection.reader.next() => return None,
         }
-        let Some(mut setup) = setups.borrow_and_update().clone() else {
-            continue;
-        };
-        if !gets_keys {
-            Arc::make_mut(&mut setup).config.certificates.clear();
-        }
-        if setup.encoded_len() > limits::SETUP_BYTES {
+        let publisher = publishers.borrow_and_update().clone()?;
+        if publisher.table().bytes().len() > TABLE_BYTES {
             tracing::error!("the certificates of the ingress are too large to send");
-        } else if connection.send(&*setup).await.is_err() {
-            break;
+        } else {
+            sender.update(0, &publisher).await.ok()?;
         }
     }
-    open.decrement(1.0);
 }

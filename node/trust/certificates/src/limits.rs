@@ -24,7 +24,3 @@ pub const CHALLENGE_AGENTS: usize = 32;
 pub const PAUSE: Duration = Duration::from_millis(100);
 /// The longest time between two readings of the ledger while the ingress is in use.
 pub const TICK: Duration = Duration::from_secs(1);
-/// Bytes that one agent receives. More: logged, and the agent keeps what it has.
-pub const SETUP_BYTES: usize = 16 * 1024 * 1024;
-
-const _: () = assert!(SETUP_BYTES < shoal_peer::limits::PEER_FRAME_BYTES);

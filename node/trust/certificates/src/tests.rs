@@ -160,6 +160,35 @@ fn the_private_ca_issues_once_for_a_host_and_renews() {
 }
 
 #[test]
+fn a_new_host_name_sends_at_most_8_kb() {
+    use shoal_feed::{Publisher, Table};
+    let mut inventory = Cluster::new(&[(None, named("a.test"))]).inventory();
+    let (issued, _) = inventory.hosts.remove(0).served.unwrap();
+    let certificate = |number: usize| shoal_ingress::config::Certificate {
+        hosts: vec![format!("web{number}.test")],
+        chain_pem: issued.chain_pem.replace('\n', &format!("{number}\n")),
+        key_pem: issued.key_pem.replace('\n', &format!("{number}\n")),
+    };
+    for names in [100, 1000] {
+        let (mut setup, mut publisher) = (inventory.settings.setup.clone(), Publisher::default());
+        setup.config.certificates = (0..names).map(certificate).collect();
+        let mut held = Table::of(&setup);
+        publisher.publish(held.clone());
+        setup
+            .config
+            .certificates
+            .insert(names / 2, certificate(names));
+        publisher.publish(Table::of(&setup));
+        let update = publisher.update(held.version());
+        let bytes = prost::Message::encoded_len(&update);
+        // The other half of the budget is for the name's route.
+        assert!(bytes <= 4000, "{bytes} bytes among {names} names");
+        assert_eq!(held.apply(&update), Ok(()));
+        assert_eq!(held, Table::of(&setup));
+    }
+}
+
+#[test]
 fn an_agent_gets_only_the_keys_of_the_services_that_it_routes_to() {
     let cluster = Cluster::new(&[
         (None, named("hq")),

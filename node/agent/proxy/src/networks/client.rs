@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use shoal_api::{HostPort, NodeId};
+use shoal_api::NodeId;
 use shoal_host::stop::Stop;
 use shoal_peer::Identity;
 use shoal_site::View;
 use shoal_site::network::{Report, Table, Tunnel};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::protocol::{Greeting, Networks};
+use crate::follow::Feed;
+use crate::limits;
+use crate::protocol::Networks;
 use crate::store::Store;
-use crate::{follow, limits};
 
 /// The last table, in the agent's directory.
 const FILE: &str = "network-table";
@@ -35,17 +35,13 @@ pub struct Sources {
     pub identity: Identity,
     /// Changes when the machine reboots.
     pub boot: u64,
-    /// The peer addresses of the masters, the preferred one first.
-    pub masters: watch::Receiver<Vec<HostPort>>,
-    /// Whether the masters' routes name this agent as a peer.
-    pub is_listed: watch::Receiver<bool>,
     /// The agent's site.
     pub site: watch::Receiver<Option<Arc<View>>>,
     /// Whether that site is remote, so that its plan has the table.
     pub is_remote: bool,
 }
 
-/// Keeps an agent's table current. An agent that takes no part opens no connection and writes no file.
+/// Keeps an agent's table current. An agent that takes no part writes no file.
 #[derive(Debug)]
 pub struct Client {
     store: Store<Networks>,
@@ -53,21 +49,24 @@ pub struct Client {
     whole: watch::Sender<Networks>,
     table: watch::Sender<Option<Arc<Table>>>,
     report: watch::Receiver<Report>,
+    feed: Feed,
 }
 
 impl Client {
-    /// Reads the stored table in the agent's directory.
-    pub fn open(directory: &Path) -> (Client, Channels) {
-        let (store, stored) = Store::open(directory.join(FILE));
+    /// Reads the stored table in the agent's directory, and passes it to a feed that does not run yet.
+    pub fn open(directory: &Path, feed: &Feed) -> (Client, Channels) {
+        let (store, stored) = Store::<Networks>::open(directory.join(FILE));
         let (table, report) = (
             watch::channel(addressed(&stored)),
             watch::channel(Report::default()),
         );
+        feed.networks.send_replace(stored.clone());
         let client = Client {
             store,
             whole: watch::Sender::new(stored),
             table: table.0,
             report: report.1,
+            feed: feed.clone(),
         };
         (
             client,
@@ -80,12 +79,11 @@ impl Client {
 
     /// Runs until `stop` is set.
     pub async fn run(self, sources: Sources, mut stop: Stop) {
-        let (received, of_masters) = watch::channel(self.whole.borrow().clone());
+        let of_masters = self.feed.networks.subscribe();
         tokio::select! {
             () = self.store.clone().keep(self.whole.subscribe()) => {}
             () = self.combine(&sources, of_masters) => {}
             () = self.register(&sources) => {}
-            () = follow_masters(&sources, received), if !sources.is_remote => {}
             () = stop.wanted() => {}
         }
     }
@@ -119,14 +117,11 @@ impl Client {
         }
     }
 
-    /// Holds a connection to every master for as long as there is something to report.
+    /// Reports the problems, and repeats the tunnel until the table has it.
     async fn register(&self, sources: &Sources) {
-        let (mut own, mut whole, mut masters) = (
-            self.report.clone(),
-            self.whole.subscribe(),
-            sources.masters.clone(),
-        );
-        let (mut sent, mut connections) = (None, JoinSet::new());
+        let (mut own, mut whole) = (self.report.clone(), self.whole.subscribe());
+        let mut repeat = interval(limits::NETWORK_REGISTER);
+        repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let report = unreported(
                 &own.borrow_and_update(),
@@ -134,26 +129,13 @@ impl Client {
                 sources.identity.node,
                 sources.boot,
             );
-            let all = masters.borrow_and_update().clone();
-            if sent.replace((report.clone(), all.clone())) != sent {
-                connections.shutdown().await;
-                let greeting = Greeting {
-                    network: Some(report.clone()),
-                    ..Greeting::default()
-                };
-                for master in all.into_iter().filter(|_| report != Report::default()) {
-                    connections.spawn(follow::hold_report(
-                        sources.identity.clone(),
-                        master,
-                        greeting.clone(),
-                    ));
-                }
-            }
+            let is_unregistered = report.tunnel.is_some();
+            self.feed
+                .report(|it| it.network = (report != Report::default()).then_some(report));
             tokio::select! {
                 Ok(()) = own.changed() => {}
-                Ok(()) = masters.changed() => {}
                 _ = whole.changed() => {}
-                () = sleep(limits::NETWORK_REGISTER), if report.tunnel.is_some() => sent = None,
+                _ = repeat.tick(), if is_unregistered => self.feed.repeat_report(),
             }
         }
     }
@@ -173,35 +155,4 @@ fn addressed(networks: &Networks) -> Option<Arc<Table>> {
     let mut table = networks.table.clone()?;
     table.tasks.retain(|it| it.address != 0);
     Some(Arc::new(table))
-}
-
-/// Follows a master while the agent is listed or has a table. Only a master takes a table away.
-async fn follow_masters(sources: &Sources, received: watch::Sender<Networks>) {
-    let greeting = Greeting {
-        follows: true,
-        network: Some(Report::default()),
-        ..Greeting::default()
-    };
-    let (mut is_listed, mut held, mut following) = (
-        sources.is_listed.clone(),
-        received.subscribe(),
-        JoinSet::new(),
-    );
-    loop {
-        let is_wanted = *is_listed.borrow_and_update() || held.borrow_and_update().table.is_some();
-        if !is_wanted {
-            following.shutdown().await;
-        } else if following.is_empty() {
-            following.spawn(follow::follow_with(
-                sources.identity.clone(),
-                sources.masters.clone(),
-                greeting.clone(),
-                received.clone(),
-            ));
-        }
-        tokio::select! {
-            Ok(()) = is_listed.changed() => {}
-            _ = held.changed() => {}
-        }
-    }
 }

@@ -1,90 +1,77 @@
-//! A master's side: sends the table to its peers, and collects reports.
+//! A master's side: offers the table to its peers, and collects reports.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use prost::Message;
 use shoal_api::NodeId;
-use shoal_peer::Connection;
+use shoal_feed::limits::TABLE_BYTES;
+use shoal_feed::{Publisher, Stamp};
 use shoal_site::network::{Report, Table, Tunnel};
 use tokio::sync::watch;
 
 use crate::limits;
 use crate::protocol::Networks;
-use crate::reports::Reports;
+use crate::reports::{Reports, printable};
 
 /// The table that one master offers, and what agents have reported to it.
 #[derive(Debug, Default)]
 pub struct Hub {
-    /// The peers and the encoded table. `None` while this master cannot keep them current.
-    table: watch::Sender<Option<(BTreeSet<NodeId>, Bytes)>>,
-    /// The tunnels that agents ask to register. The allocator removes them.
+    /// The peers and their table. `None` before the first offer.
+    pub(crate) table: watch::Sender<Option<(BTreeSet<NodeId>, Arc<Publisher>)>>,
+    /// The tunnels that agents ask to register, until the master has committed them.
     pub tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
     /// The problems of each agent.
     pub problems: Reports<Vec<String>>,
 }
 
 impl Hub {
-    /// Sends a table to all followers, if it has changed.
+    /// Sends the changes of the table to its peers.
     pub fn offer(&self, table: Option<Table>) {
         let peers = table
             .iter()
             .flat_map(|it| &it.peers)
             .map(|it| it.node.into())
             .collect();
-        let encoded = Bytes::from(Networks { table }.encode_to_vec());
-        if encoded.len() > limits::ROUTES_BYTES {
-            return tracing::error!(
-                bytes = encoded.len(),
-                "the table of private networks is too large to send"
-            );
+        let table = shoal_feed::Table::of(&Networks { table });
+        let bytes = table.bytes().len();
+        if bytes > TABLE_BYTES {
+            return tracing::error!(bytes, "the table of private networks is too large to send");
         }
-        self.table
-            .send_if_modified(|offered| offered.replace((peers, encoded)) != *offered);
-    }
-
-    pub(crate) fn withdraw(&self) {
-        self.table.send_replace(None);
-    }
-
-    pub(crate) async fn send_table(&self, mut connection: Connection) {
-        let mut table = self.table.subscribe();
-        loop {
-            let frame = match &*table.borrow_and_update() {
-                Some((peers, encoded)) if peers.contains(&connection.peer.node) => encoded.clone(),
-                Some(_) => Networks::default().encode_to_vec().into(),
-                None => return,
-            };
-            if connection.writer.write(&mut vec![frame]).await.is_err() {
-                return;
-            }
-            tokio::select! {
-                _ = table.changed() => {}
-                _ = connection.reader.next() => return,
-            }
+        let offered = self
+            .table
+            .borrow()
+            .as_ref()
+            .map(|it| Publisher::clone(&it.1));
+        let (is_first, mut publisher) = (offered.is_none(), offered.unwrap_or_default());
+        if publisher.publish(table) || is_first {
+            self.table.send_replace(Some((peers, Arc::new(publisher))));
         }
     }
 
-    pub(crate) async fn hold_report(&self, mut connection: Connection, report: Report) {
-        let node = connection.peer.node;
-        if let Some(tunnel) = report
-            .tunnel
-            .filter(|it| it.public_key.len() == 32 && u16::try_from(it.port).is_ok())
+    /// An agent that is not a peer gets an empty table.
+    pub(crate) fn visible_to(&self, node: NodeId) -> Option<Arc<Publisher>> {
+        let offered = self.table.borrow();
+        offered
+            .as_ref()
+            .map(|(peers, publisher)| match peers.contains(&node) {
+                true => Arc::clone(publisher),
+                false => Arc::default(),
+            })
+    }
+
+    pub(crate) fn store(&self, node: NodeId, stamp: Stamp, report: Option<Report>) {
+        let Report { tunnel, problems } = report.unwrap_or_default();
+        if let Some(tunnel) =
+            tunnel.filter(|it| it.public_key.len() == 32 && u16::try_from(it.port).is_ok())
         {
             self.tunnels
                 .send_modify(|all| drop(all.insert(node, tunnel)));
         }
-        let problems = report
-            .problems
+        let kept = problems
             .iter()
             .take(limits::NETWORK_PROBLEMS)
-            .map(|text| {
-                text.chars()
-                    .filter(|c| !c.is_control())
-                    .take(limits::ROUTES_FAILURE_CHARS)
-                    .collect::<String>()
-            });
-        let (problems, closed) = (Vec::from_iter(problems), connection.reader.next());
-        self.problems.hold(node, problems, closed).await;
+            .map(|it| printable(it));
+        self.problems
+            .set(node, stamp, (!problems.is_empty()).then(|| kept.collect()));
     }
 }
