@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod coverage;
 pub mod disk;
 pub mod faults;
+pub mod feed;
 pub mod floating;
 pub mod gossip;
 pub mod hosts;

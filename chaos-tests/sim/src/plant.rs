@@ -6,6 +6,7 @@
 pub use shoal_api::Plant as Defect;
 use shoal_api::Plants;
 
+use crate::feed::{CHANGES_ARE_CHEAP, REPORTS_MOVE_FORWARD, TABLES_MOVE_FORWARD};
 use crate::floating::ONE_ADDRESS_HOLDER;
 use crate::invariants::EXCLUSIVE_RUNS_ONCE;
 use crate::invariants::{
@@ -66,6 +67,14 @@ pub enum Plant {
     ForgetCheckpoints,
     /// Agents are told that an update is durable as soon as a master hears it.
     ConfirmUpdatesEarly,
+    /// A master answers a new subscriber without a linearizable read.
+    FeedSkipsRead,
+    /// A master takes the report that arrives last for the newest.
+    FeedNumbersByArrival,
+    /// A publisher remembers no change.
+    FeedForgetsHistory,
+    /// An agent keeps following a master that gossip has removed.
+    FeedKeepsFrozenMaster,
     /// A master renews ZooKeeper sessions without asking the leader.
     KvRenewLocally,
     /// A master answers `sync` without asking the quorum.
@@ -177,6 +186,14 @@ pub const PLANTED: &[Planted] = {
             Machine(RenewExpiredAddress),
             &[ONE_ADDRESS_HOLDER],
         ),
+        planted(World::Feed, FeedSkipsRead, &[TABLES_MOVE_FORWARD]),
+        planted(
+            World::Feed,
+            FeedNumbersByArrival,
+            &[REPORTS_MOVE_FORWARD, CONVERGENCE],
+        ),
+        planted(World::Feed, FeedForgetsHistory, &[CHANGES_ARE_CHEAP]),
+        planted(World::Feed, FeedKeepsFrozenMaster, &[CONVERGENCE]),
         planted(World::Floating, ProbesUnanswered, &[ONE_ADDRESS_HOLDER]),
         planted(C, ForgetSync, LOST),
         planted(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),

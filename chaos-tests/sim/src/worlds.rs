@@ -17,6 +17,8 @@ pub enum World {
     Lanes,
     /// Agents that elect the holder of a floating address.
     Floating,
+    /// Agents that follow a table of the masters, and report to them.
+    Feed,
     /// Masters, agents, gossip, processes and frameworks.
     Cluster,
     /// The same without frameworks: agents that reach no master for most of the time run jobs by themselves.
@@ -37,10 +39,11 @@ pub enum World {
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 11] = [
+    pub const ALL: [World; 12] = [
         World::Replicas,
         World::Lanes,
         World::Floating,
+        World::Feed,
         World::Cluster,
         World::Alone,
         World::Services,
@@ -57,6 +60,7 @@ impl World {
             World::Replicas => "replicas",
             World::Lanes => "lanes",
             World::Floating => "floating",
+            World::Feed => "feed",
             World::Cluster => "cluster",
             World::Alone => "alone",
             World::Services => "services",
@@ -78,6 +82,7 @@ impl World {
         match self {
             World::Lanes => Lanes::new(seed, plant).run(faulty),
             World::Floating => crate::floating::Lan::run(seed, faulty, plant),
+            World::Feed => crate::feed::Feeds::run(seed, faulty, plant),
             World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
             World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),

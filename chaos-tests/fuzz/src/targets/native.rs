@@ -3,6 +3,7 @@
 use prost::Message;
 use shoal_builtin::extension::template;
 use shoal_document::{Content, Format};
+use shoal_feed::{Publisher, Table, Update};
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::protocol::{Address, Failure, Greeting, Route, Routes, Selector};
 use shoal_spec::read::{Variables, is_native, read};
@@ -71,8 +72,12 @@ pub(super) const TEMPLATE: Target = Target {
 
 pub(super) const ROUTES: Target = Target {
     name: "proxy-routes",
-    covers: "the routes that an agent receives and saves, and its greeting to a master",
-    run: |input| routes(input).or(Verdict::of(Greeting::decode(input).ok())),
+    covers: "the routes that an agent receives and saves, their updates, and its greeting to a master",
+    run: |input| {
+        routes(input)
+            .or(update(input))
+            .or(Verdict::of(Greeting::decode(input).ok()))
+    },
     seeds: route_messages,
     memory: Memory {
         // A selector can compile a regular expression.
@@ -80,6 +85,20 @@ pub(super) const ROUTES: Target = Target {
         per_byte: 512,
     },
 };
+
+/// Applies the input as an update, and checks that a patch reproduces it as a table.
+fn update(input: &[u8]) -> Verdict {
+    let mut held = Table::new(input[input.len() / 2..].to_vec().into());
+    let mut publisher = Publisher::default();
+    publisher.publish(held.clone());
+    publisher.publish(Table::new(input.to_vec().into()));
+    assert_eq!(held.apply(&publisher.update(held.version())), Ok(()));
+    Verdict::of(
+        Update::decode(input)
+            .ok()
+            .and_then(|it| held.apply(&it).ok()),
+    )
+}
 
 fn file(text: &str) -> Verdict {
     let all = [Format::Toml, Format::Yaml, Format::Json].map(|format| {
@@ -158,6 +177,7 @@ fn route_messages() -> Vec<Vec<u8>> {
         }
         .encode_to_vec(),
         greeting.encode_to_vec(),
+        Update::full(&Table::of(&greeting)).encode_to_vec(),
     ]
 }
 

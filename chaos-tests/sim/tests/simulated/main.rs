@@ -3,6 +3,7 @@
 mod alone;
 mod cluster;
 mod controllers;
+mod feed;
 mod floating;
 mod gossip;
 mod kv;

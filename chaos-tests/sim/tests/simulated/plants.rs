@@ -61,6 +61,17 @@ fn bugs_of_the_floating_address_are_found() {
 }
 
 #[test]
+fn bugs_in_the_feed_are_found() {
+    let names = [
+        "FeedForgetsHistory",
+        "FeedKeepsFrozenMaster",
+        "FeedNumbersByArrival",
+        "FeedSkipsRead",
+    ];
+    find_all(World::Feed, &names);
+}
+
+#[test]
 fn bugs_in_lanes_are_found() {
     let names = [
         "LaneSpawnBeforeSync",
