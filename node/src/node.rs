@@ -378,7 +378,7 @@ impl Node {
         if self.api.master.set(running.mailbox.clone()).is_err() {
             unreachable!("a node has one master");
         }
-        self.start_leader_tasks(&running.mailbox, &stop);
+        self.start_master_tasks(&running.mailbox, &stop);
         shoal_upgrade::service::start(&self.api, &running.mailbox, for_upgrades, &stop);
         shoal_serve_native::ingress::start(&self.api, &running.mailbox, for_ingress, &stop);
         shoal_serve_kv::zookeeper::start(self.zookeeper.take(), &self.api, &running.mailbox, &stop)
@@ -411,8 +411,8 @@ impl Node {
         error
     }
 
-    /// Starts the background tasks that act while this master leads.
-    fn start_leader_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
+    /// Starts the controllers, and the background tasks that need no leadership.
+    fn start_master_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
         tokio::spawn(shoal_serve_native::v1::run_image_inspections(
