@@ -55,6 +55,7 @@ struct Refusal {
 
 #[derive(Deserialize)]
 struct Invalid {
+    path: String,
     errors: Vec<String>,
 }
 
@@ -63,13 +64,19 @@ fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
         return refusal;
     };
     let body: Refusal = serde_json::from_slice(bytes).unwrap_or_default();
-    let errors = body.details.into_iter().flat_map(|detail| detail.errors);
+    let errors = body
+        .details
+        .into_iter()
+        .map(|it| match it.path.ends_with("/instances") {
+            true => format!("`instances` {}", it.errors.join(", ")),
+            false => it.errors.join("; "),
+        });
     let detail = errors.collect::<Vec<_>>().join("; ");
     // Marathon's reader validates the number of instances.
     let detail = detail.replace(" app ", " service ");
     let (error, hint) = match refusal.extensions().get::<ServiceRefusal>() {
         Some(ServiceRefusal::Locked(all)) if !all.is_empty() => (
-            format!("{name:.200} is locked by deployment {}", all[0]),
+            format!("service {name:.200} is locked by deployment {}", all[0]),
             LOCKED_HINT,
         ),
         Some(by_ledger) => (by_ledger.to_string(), ""),

@@ -42,6 +42,8 @@ pub(super) fn services(client: &Client, form: OutputForm) -> Result<(), Failure>
     if form == OutputForm::Json {
         return print_json(&foreign::services::list(client)?);
     }
+    // This read needs a leader, so it moves the client past a master that would list its stale copy of the services.
+    let autoscaled: AutoscalingList = parse(client.get(scaling::PATH)?)?;
     let row = |(id, details): (String, _)| {
         (
             id.clone(),
@@ -53,7 +55,7 @@ pub(super) fn services(client: &Client, form: OutputForm) -> Result<(), Failure>
         )
     };
     let mut rows = BTreeMap::from_iter(fetch(client)?.into_iter().map(row));
-    for one in parse::<AutoscalingList>(client.get(scaling::PATH)?)?.services {
+    for one in autoscaled.services {
         if let Some(row) = rows.get_mut(&one.service) {
             row.scaling = Some(super::scaling::brief(&one));
         }

@@ -8,13 +8,14 @@ use crate::placement::{self, counted};
 
 pub(super) fn describe(framework: &FrameworkDiagnosis) -> String {
     let mut text = framework.task.as_ref().map(task).unwrap_or_default();
+    let id = &framework.framework;
+    let name = match label(id, framework.name.as_deref().unwrap_or_default()) {
+        name if name == *id => name,
+        name => format!("{name} ({id})"),
+    };
     text += &format!(
-        "framework {} ({}) has {} and {}",
-        printable(&label(
-            &framework.framework,
-            framework.name.as_deref().unwrap_or_default()
-        )),
-        printable(&framework.framework),
+        "framework {} has {} and {}",
+        printable(&name),
         counted(framework.tasks, "task", "tasks"),
         counted(framework.offers, "offer", "offers")
     );
