@@ -279,6 +279,9 @@ impl Master {
 
     /// When to step [`Input::Wake`].
     pub fn next_deadline(&self) -> Option<Instant> {
+        if self.halted.is_some() {
+            return None;
+        }
         // Every input moves the quorum's tick on, so that a busy master would never be woken by that.
         let is_due = self.housekeeping <= self.now;
         let tick = self.quorum.next_deadline().filter(|_| !is_due);
