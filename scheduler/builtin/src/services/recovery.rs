@@ -9,7 +9,7 @@ use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
 use super::row::{Due, Mark};
 use super::unknown::UnknownService;
-use super::{Consequence, Context, Moment, Services, VERSION, level1, section};
+use super::{ActionKind, Consequence, Context, Moment, Services, VERSION, level1, level3, section};
 use crate::limits::RECOVERY_HOLD;
 
 /// The state of a hold.
@@ -154,6 +154,13 @@ impl Services {
             self.restart_limit(service, *now);
             self.sync_agents(service, now, out);
             self.settle(service, now, out);
+        }
+        if !level3::forgets_removals_on_hold(now.level) {
+            let actions = self.deployments.iter().flat_map(|(_, row)| row.step());
+            let removals = actions.filter(|it| it.kind == ActionKind::Stop);
+            for service in Vec::from_iter(removals.map(|it| it.number)) {
+                self.advance_with(service, now, out);
+            }
         }
     }
 

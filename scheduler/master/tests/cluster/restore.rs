@@ -444,6 +444,20 @@ fn a_service_that_was_created_again_keeps_its_newer_volumes() {
 }
 
 #[test]
+fn a_removal_whose_instances_stop_on_hold_ends_with_the_hold() {
+    let mut world = World::new();
+    world.apply(web(1, 1));
+    let at = usize::from(world.agents[0].tasks.is_empty());
+    world.restore(world.backup());
+    world.connect(at);
+    world.change(Wanted::Nothing);
+    assert!(world.tasks().is_empty() && world.services().hold().is_some());
+    world.connect(1 - at);
+    world.pass(1);
+    assert!(world.services().deployments().all(|(_, it)| !it.runs()));
+}
+
+#[test]
 fn orphans_of_a_service_that_is_removed_on_hold_stop() {
     let mut world = World::new();
     world.apply(database(1));
