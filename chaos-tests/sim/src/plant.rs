@@ -307,17 +307,17 @@ pub const PLANTED: &[Planted] = {
             &[ROLLOUTS_KEEP_THEIR_WAVES],
         ),
         planted(
-            World::Whole,
+            World::Controllers,
             SecretRestartsTwice,
             &[crate::invariants::SECRETS_RESTART_ONCE],
         ),
         planted(
-            World::Whole,
+            World::Controllers,
             RolloutRemovesFailedSites,
             &[crate::invariants::ROLLOUTS_REMOVE_ON_REQUEST],
         ),
         planted(
-            World::Whole,
+            World::Controllers,
             RolloutIgnoresPorts,
             &[crate::invariants::PORTS_HAVE_ONE_PUBLISHER],
         ),

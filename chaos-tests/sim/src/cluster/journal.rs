@@ -1,6 +1,6 @@
 //! Prints what happens in a run if `SHOAL_SIM_LOG` is set. The run itself does not change.
 
-use std::fmt::Arguments;
+use std::fmt::{Arguments, Debug};
 use std::sync::LazyLock;
 
 use shoal_api::Instant;
@@ -8,6 +8,7 @@ use shoal_ledger::Entry;
 use shoal_master::LedgerCommand;
 
 use super::Cluster;
+use crate::network::Host;
 
 static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SHOAL_SIM_LOG").is_some());
 
@@ -30,6 +31,15 @@ impl Cluster {
     /// Prints one line.
     pub(super) fn note(&self, line: Arguments<'_>) {
         print(self.queue.now(), line);
+    }
+
+    /// Prints the events of an entry, if this master leads.
+    pub(super) fn note_events(&self, host: Host, events: &[impl Debug]) {
+        if *IS_ON && self.leader() == Some(host) {
+            for event in events {
+                self.note(format_args!("{event:?}"));
+            }
+        }
     }
 
     /// Prints the agents, services and tasks of the newest ledger.

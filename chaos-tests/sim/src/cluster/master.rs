@@ -424,21 +424,17 @@ impl Cluster {
             Output::Answer { ask, answer } => self.answered(host, ask, &answer),
             Output::KvAnswer { ask, answer } => self.kv_answered(host, ask, answer.ok()),
             Output::KvApplied(applied) => self.kv_applied(host, applied),
-            Output::Status(status) => {
-                if status.leading {
-                    let replica = self.masters[host.0].raft;
-                    self.tell(&Fact::Leads {
-                        replica,
-                        term: status.term,
-                    });
-                }
+            Output::Status(status) if status.leading => {
+                let (replica, term) = (self.masters[host.0].raft, status.term);
+                self.tell(&Fact::Leads { replica, term });
             }
-            Output::Book(_)
+            Output::Status(_)
+            | Output::Book(_)
             | Output::EventsSkipped(_)
             | Output::LevelRaised(_)
             | Output::CommandSkipped { .. }
             | Output::Stopped => {}
-            Output::Events(events) => self.note(format_args!("{host:?}: {events:?}")),
+            Output::Events(entry) => self.note_events(host, &entry.events),
             Output::Halt { why }
                 if why.contains("removed from the quorum") && self.is_evicted(host) => {}
             Output::Halt { why } | Output::TooOld { why } => {

@@ -157,6 +157,9 @@ fn bugs_in_the_controllers_are_found() {
         "ControllersUseCalendar",
         "FinalPassCopiesNothing",
         "RefusedRestartCountsAsDone",
+        "RolloutIgnoresPorts",
+        "RolloutRemovesFailedSites",
+        "SecretRestartsTwice",
         "UpgradeIgnoresMasters",
     ];
     find_all(World::Controllers, &names);

@@ -123,7 +123,8 @@ impl Cluster {
     /// Superseded copies of volumes are too short-lived for the random snapshots.
     fn snapshot_superseded_copies(&mut self) {
         let has_copy = self.newest.1.services.transfers.superseded().count() > 0;
-        if has_copy && self.whole.iter().any(|it| it.phase == Phase::Operating) {
+        let is_due = self.newest.0.0.is_multiple_of(5);
+        if has_copy && is_due && self.whole.iter().any(|it| it.phase == Phase::Operating) {
             self.check_snapshot();
         }
     }

@@ -12,6 +12,7 @@ use shoal_master::Request;
 
 use super::Phase;
 use crate::cluster::builtin::any;
+use crate::cluster::controllers::records::is_member;
 use crate::cluster::operator::DESK;
 use crate::cluster::{Cluster, MASTERS, NODES, alone};
 use crate::invariants::{Fact, Firing};
@@ -103,7 +104,11 @@ impl Cluster {
         else {
             return Vec::new();
         };
-        let ahead = state.jobs.jobs().filter(|(_, row)| starts_ahead(row, now));
+        // The jobs of rollouts are first due in a leap year.
+        let ahead = state
+            .jobs
+            .jobs()
+            .filter(|(job, row)| starts_ahead(row, now) && !is_member(job.as_str()));
         let mut commands: Vec<_> =
             (ahead.map(|(job, _)| JobsCommand::Remove(job.clone()))).collect();
         for (job, delivery) in JOBS {
