@@ -111,7 +111,7 @@ fn register_waits(state: &State, deadlines: &mut Deadlines) {
 }
 
 impl Master {
-    /// Proposes a command if a system service no longer matches the agents.
+    /// Proposes a command if a system service no longer matches the agents, or a restore has stalled a removal.
     pub(crate) fn keep_system_services(&mut self, deadlines: &mut Deadlines) {
         let Some(lead) = &self.lead else { return };
         register_waits(&self.state, deadlines);
@@ -121,7 +121,8 @@ impl Master {
         } else {
             let fleet = self.state.fleet();
             let now = Moment::new(lead.ledger_time(self.now), self.wall).with(&fleet);
-            let outdated = self.state.services.outdated_system_services(now);
+            let mut outdated = self.state.services.outdated_system_services(now);
+            outdated.extend(self.state.services.stalled_removals(*now));
             (!outdated.is_empty()).then_some(ServicesCommand::SyncAgents(outdated))
         };
         if let Some(command) = command {

@@ -29,7 +29,6 @@ mod index;
 mod layers;
 mod level1;
 pub mod level2;
-mod level3;
 mod migrate;
 mod named;
 mod networks;
@@ -162,7 +161,7 @@ pub enum ServicesCommand {
     Measured(Vec<Measurement>),
     /// End instances for one of higher priority.
     MakeRoom(Eviction),
-    /// Match these system services, by their numbers, to the current agents.
+    /// Match these system services, by their numbers, to the current agents. Any other service is only settled.
     SyncAgents(Vec<u64>),
     /// Update only some instances of a service.
     ChangeIndexes {

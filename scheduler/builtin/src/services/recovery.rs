@@ -9,7 +9,7 @@ use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
 use super::row::{Due, Mark};
 use super::unknown::UnknownService;
-use super::{ActionKind, Consequence, Context, Moment, Services, VERSION, level1, level3, section};
+use super::{ActionKind, Consequence, Context, Moment, Services, VERSION, level1, section};
 use crate::limits::RECOVERY_HOLD;
 
 /// The state of a hold.
@@ -155,13 +155,21 @@ impl Services {
             self.sync_agents(service, now, out);
             self.settle(service, now, out);
         }
-        if !level3::forgets_removals_on_hold(now.level) {
-            let actions = self.deployments.iter().flat_map(|(_, row)| row.step());
-            let removals = actions.filter(|it| it.kind == ActionKind::Stop);
-            for service in Vec::from_iter(removals.map(|it| it.number)) {
-                self.advance_with(service, now, out);
-            }
+    }
+
+    /// The removed services whose last instance stopped during the hold. Their deployments continue once they are settled.
+    pub fn stalled_removals(&self, now: Moment) -> Vec<u64> {
+        if !self.was_restored() || self.is_on_hold(now) {
+            return Vec::new();
         }
+        let running = self
+            .deployments()
+            .filter(|(_, row)| row.runs() && row.paused.is_none());
+        let done = running.map(|(_, row)| row.step()).filter(|step| {
+            step.iter()
+                .all(|it| it.kind == ActionKind::Stop && self.is_stopped(it.number, now))
+        });
+        done.filter_map(|step| Some(step.first()?.number)).collect()
     }
 
     /// The hold does not count against the time limit of a running update.

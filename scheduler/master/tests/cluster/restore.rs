@@ -453,7 +453,7 @@ fn a_removal_whose_instances_stop_on_hold_ends_with_the_hold() {
     world.change(Wanted::Nothing);
     assert!(world.tasks().is_empty() && world.services().hold().is_some());
     world.connect(1 - at);
-    world.pass(1);
+    world.pass(3);
     assert!(world.services().deployments().all(|(_, it)| !it.runs()));
 }
 
