@@ -218,7 +218,15 @@ impl Cluster {
         {
             return Some(format!("the rotation {name} does not end"));
         }
-        if let Some((id, row)) = state.services.deployments().find(|(_, row)| row.runs()) {
+        // The deployment of a system service waits for a first matching agent.
+        let lacks_agents = |service| {
+            state.services.everywhere().any(|it| it.0 == service)
+                && state.services.indexes_of(service).next().is_none()
+        };
+        let mut running = state.services.deployments().filter(|(_, row)| row.runs());
+        if let Some((id, row)) =
+            running.find(|(_, row)| !row.step().iter().any(|it| lacks_agents(it.number)))
+        {
             return Some(format!(
                 "deployment {id} does not end: {:?} {:?}",
                 row.paused, row.steps
