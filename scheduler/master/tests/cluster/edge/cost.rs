@@ -11,8 +11,8 @@ use super::*;
 
 const SIZES: [u32; 2] = [5, 50];
 
-/// A shop whose services each have an instance and a standby on a private network.
-fn shop_of(services: u32) -> Shop {
+/// A shop whose services each have an instance and `standby` standbys on a private network.
+fn shop_of(services: u32, standby: u32) -> Shop {
     let mut shop = Shop::new();
     let ids = (0..services).map(|at| format!("/shop/s{at}"));
     let leases = (0..3).map(|at| Lease {
@@ -31,6 +31,10 @@ fn shop_of(services: u32) -> Shop {
     let changes = ids.map(|id| {
         let mut spec = till(1);
         spec.instances = 1;
+        spec.demands = vec![Demand::Site(Arc::new(SitePolicy {
+            standby,
+            ..SitePolicy::clone(spec.site().unwrap())
+        }))];
         spec.task.resources = Resources::parse("cpus:0.01;mem:1").unwrap();
         spec.demands
             .push(Demand::PrivateNetworks(Arc::new(PrivateNetworks {
@@ -56,7 +60,7 @@ fn shop_of(services: u32) -> Shop {
     shop.run(20);
     assert_eq!(
         shop.plan().network.unwrap().tasks.len(),
-        2 * services as usize
+        (services * (1 + standby)) as usize
     );
     shop
 }
@@ -122,7 +126,7 @@ impl Shop {
 #[test]
 fn an_idle_leader_scans_no_service() {
     for size in SIZES {
-        let mut shop = shop_of(size);
+        let mut shop = shop_of(size, 1);
         let scans = |shop: &Shop| shop.cluster.masters[&MASTER].stats().scans;
         let before = scans(&shop);
         shop.run(30);
@@ -137,9 +141,9 @@ fn an_idle_leader_scans_no_service() {
 }
 
 #[test]
-fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan() {
-    for size in SIZES {
-        let (mut shop, mut tables) = (shop_of(size), <[Table; 3]>::default());
+fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan_per_new_task() {
+    for (size, standby) in SIZES.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let (mut shop, mut tables) = (shop_of(size, standby), <[Table; 3]>::default());
         for (at, table) in tables.iter_mut().enumerate() {
             shop.subscribe(at, table);
             shop.receive(at, table);
@@ -147,6 +151,10 @@ fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan() {
         let before = shop.plan();
         shop.report(TaskState::Failed);
         shop.report(TaskState::Running);
+        // A replacement that lands beside its standby makes the standby move.
+        let [old, mut new] = [before.clone(), shop.plan()].map(|it| it.network.unwrap().tasks);
+        new.retain(|task| old.iter().all(|it| it.id != task.id));
+        assert!((1..=1 + standby as usize).contains(&new.len()));
         for (at, table) in tables.iter_mut().enumerate() {
             let (bytes, mut plans) = shop.receive(at, table);
             assert!(
@@ -156,14 +164,14 @@ fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan() {
             );
             plans.insert(0, before.clone());
             plans.dedup_by(|new, stored| new.only_moves_tasks_of(stored));
-            assert_eq!(plans.len() - 1, 1);
+            assert_eq!(plans.len() - 1, new.len());
         }
     }
 }
 
 #[test]
 fn only_a_gap_costs_a_full_copy() {
-    let (mut shop, mut table) = (shop_of(SIZES[0]), Table::default());
+    let (mut shop, mut table) = (shop_of(SIZES[0], 1), Table::default());
     for _ in 0..2 {
         shop.subscribe(0, &Table::default());
         assert!(shop.receive(0, &mut table).0 > table.bytes().len());
