@@ -43,6 +43,7 @@ const EXEMPT: &[&str] = &[
     "does not compare jobs in Chronos' format",
     "class=\"app ",
     "function App()",
+    r#"replace(" app ", " service ")"#,
 ];
 
 /// The strings of a line of Rust, which may continue one from the line before. In JavaScript, any code can be markup.

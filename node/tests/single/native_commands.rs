@@ -9,8 +9,8 @@ use super::process::run;
 
 /// No agent has room for `big`, so its deployment stays in progress.
 const FILES: [(&str, &str); 5] = [
-    ("ops", "ops hush"),
-    ("nobody", "nobody hush"),
+    ("ops", r#"{"principal": "ops", "secret": "hush"}"#),
+    ("nobody", r#"{"principal": "nobody", "secret": "hush"}"#),
     (
         "all.toml",
         "service.big = { command = 'true', cpus = 1000 }\n\
@@ -86,7 +86,8 @@ fn native_commands_use_native_routes_and_terms() {
     }
     let was_called = |endpoint: &str| {
         let series = format!("shoal_http_requests_total{{endpoint=\"{endpoint}\"");
-        let (_, metrics) = answer(&http, "GET /metrics", OPS, "");
+        let headers = format!("{OPS}Accept: text/plain\r\n");
+        let (_, metrics) = answer(&http, "GET /metrics", &headers, "");
         metrics
             .lines()
             .any(|it| it.starts_with(&series) && !it.ends_with(" 0"))
