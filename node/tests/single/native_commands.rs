@@ -85,7 +85,7 @@ fn native_commands_use_native_routes_and_terms() {
         }
     }
     let was_called = |endpoint: &str| {
-        let series = format!("shoal_http_requests_total{{endpoint=\"{endpoint}\"");
+        let series = format!("shoal_http_request_duration_seconds_count{{endpoint=\"{endpoint}\"");
         let headers = format!("{OPS}Accept: text/plain\r\n");
         let (_, metrics) = answer(&http, "GET /metrics", &headers, "");
         metrics
