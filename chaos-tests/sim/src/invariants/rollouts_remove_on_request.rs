@@ -15,6 +15,7 @@ pub const NAME: &str =
 #[derive(Debug, Default)]
 pub(super) struct RolloutsRemoveOnRequest {
     revision: u64,
+    is_on_hold: bool,
     present: BTreeSet<(String, u64)>,
     removable: BTreeSet<(String, u64)>,
 }
@@ -55,7 +56,10 @@ impl Invariant for RolloutsRemoveOnRequest {
         }
         let before = std::mem::replace(&mut self.present, present);
         let mut removed = before.difference(&self.present);
-        match removed.find(|it| !self.removable.contains(it)) {
+        let was_on_hold = std::mem::replace(&mut self.is_on_hold, state.services.hold().is_some());
+        // At the end of the hold, a restored service takes the number of newer orphans at its path.
+        let is_renumbered = |name: &str| was_on_hold && self.present.iter().any(|it| it.0 == name);
+        match removed.find(|it| !self.removable.contains(it) && !is_renumbered(&it.0)) {
             Some((name, _)) => Err(format!("{name} was removed")),
             None => Ok(()),
         }

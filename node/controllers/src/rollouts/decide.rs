@@ -24,6 +24,8 @@ pub(super) struct Observation {
     /// The digest of what the target gives it.
     pub digest: Option<u64>,
     pub object: Object,
+    /// Whether the object is a service whose number was assigned before the last restore.
+    pub predates_restore: bool,
     /// See [`Site::locked_by`].
     pub locked_by: Option<String>,
     /// The state of what the attempt wrote.
@@ -127,7 +129,12 @@ fn claim(site: &mut Site, seen: &Observation) {
         Object::Absent | Object::Stopping => (None, false),
     };
     if site.owned.is_some() && site.owned != present {
-        (site.owned, site.version, site.digest, site.written) = (None, 0, None, None);
+        // A restored service takes the number of newer orphans at its path, and keeps its definition.
+        if seen.predates_restore && is_of_site {
+            (site.owned, site.written) = (present, None);
+        } else {
+            (site.owned, site.version, site.digest, site.written) = (None, 0, None, None);
+        }
         if site.is_busy() {
             site.set_phase(Phase::Idle);
         }

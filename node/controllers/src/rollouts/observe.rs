@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::job::JobName;
 use shoal_api::service::DeploymentId;
 use shoal_api::site::policy_in;
-use shoal_api::{AgentId, AgentInfo, ServiceId, Timestamp};
+use shoal_api::{AgentId, AgentInfo, InstanceId, ServiceId, Timestamp};
 use shoal_builtin::Services;
 use shoal_builtin::limits::{CRASH_LOOP_FAILURES, CREATION_WATCH};
 use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
@@ -105,6 +105,8 @@ pub(super) fn sites(
                     .then(|| target.digest(&policy, name))
                     .flatten(),
                 object: object(state, target.kind, &member, name),
+                predates_restore: target.kind == Kind::Service
+                    && predates_restore(&state.services, &member),
                 locked_by: (has_work && target.kind == Kind::Service)
                     .then(|| blocking(&state.services, &member))
                     .flatten(),
@@ -119,6 +121,19 @@ pub(super) fn sites(
         });
     }
     all
+}
+
+fn predates_restore(services: &Services, member: &str) -> bool {
+    let row = ServiceId::new(member)
+        .ok()
+        .and_then(|id| services.service(&id));
+    // A restore advances the numbers of services and of instances to the same value.
+    row.is_some_and(|it| {
+        services.predates_restore(InstanceId {
+            service: it.number,
+            number: it.number,
+        })
+    })
 }
 
 /// What exists under the name `member`.

@@ -266,3 +266,24 @@ fn an_update_that_overtakes_a_first_deployment_waits_for_the_window() {
     assert_eq!(phase(&world), Phase::Idle);
     assert_eq!(world.rollout.sites["b"].version, 1);
 }
+
+#[test]
+fn a_service_that_a_restore_renumbers_stays_with_its_rollout() {
+    for (predates_restore, expected) in [(true, (Some(9), 3)), (false, (None, 0))] {
+        let mut site = Site {
+            owned: Some(1),
+            version: 3,
+            ..Site::default()
+        };
+        let seen = Observation {
+            object: Object::Present {
+                number: 9,
+                is_of_site: true,
+            },
+            predates_restore,
+            ..Observation::default()
+        };
+        claim(&mut site, &seen);
+        assert_eq!((site.owned, site.version), expected);
+    }
+}
