@@ -91,6 +91,7 @@ impl Deadlines {
 
 /// What a [`Machine`] receives.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "inputs are never queued")]
 pub enum Input<C: Controller> {
     /// The term in which this master leads, if it does.
     Leading(Option<Term>),
