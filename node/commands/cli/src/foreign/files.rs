@@ -19,6 +19,11 @@ pub struct Options<'a> {
     pub stops: Option<&'a str>,
 }
 
+/// Whether a group exists. Marathon's files can define one that has no services.
+pub fn has_group(client: &Client, id: &str) -> Result<bool, Failure> {
+    Ok(crate::response::found(client.get(&format!("/v2/groups/{}", path_of(id))))?.is_some())
+}
+
 /// Saves a definition, and returns its JSON output.
 pub fn submit(client: &Client, one: &Definition, options: Options<'_>) -> Result<Value, Failure> {
     let mut document = one.document.clone();

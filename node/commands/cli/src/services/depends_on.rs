@@ -73,22 +73,22 @@ fn objection(
         let own = definitions
             .iter()
             .find(|one| one.kind == Kind::Job && one.name == name);
-        let (schedule, parents) =
-            if let Some(Workload::Job(job)) = own.and_then(|it| it.native.as_ref()) {
-                (job.schedule.clone(), job.depends_on.clone())
-            } else if let Some(own) = own {
-                (
-                    own.document["schedule"].as_str().map(str::to_owned),
-                    Vec::new(),
-                )
-            } else if let Some(job) = jobs::known(client, &name)? {
-                (job.schedule.map(|it| it.expression), job.parents)
-            } else {
-                // A missing parent has an error of its own.
-                return Ok(seen
-                    .is_empty()
-                    .then_some("is not a service, a group or a job"));
-            };
+        let (schedule, parents) = if let Some(Workload::Job(job)) =
+            own.and_then(|it| it.native.as_ref())
+        {
+            (job.schedule.clone(), job.depends_on.clone())
+        } else if let Some(own) = own {
+            (
+                own.document["schedule"].as_str().map(str::to_owned),
+                Vec::new(),
+            )
+        } else if let Some(job) = jobs::known(client, &name)? {
+            (job.schedule.map(|it| it.expression), job.parents)
+        } else {
+            // A missing parent has an error of its own.
+            let is_unknown = seen.is_empty() && !crate::foreign::files::has_group(client, path)?;
+            return Ok(is_unknown.then_some("is not a service, a group or a job"));
+        };
         if schedule.is_some_and(|it| !it.starts_with("R0/")) {
             return Ok(Some("is a job that runs on a schedule"));
         }
