@@ -11,14 +11,21 @@ use shoal_sim::worlds::World;
 const FAULTY: Duration = Duration::from_secs(60);
 /// Far more seeds than needed, so that a change of a state machine only makes the search longer.
 const SEEDS: u64 = 400;
+/// Seed 1 of the whole world has sites, which make it slow. It shows these bugs only at its end, or not at all.
+const FROM_SEED_2: [&str; 3] = [
+    "RefusedSnapshotReplacesOlder",
+    "RevokeBeforeRemoval",
+    "SilentAgentIsIdle",
+];
 
 fn find_all(world: World, names: &[&str]) {
     for name in names {
         let mut all = PLANTED.iter();
         let planted = all.find(|planted| planted.world == world && planted.plant.name() == *name);
         let planted = planted.unwrap_or_else(|| panic!("{name} is not a bug of this world"));
+        let first = 1 + u64::from(FROM_SEED_2.contains(name));
         let found =
-            (1..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(planted.plant)).violation);
+            (first..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(planted.plant)).violation);
         let found = found.unwrap_or_else(|| panic!("{name} was not found in {SEEDS} seeds"));
         assert!(
             planted.breaks.contains(&found.invariant),

@@ -26,7 +26,7 @@ impl Cluster {
                 drive(host, crate::cluster::whole::certificates::controller(self))
             }
             Kind::Evictions => drive(host, evictions::controller()),
-            Kind::Images => drive(host, images::controller()),
+            Kind::Images => drive(host, images::controller(self)),
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
             Kind::Networks => drive(host, networks::controller()),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),

@@ -8,7 +8,7 @@ use shoal_api::{AgentId, FormatLevel, Plants, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_controllers::images::record::ImageRecord;
 use shoal_controllers::images::{Effect, Images, Pulls, Report, candidates, users};
-use shoal_controllers::limits::IMAGE_COPIES;
+use shoal_controllers::limits::{IMAGE_COPIES, IMAGE_SWEEP};
 use shoal_ledger::Proto;
 use shoal_ledger::records::Transaction;
 use shoal_master::batch::Step;
@@ -40,8 +40,9 @@ impl Pulls for NoPulls {
     }
 }
 
-pub(in crate::cluster) fn controller() -> impl Simulated {
-    Images::new(NoPulls, SWEEP)
+/// Only the world with images sweeps more often than a node.
+pub(in crate::cluster) fn controller(world: &Cluster) -> impl Simulated + use<> {
+    Images::new(NoPulls, world.whole.as_ref().map_or(IMAGE_SWEEP, |_| SWEEP))
 }
 
 impl Simulated for Images<NoPulls> {
