@@ -38,15 +38,16 @@ const ALIASES: &[(&str, &str)] = &[
     ("notify", "shoal_master_shell::notify"),
     ("notify::courier", "shoal_master_shell::notify::dispatcher"),
     ("peer", "shoal_peer"),
-    ("program", "shoal_host::program"),
+    ("program", "shoal_program"),
     ("scaler", "shoal_serve_native::autoscaler"),
     ("tunnels", "shoal_master_shell::drive::tunnels"),
 ];
 
-/// Crates of release 0.2.0 that filters accept, each with the module that holds its code.
+/// Crates and modules of later releases that filters accept, each with the module that holds its code.
 const MERGED_CRATES: &[(&str, &str)] = &[
     ("shoal_audit", "shoal_auth::audit"),
     ("shoal_fetch", "shoal_images::fetch"),
+    ("shoal_host::program", "shoal_program"),
     ("shoal_kv_cli", "shoal_cli::kv"),
     ("shoal_lane_shell", "shoal_edge_shell::lane"),
     ("shoal_serve_libprocess", "shoal_serve_mesos::libprocess"),
