@@ -231,7 +231,12 @@ apiTest("loaded images and the range of private networks", secureCluster, async 
 });
 
 apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluster) => {
-  await cluster.post("tokens/create", { name: "api", role: "deployer", prefix: "/api", publish_ports: [8000, 8001] });
+  const { token } = await cluster.post("tokens/create", { name: "api", role: "deployer", prefix: "/api", publish_ports: [8000, 8001] });
+  const idle = { ...SLEEPER, instances: 0 };
+  await cluster.post("apply", { service: { "api/web": idle, "elsewhere/web": idle } });
+  const stop = async (group) => (await cluster.request("POST", `groups/${group}/stop`, { token, body: { force: true } })).status;
+  assert.deepEqual([await stop("elsewhere"), await stop("api")], [403, 200]);
+  await cluster.post("groups/elsewhere/stop", { force: true });
   await cluster.post("tokens/api/extend", { ttl_seconds: 3600 });
   await cluster.post("kv/users/api/create", { role: "viewer", password: "example" });
   assert.equal((await cluster.get("kv/users")).users.length, 1);

@@ -38,7 +38,7 @@ const PUBLIC: [&str; 9] = [
 /// The beginnings of the routes that a deployer may use, and a viewer may not.
 const WORKLOADS: &str = "images/ /v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
                          tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
-                         site/ site-overrides/ site-rollouts/ named-volumes/ volumes/ services plan-toml kv/";
+                         site/ site-overrides/ site-rollouts/ named-volumes/ volumes/ services groups/ plan-toml kv/";
 /// `ops:hush`
 const PASSWORD: &str = "Basic b3BzOmh1c2g=";
 
