@@ -510,7 +510,7 @@ impl Join<'_> {
                 self.state.format.raise(level);
                 // This changes nothing in a ledger whose instances have indexes.
                 if !level1::counts_instances(self.state.level()) {
-                    self.state.services.assign_all_indexes();
+                    self.state.services.assign_all_indexes(level);
                 }
                 self.recheck_pins();
                 Outcome::Charter

@@ -643,7 +643,7 @@ mod tests {
             };
             world.apply(kill).unwrap();
             world.now.level = FormatLevel::NEWEST;
-            world.services.assign_all_indexes();
+            world.services.assign_all_indexes(FormatLevel::NEWEST);
             let kept = homes(&mut world, &mut machine);
             assert_eq!(kept.len(), 1);
             assert_eq!(kept[0].1, both[1].1);

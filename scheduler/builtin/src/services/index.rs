@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use shoal_api::{AgentId, InstanceId, Origin, Timestamp};
+use shoal_api::{AgentId, FormatLevel, InstanceId, Origin, Timestamp};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
 use super::partial::RangeRow;
-use super::{Fate, InstanceRow, Services, section};
+use super::{Fate, InstanceRow, Services, level3, section};
 
 /// The version of these tables' snapshot sections.
 const VERSION: u16 = 1;
@@ -247,13 +247,33 @@ impl Services {
     }
 
     /// Gives every instance and home an index. Called when the ledger leaves format level 1; restarts nothing.
-    pub fn assign_all_indexes(&mut self) {
+    pub fn assign_all_indexes(&mut self, level: FormatLevel) {
+        if !level3::pairs_system_instances(level) {
+            self.assign_system_indexes();
+        }
         let instances = self.instances.iter().map(|(id, _)| id.service);
         let homes = self.homes.iter().map(|(id, _)| id.service);
         let services: BTreeSet<u64> = instances.chain(homes).collect();
         for service in services {
             self.assign_home_indexes(service);
             self.assign_instance_indexes(service);
+        }
+    }
+
+    /// An index of a system service belongs to one agent, so instances must not share one, even during an update.
+    fn assign_system_indexes(&mut self) {
+        for service in Vec::from_iter(self.everywhere().map(|(service, _)| service)) {
+            if self.identified(service).any(|it| it.2.is_some())
+                || self.homes_of(service).next().is_some()
+            {
+                continue;
+            }
+            let staying = self
+                .instances_of(service)
+                .filter(|(_, row)| row.placed().is_none_or(|it| it.fate == Fate::Stays));
+            for (id, index) in Vec::from_iter(staying.map(|(id, _)| id).zip(0..)) {
+                self.claim_index(id, index);
+            }
         }
     }
 

@@ -29,6 +29,7 @@ mod index;
 mod layers;
 mod level1;
 pub mod level2;
+mod level3;
 mod migrate;
 mod named;
 mod networks;

@@ -151,7 +151,7 @@ fn the_upgrade_assigns_indexes_in_a_running_update_and_stops_nothing() {
     let starting = world.claim();
     assert_eq!(world.services.indexes_of(1).count(), 0);
     world.now.level = FormatLevel::NEWEST;
-    world.services.assign_all_indexes();
+    world.services.assign_all_indexes(FormatLevel::NEWEST);
     world.resettle();
     assert_eq!(world.column(|one| one.index), [0, 0, 1, 1, 2, 2]);
     for task in starting {

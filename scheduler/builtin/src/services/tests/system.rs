@@ -110,9 +110,32 @@ fn the_upgrade_keeps_the_instances_of_a_system_service() {
     world.converge();
     let before = world.column(|one| one.id);
     world.now.level = FormatLevel::NEWEST;
-    world.services.assign_all_indexes();
+    world.services.assign_all_indexes(FormatLevel::NEWEST);
     world.sync();
     assert_eq!((before.len(), world.column(|one| one.id)), (3, before));
+}
+
+#[test]
+fn the_upgrade_stops_no_further_instance_in_the_update_of_a_system_service() {
+    let mut world = World::new(3);
+    world.now.level = FormatLevel::FIRST;
+    world.deploy(system(1));
+    world.apply(ServicesCommand::Resize(vec![(1, 3)])).unwrap();
+    world.converge();
+    let mut update = system(2);
+    (
+        update.instances,
+        update.upgrade.minimum,
+        update.upgrade.surplus,
+    ) = (3, 500, 0);
+    world.set(&[("/web", update)]).unwrap();
+    world.pass(PAUSE);
+    assert_eq!(world.claim().len(), 1);
+    world.now.level = FormatLevel::NEWEST;
+    world.services.assign_all_indexes(FormatLevel::NEWEST);
+    let before = world.by_agent();
+    world.apply(ServicesCommand::SyncAgents(vec![1])).unwrap();
+    assert_eq!((before.len(), world.by_agent()), (3, before));
 }
 
 #[test]

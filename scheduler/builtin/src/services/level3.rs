@@ -1,0 +1,8 @@
+//! The apply rules of format level 3 that later levels replace.
+
+use shoal_api::FormatLevel;
+
+/// Whether an upgrade from level 1 to this level gives old and new instances of a system service the same indexes.
+pub(super) fn pairs_system_instances(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}
