@@ -129,7 +129,7 @@ fn the_upgrade_stops_no_further_instance_in_the_update_of_a_system_service() {
         update.upgrade.surplus,
     ) = (3, 500, 0);
     world.set(&[("/web", update)]).unwrap();
-    world.pass(PAUSE);
+    world.pass(Duration::from_secs(2));
     assert_eq!(world.claim().len(), 1);
     world.now.level = FormatLevel::NEWEST;
     world.services.assign_all_indexes(FormatLevel::NEWEST);
