@@ -56,7 +56,8 @@ impl Invariant for UpgradesKeepTheirOrder {
             self.past_canary = upgrade.release.id;
         }
         for (node, group, record) in &nodes {
-            if let Some(turn) = record.open_turn()
+            // After a restore, a node's report can reopen an old turn. That is no grant, and the node declines it.
+            if let Some(turn) = record.turn
                 && self.turns.insert(*node, turn) != Some(turn)
                 && matches!(fact, Fact::Ledger { .. })
                 && let Some(why) = self.violation(&nodes, group.as_ref(), &upgrade)
