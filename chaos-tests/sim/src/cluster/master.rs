@@ -348,6 +348,8 @@ impl Cluster {
         };
         if index > self.newest.0 {
             self.newest = (index, machine.state().clone());
+            let removed = Fact::MastersRemoved(&machine.leadership().membership.removed);
+            self.watch.tell(self.queue.now(), &removed);
             self.watch.tell(
                 self.queue.now(),
                 &Fact::Ledger {

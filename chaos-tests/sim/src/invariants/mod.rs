@@ -314,6 +314,8 @@ pub enum Fact<'a> {
     },
     /// A call was answered as done, but the ledger of who answered does not have it.
     NotDone(String),
+    /// The masters that Raft has removed. The next [`Fact::Ledger`] may still have their rows.
+    MastersRemoved(&'a [RaftId]),
     /// The newest ledger, as the first replica had it.
     Ledger {
         /// The last entry applied.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::NodeId;
+use shoal_api::{NodeId, RaftId};
 use shoal_controllers::upgrades::record::{NodeRecord, Turn, Upgrade};
 
 use super::{Fact, Invariant};
@@ -19,6 +19,8 @@ pub(super) struct UpgradesKeepTheirOrder {
     turns: BTreeMap<NodeId, Turn>,
     /// The last release whose canary has run it, or has had no registered agent.
     past_canary: u64,
+    /// The masters that have left the quorum. Their turns are never answered.
+    removed: Vec<RaftId>,
 }
 
 /// A node that has reported, with its group unless it is a master.
@@ -30,6 +32,9 @@ impl Invariant for UpgradesKeepTheirOrder {
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+        if let Fact::MastersRemoved(removed) = fact {
+            self.removed = removed.to_vec();
+        }
         let (Fact::Ledger { state, .. } | Fact::Restored(state)) = fact else {
             return Ok(());
         };
@@ -43,8 +48,10 @@ impl Invariant for UpgradesKeepTheirOrder {
                 .agents()
                 .map(|(_, it)| (it.info.node, Some(groups.of(&it.info))))
         };
-        let masters = state.charter.masters().map(|it| (it.node, None));
+        let masters = state.charter.masters();
         let nodes: Vec<Node> = masters
+            .filter(|it| !self.removed.contains(&it.raft))
+            .map(|it| (it.node, None))
             .chain(agents())
             .filter_map(|(node, group)| Some((node, group, state.records.get(&node.to_string())?)))
             .collect();
@@ -77,6 +84,7 @@ impl UpgradesKeepTheirOrder {
             groups,
             turns: BTreeMap::new(),
             past_canary: 0,
+            removed: Vec::new(),
         }
     }
 
