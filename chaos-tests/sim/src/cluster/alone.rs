@@ -407,7 +407,7 @@ impl Cluster {
             && let Some(run) = assignment.spec.local_run()
             && run.attempt == 0
         {
-            let at = self.hosts.calendar(host, self.queue.now()) + self.clock_lead(host);
+            let at = self.latest_job_time(host);
             self.tell(&Fact::Takes { run, at });
         }
     }

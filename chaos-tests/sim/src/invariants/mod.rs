@@ -405,7 +405,7 @@ pub enum Fact<'a> {
     Takes {
         /// Which, and by which task it has the job.
         run: &'a LocalRun,
-        /// What its calendar says.
+        /// The latest time that the agent may go by.
         at: Timestamp,
     },
     /// A process was started for such a time.

@@ -1,5 +1,5 @@
-//! Source: docs/how-to/edge.md: the times of jobs that agents run by themselves are those of the agent's own clock, also
-//! once somebody has set it.
+//! Source: docs/how-to/edge.md: the times of jobs that agents run by themselves are those of the agent's own clock, or
+//! those of other members while it distrusts that clock.
 
 use super::{Fact, Invariant};
 

@@ -136,12 +136,16 @@ impl Cluster {
         jump.filter(|jump| jump.at <= self.queue.now())
     }
 
-    /// How far an agent may be ahead of its own clock. While it distrusts that clock, it may follow one that has jumped.
-    pub(in crate::cluster) fn clock_lead(&self, host: Host) -> Duration {
+    /// The latest time that an agent may go by. While it distrusts its clock, it follows those of other members, which
+    /// are right or have jumped.
+    pub(in crate::cluster) fn latest_job_time(&self, host: Host) -> Timestamp {
+        let own = self.hosts.calendar(host, self.queue.now());
         let agent = self.agents[host.0 - MASTERS].machine.as_ref();
-        let follows_others = agent.is_some_and(|agent| !agent.trusts_clock());
-        let jump = self.past_jump().filter(|_| follows_others);
-        jump.map_or(Duration::ZERO, |jump| jump.ahead + DRIFT)
+        if agent.is_none_or(|agent| agent.trusts_clock()) {
+            return own;
+        }
+        let ahead = self.past_jump().map_or(Duration::ZERO, |jump| jump.ahead);
+        own.max(self.true_time()) + ahead + DRIFT
     }
 
     /// An agent has started a run by itself.
