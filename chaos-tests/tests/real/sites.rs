@@ -120,8 +120,9 @@ impl Shop {
         let mut names = (0..).map(|number| format!("tick{number}"));
         let job = names.find(|job| ring.order(job).next() == wanted).unwrap();
         let port = self.marks.local_addr().unwrap().port();
+        // A run can start just before the next time: the first one, and the first after a boot.
         self.apply(&format!(
-            "[job.{job}]\nsite = 'shop'\nschedule = '*/5 * * * * *'\ncpus = 0.1\nmemory = '32MiB'\n\
+            "[job.{job}]\nsite = 'shop'\nschedule = '*/5 * * * * *'\noverlap = 'queue'\ncpus = 0.1\nmemory = '32MiB'\n\
              command = \"bash -c 'echo $CHRONOS_JOB_RUN_TIME | tee /dev/stderr > /dev/udp/{PRIVATE_CLIENT}/{port}'\"\n"
         ));
         job
