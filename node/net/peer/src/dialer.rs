@@ -64,7 +64,11 @@ pub enum DialError {
 /// [`DialError`] says why not; nothing is left open.
 pub async fn dial(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Connection, DialError> {
     let anchor = me.trust.clone().map(Anchor::Store);
-    Dial { me, to, purpose }.run(anchor).await
+    let connection = Dial { me, to, purpose }.run(anchor).await?;
+    if let Some(uplink) = me.uplink.as_ref().filter(|_| connection.peer.roles.master) {
+        uplink.last_reached.send_replace(Some(to.clone()));
+    }
+    Ok(connection)
 }
 
 /// Opens a connection for [`Purpose::Enroll`] from a machine without a certificate. It succeeds only if the listener

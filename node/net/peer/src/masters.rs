@@ -28,6 +28,7 @@ pub struct Masters {
 
 impl Masters {
     /// Sends a request to one master after another, each within `limit`, until `accept` takes a response.
+    /// A remote site starts with the master that it reached last.
     ///
     /// # Errors
     /// The failure of the last master. Any of them may have acted on the request.
@@ -37,7 +38,11 @@ impl Masters {
         limit: Duration,
         accept: fn(R) -> Result<T, String>,
     ) -> Result<T, String> {
-        let addresses = self.addresses.borrow().clone();
+        let mut addresses = self.addresses.borrow().clone();
+        if let Some(uplink) = &self.me.uplink {
+            let reached = uplink.last_reached.borrow();
+            addresses.sort_by_key(|it| Some(it) != reached.as_ref());
+        }
         let mut last = "no master is reachable".to_owned();
         for address in addresses {
             let exchange = async {

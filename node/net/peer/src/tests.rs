@@ -66,6 +66,33 @@ async fn payloads_go_both_ways() {
 }
 
 #[tokio::test]
+async fn a_remote_site_first_asks_the_master_that_it_reached_last() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let preferred = HostPort::new("127.0.0.1", silent.local_addr().unwrap().port());
+    let mut live = server(identity(1, master(), Some(7))).await;
+    let mut me = identity(2, agent(), None);
+    me.uplink = Some(Uplink::default());
+    let _session = dial(&me, &live.at, Purpose::Session).await.unwrap();
+    live.accepted.recv().await.unwrap();
+
+    let masters = masters::Masters {
+        me,
+        addresses: tokio::sync::watch::channel(vec![preferred, live.at.clone()]).1,
+        purpose: Purpose::Routes,
+    };
+    let respond = async {
+        let mut connection = live.accepted.recv().await.unwrap();
+        let request: u32 = connection.receive().await.unwrap();
+        connection.send(&(request + 1)).await.unwrap();
+        connection
+    };
+    let ask = masters.ask::<u32, u32>(&1_u32, shoal_api::site::REMOTE_DIAL, Ok);
+    assert_eq!(tokio::join!(ask, respond).0, Ok(2));
+    assert!(silent.accept().is_err(), "the silent master was dialled");
+}
+
+#[tokio::test]
 async fn a_connection_goes_on_at_another_runtime() {
     let mut server = server(identity(1, master(), Some(7))).await;
     let dialer = identity(2, master(), Some(7));

@@ -3,6 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use shoal_api::HostPort;
+use tokio::sync::watch;
+
 use crate::proxy::Proxy;
 
 /// The link over which an agent of a remote site dials masters. A clone shares the state.
@@ -13,6 +16,8 @@ use crate::proxy::Proxy;
 pub struct Uplink {
     state: Arc<Mutex<State>>,
     pub(crate) proxy: Option<Arc<Proxy>>,
+    /// The master that accepted the latest connection. A site's gossip cannot report which masters are alive.
+    pub(crate) last_reached: watch::Sender<Option<HostPort>>,
 }
 
 #[derive(Debug, Default)]
@@ -28,6 +33,7 @@ impl Uplink {
         Uplink {
             state: Arc::default(),
             proxy: proxy.map(Arc::new),
+            last_reached: watch::Sender::default(),
         }
     }
 
