@@ -389,7 +389,9 @@ impl Node {
         let tags = tags::of(&advertised, self.me.raft, Some(cluster), started);
         let tags = tags.map_err(|error| refused(&error))?;
         let (gossip, disk_full) = (self.gossip.clone(), self.api.board.watch_disk_full());
-        tokio::spawn(master_tags::publish(gossip, tags, disk_full, backup_error));
+        let controllers = self.api.board.watch_failing_controllers();
+        let publish = master_tags::publish(gossip, tags, disk_full, backup_error, controllers);
+        tokio::spawn(publish);
         tokio::select! {
             ended = running.until_stopped(&self.config.data, stop) => ended,
             failure = security::wrong_key(&self.config, &self.api) => Err(failure),

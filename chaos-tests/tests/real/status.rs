@@ -1,9 +1,10 @@
-//! `shoal status` and the metrics report a full store, failing backups and a lost host.
+//! `shoal status` and the metrics report a full store, failing backups, a lost host and a crashed controller.
 
 use std::fs;
 
 use serde_json::Value;
 
+use crate::cluster::Cluster;
 use crate::http;
 use crate::nodes::{Nodes, SOON};
 use crate::wait::{check, until};
@@ -60,4 +61,23 @@ fn problems_appear_and_disappear_with_their_causes() {
     nodes.again("a1");
     until_conditions(&nodes, &[]);
     nodes.end();
+}
+
+#[test]
+fn a_crashed_controller_is_reported_by_every_master_until_it_recovers() {
+    let armed = tempfile::tempdir().unwrap();
+    let fault = armed.path().join("panic-outputs");
+    fs::write(&fault, "").unwrap();
+    let environment = [(shoal_failpoint::VARIABLE, armed.path().to_str().unwrap())];
+    let cluster = Cluster::start_with(3, 1, &environment);
+    for master in cluster.having("master") {
+        let status = || http::json(&master.http, "/shoal/v1/status");
+        let status = until_reported(status, &["controller_failing"]);
+        let message = status["problems"][0]["message"].as_str().unwrap();
+        assert!(message.contains("the `outputs` controller"), "{message}");
+    }
+
+    fs::remove_file(&fault).unwrap();
+    until_reported(|| http::json(cluster.api(), "/shoal/v1/status"), &[]);
+    cluster.end();
 }

@@ -45,6 +45,8 @@ conditions! {
         "A master cannot write its log.";
     BACKUP_FAILING = "backup_failing", "masters", Some("ShoalBackupFailing"),
         "A master's last scheduled backup failed.";
+    CONTROLLER_FAILING = "controller_failing", "masters", Some(PROBLEM_ALERT),
+        "A controller of the leader has crashed in the last 30 seconds.";
     CERTIFICATE_EXPIRING = "certificate_expiring", "certificate", Some("ShoalCertificateExpiring"),
         "The certificate of the master that answers expires within 30 days.";
     CA_EXPIRING = "ca_expiring", "certificate", Some("ShoalCaExpiring"),

@@ -1,6 +1,11 @@
 //! Drives the state machines of the leader's controllers.
 
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use shoal_api::Term;
@@ -10,9 +15,10 @@ use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Refused, Request};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::drive::mailbox::Mailbox;
+use crate::limits::{CONTROLLER_RECOVERY, CONTROLLER_RESTART};
 use crate::status_cache::Board;
 
 /// Runs one entry of [`Kind::ALL`] on this master.
@@ -52,6 +58,8 @@ struct Session<'a, C: Controller> {
 type Perform<'a, C> =
     dyn FnMut(<C as Controller>::Effect, &mut Tasks<<C as Controller>::Report>) + Send + 'a;
 
+type Running<'a> = Pin<&'a mut (dyn Future<Output = Result<Infallible, JoinError>> + Send + 'a)>;
+
 impl Driver {
     /// The driver for the controller `kind`.
     pub fn new(kind: Kind, master: Mailbox, board: Arc<Board>) -> Driver {
@@ -75,18 +83,39 @@ impl Driver {
     }
 
     /// Like [`Driver::run`], for a controller with inputs outside the ledger. `signal` changes when they do.
-    pub async fn run_with<C: Controller + Send + 'static, T>(
+    pub async fn run_with<C: Controller + Send + 'static, T: Send + Sync>(
         &self,
         mut signal: watch::Receiver<T>,
         new: impl Fn() -> C,
         mut perform: impl FnMut(C::Effect, &mut Tasks<C::Report>) + Send,
     ) {
         loop {
-            let Err(error) = self.drive(new(), &mut signal, &mut perform).await;
-            if error.is_panic() {
-                tracing::error!(controller = self.kind.name(), %error, "a controller failed; restarting it");
+            self.supervise(pin!(self.drive(new(), &mut signal, &mut perform)))
+                .await;
+            sleep(CONTROLLER_RESTART).await;
+        }
+    }
+
+    /// Returns when the controller has panicked, on this task or another, or when the runtime stops.
+    async fn supervise(&self, mut running: Running<'_>) {
+        let name = self.kind.name();
+        let mut ended = poll_fn(|context| {
+            // The caller discards the controller, so its inconsistent state is never read.
+            match catch_unwind(AssertUnwindSafe(|| running.as_mut().poll(context))) {
+                Ok(poll) => poll.map(|Err(error)| error.is_panic()),
+                Err(_logged_by_hook) => Poll::Ready(true),
             }
-            sleep(C::INTERVAL).await;
+        });
+        let has_panicked = match timeout(CONTROLLER_RECOVERY, &mut ended).await {
+            Ok(has_panicked) => has_panicked,
+            Err(_) => {
+                self.board.controller_recovered(name);
+                ended.await
+            }
+        };
+        if has_panicked {
+            tracing::error!(controller = name, "a controller crashed; restarting it");
+            self.board.controller_crashed(name);
         }
     }
 
@@ -95,7 +124,7 @@ impl Driver {
         controller: C,
         signal: &mut watch::Receiver<T>,
         perform: &mut Perform<'_, C>,
-    ) -> Result<std::convert::Infallible, JoinError> {
+    ) -> Result<Infallible, JoinError> {
         let mut session = Session {
             driver: self,
             machine: Machine::new(controller),
@@ -163,6 +192,7 @@ impl<C: Controller + Send + 'static> Session<'_, C> {
         if self.machine.term().is_some()
             && let Answer::State(view) = master.ask(Request::ReadStale).await
         {
+            shoal_failpoint::panic_if_armed(kind.name());
             self.machine
                 .step(clock::now(), Input::Wake(Box::new(view), clock::calendar()));
         }

@@ -87,3 +87,7 @@ pub const BACKUP_SETTLE: Duration = Duration::from_secs(10);
 pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
 /// Attempts to commit a transaction of records while other masters commit theirs.
 pub const RECORD_ATTEMPTS: usize = 32;
+/// The pause before a crashed controller restarts.
+pub const CONTROLLER_RESTART: Duration = Duration::from_secs(1);
+/// How long a restarted controller must run before `shoal status` stops reporting its crash.
+pub const CONTROLLER_RECOVERY: Duration = Duration::from_secs(30);

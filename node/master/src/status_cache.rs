@@ -1,5 +1,6 @@
 //! What handlers may read without asking a machine: the latest picture that each machine gave.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, RwLock};
 
 use shoal_api::agent::HostPort;
@@ -32,6 +33,7 @@ pub struct Board {
     elected: RwLock<Option<Timestamp>>,
     events: Ring,
     disk_full: watch::Sender<bool>,
+    failing_controllers: watch::Sender<BTreeSet<&'static str>>,
     records: watch::Sender<AppliedRecords>,
     has_leader: watch::Sender<bool>,
     leading: watch::Sender<Option<shoal_api::Term>>,
@@ -52,6 +54,7 @@ impl Board {
             elected: RwLock::default(),
             events: Ring::default(),
             disk_full: watch::Sender::new(false),
+            failing_controllers: watch::Sender::default(),
             records: watch::Sender::default(),
             has_leader: watch::Sender::new(false),
             leading: watch::Sender::new(None),
@@ -74,6 +77,21 @@ impl Board {
     /// Sets [`Board::is_disk_full`].
     pub fn set_disk_full(&self, is_full: bool) {
         self.disk_full.send_replace(is_full);
+    }
+
+    /// Follows the names of the controllers that have recently crashed on this node.
+    pub fn watch_failing_controllers(&self) -> watch::Receiver<BTreeSet<&'static str>> {
+        self.failing_controllers.subscribe()
+    }
+
+    pub(crate) fn controller_crashed(&self, name: &'static str) {
+        self.failing_controllers
+            .send_if_modified(|names| names.insert(name));
+    }
+
+    pub(crate) fn controller_recovered(&self, name: &'static str) {
+        self.failing_controllers
+            .send_if_modified(|names| names.remove(name));
     }
 
     /// Follows the records as the master on this node applies them. They can lag behind the leader's.

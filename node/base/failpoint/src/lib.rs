@@ -65,6 +65,17 @@ pub fn pass(point: Point) {
     let _ = point;
 }
 
+/// Panics for as long as the file `panic-NAME` exists, to test code that must survive a panic.
+#[inline]
+pub fn panic_if_armed(name: &str) {
+    #[cfg(debug_assertions)]
+    if armed::directory().is_some_and(|it| it.join(format!("panic-{name}")).exists()) {
+        panic!("injected panic in {name}");
+    }
+    #[cfg(not(debug_assertions))]
+    let _ = name;
+}
+
 #[cfg(debug_assertions)]
 mod armed {
     use std::path::{Path, PathBuf};
@@ -74,9 +85,14 @@ mod armed {
 
     static FOLDER: OnceLock<Option<PathBuf>> = OnceLock::new();
 
+    pub fn directory() -> Option<&'static Path> {
+        FOLDER
+            .get_or_init(|| std::env::var_os(VARIABLE).map(PathBuf::from))
+            .as_deref()
+    }
+
     pub fn pass(point: Point) {
-        let folder = FOLDER.get_or_init(|| std::env::var_os(VARIABLE).map(PathBuf::from));
-        if let Some(folder) = folder
+        if let Some(folder) = directory()
             && take(folder, point)
         {
             eprintln!("process {} dies at {}", std::process::id(), point.name());

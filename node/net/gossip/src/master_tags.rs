@@ -1,20 +1,21 @@
 //! Keeps a running master's gossip tags current.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_membership::NodeTags;
 use tokio::sync::watch;
 
 use crate::gossip::Gossip;
-use crate::tags::{BACKUP_FAILED, DISK_FULL};
+use crate::tags::{BACKUP_FAILED, CONTROLLER_FAILED, DISK_FULL};
 
-/// Publishes a master's `own` tags, and adds one while its disk is full and one while its backups fail. Runs until the
-/// gossip ends.
+/// Publishes a master's `own` tags, and one for each of its problems. Runs until the gossip ends.
 pub async fn publish(
     gossip: Gossip,
     own: NodeTags,
     mut disk_full: watch::Receiver<bool>,
     mut backup_error: watch::Receiver<Option<String>>,
+    mut failing_controllers: watch::Receiver<BTreeSet<&'static str>>,
 ) {
     loop {
         let mut tags = own.get().clone();
@@ -24,6 +25,9 @@ pub async fn publish(
         ] {
             tags.extend(is_set.then(|| (Arc::from(tag), Arc::from("true"))));
         }
+        // The size of all tags is limited, so this one holds a single name.
+        let controller = failing_controllers.borrow_and_update().first().copied();
+        tags.extend(controller.map(|name| (Arc::from(CONTROLLER_FAILED), Arc::from(name))));
         let tags = NodeTags::new(tags).unwrap_or_else(|_| own.clone());
         if gossip.set_tags(tags).await.is_err() {
             return;
@@ -31,6 +35,7 @@ pub async fn publish(
         tokio::select! {
             Ok(()) = disk_full.changed() => {}
             Ok(()) = backup_error.changed() => {}
+            Ok(()) = failing_controllers.changed() => {}
             else => return,
         }
     }

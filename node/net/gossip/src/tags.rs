@@ -32,6 +32,8 @@ pub(crate) const ANY_LANE: &str = "*";
 pub const DISK_FULL: &str = shoal_api::member::DISK_FULL_TAG;
 /// The tag that a master carries while its scheduled backups fail.
 pub const BACKUP_FAILED: &str = "shoal_backup_failed";
+/// The tag that names a controller that has recently crashed on a master.
+pub const CONTROLLER_FAILED: &str = "shoal_crashed";
 
 /// Keys that the node itself says.
 pub const OWN: &[&str] = &[
@@ -47,6 +49,7 @@ pub const OWN: &[&str] = &[
     DOMAIN,
     DISK_FULL,
     BACKUP_FAILED,
+    CONTROLLER_FAILED,
     TLS,
     LANES,
     FLOATING,

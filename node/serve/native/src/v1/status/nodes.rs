@@ -21,6 +21,7 @@ pub(super) struct Voter {
     is_leader: bool,
     is_disk_full: bool,
     has_failed_backup: bool,
+    failing_controller: Option<Arc<str>>,
 }
 
 /// The voters, as this master's gossip sees them.
@@ -34,6 +35,7 @@ pub(super) fn masters(api: &Api, view: &View) -> Vec<Voter> {
         Voter {
             is_disk_full: has_tag(tags::DISK_FULL),
             has_failed_backup: has_tag(tags::BACKUP_FAILED),
+            failing_controller: alive.and_then(|it| it.tags.get(tags::CONTROLLER_FAILED).cloned()),
             name: info.map_or_else(|| raft.to_string(), |info| info.name.to_string()),
             is_alive: alive.is_some(),
             is_leader: view.leader == Some(*raft),
@@ -83,6 +85,7 @@ pub(super) fn describe(
         ));
     }
     problems.extend(of_disks(voters));
+    problems.extend(of_controllers(voters));
     let (mut agents, mut groups) = (0, BTreeMap::<Unavailable, Vec<&str>>::new());
     // A dark site with work has a problem of its own, which stands for its agents.
     let dark = sites
@@ -145,6 +148,18 @@ fn of_disks(voters: &[Voter]) -> impl Iterator<Item = Problem> {
         problem(Severity::Warning, conditions::BACKUP_FAILING, message, next)
     });
     full.into_iter().chain(failing)
+}
+
+fn of_controllers(voters: &[Voter]) -> Option<Problem> {
+    let leader = voters.iter().find(|it| it.is_leader)?;
+    let (controller, name) = (leader.failing_controller.as_ref()?, &leader.name);
+    let message = format!(
+        "the `{controller}` controller has crashed on the leader {name}, and its work may be stalled; that master's \
+         log has the cause"
+    );
+    let next = format!("journalctl -u shoal | grep -A 2 panic  # on {name}");
+    let condition = conditions::CONTROLLER_FAILING;
+    Some(problem(Severity::Error, condition, message, next))
 }
 
 fn of_agents(why: Unavailable, mut names: Vec<&str>) -> Problem {
