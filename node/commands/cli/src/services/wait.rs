@@ -11,10 +11,11 @@ use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
+use crate::limits::CRASH_ROUND;
 use crate::output::printable;
 use crate::response::parse;
 
-/// The interval between polls.
+/// The interval between the first polls.
 const POLL: Duration = Duration::from_millis(100);
 
 const CRASH_HINT: &str = "`shoal status SERVICE` shows the failures, and `shoal logs SERVICE` the output; \
@@ -104,8 +105,13 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
             }
             Stability::Stable | Stability::Unproven | Stability::Crashed(_) => line.show(&progress),
         }
-        sleep(POLL);
+        sleep(pause_after(began.elapsed()));
     }
+}
+
+/// Each poll opens two connections, so a long wait polls less often. It still sees each round of crashes.
+fn pause_after(waited: Duration) -> Duration {
+    (waited / 5).clamp(POLL, CRASH_ROUND / 2)
 }
 
 /// The deployment that rolls back one that failed for this reason.
