@@ -23,7 +23,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{ArgMatches, FromArgMatches};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches};
 use shoal_auth::credentials::Credential;
 use shoal_cli::agents::undrain;
 use shoal_cli::inside_flags::EnterFlags;
@@ -60,21 +60,19 @@ pub fn main() -> ExitCode {
 /// What was typed. An error quotes it, so it is made again of the same words with control characters escaped
 /// and join tokens redacted.
 fn matches() -> ArgMatches {
-    examples::command()
-        .try_get_matches()
-        .unwrap_or_else(|error| {
-            let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
-            let words: Vec<String> = words.map(|word| shoal_setup::redact(&word)).collect();
-            // clap's `help` command takes no flags.
-            if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
-                && error.kind() == ErrorKind::InvalidSubcommand
-            {
-                return groups::all(examples::command())
-                    .get_matches_from([words[0].as_str(), "-h"]);
-            }
-            let again = examples::command().try_get_matches_from(words);
-            again.err().unwrap_or(error).exit()
-        })
+    // Only help and errors show the examples, and adding them takes longer than parsing.
+    Flags::command().try_get_matches().unwrap_or_else(|error| {
+        let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
+        let words: Vec<String> = words.map(|word| shoal_setup::redact(&word)).collect();
+        // clap's `help` command takes no flags.
+        if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
+            && error.kind() == ErrorKind::InvalidSubcommand
+        {
+            return groups::all(examples::command()).get_matches_from([words[0].as_str(), "-h"]);
+        }
+        let again = examples::command().try_get_matches_from(words);
+        again.err().unwrap_or(error).exit()
+    })
 }
 
 /// Whether a flag stands on the command line, and not in the environment.
