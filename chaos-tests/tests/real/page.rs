@@ -9,9 +9,10 @@ use crate::{http, machine, namespace};
 
 #[test]
 fn the_console_and_the_api_pass_their_suite() {
-    if let Some(missing) = ["chromium", "node"].iter().find(|it| !machine::has(it)) {
-        let why = format!("{missing} is not installed (Debian: apt-get install chromium nodejs)");
-        return shoal_testkit::skip_missing_tool(&why);
+    let has_browser = machine::has("chromium-headless-shell") || machine::has("chromium");
+    if !has_browser || !machine::has("node") {
+        let why = "needs Chromium and Node.js (Debian: chromium-headless-shell and nodejs)";
+        return shoal_testkit::skip_missing_tool(why);
     }
     if !machine::target().join("tools/console.stamp").exists() {
         let why = "the console's test packages are not installed: run `.ci/tools console`";

@@ -28,8 +28,9 @@ export const checkedViews = new Set();
 let browser;
 let checks = 0;
 
+/** Prefers the headless shell, which builds no browser window for each test. */
 function launch() {
-  const executablePath = execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
+  const executablePath = execFileSync("sh", ["-c", "command -v chromium-headless-shell || command -v chromium"], { encoding: "utf8" }).trim();
   return load("playwright-core").chromium.launch({ executablePath, args: FLAGS });
 }
 
