@@ -1,10 +1,19 @@
 //! Distinguishes a stop of the node, which leaves tasks running, from a shutdown of the machine, which stops them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use rustix::process::Signal;
 use shoal_host::stop::Stop;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::systemd;
+
+static IS_SIGNALLED: AtomicBool = AtomicBool::new(false);
+
+/// Records SIGPWR. A listener that stops the node calls this first, because [`wait`] can see the stop before the signal.
+pub fn record_signal() {
+    IS_SIGNALLED.store(true, Ordering::Release);
+}
 
 /// Waits until the node must stop. If the machine shuts down, it also waits for the agent's `stop_tasks`.
 pub async fn wait(stop: &mut Stop, stop_tasks: Option<impl Future<Output = ()>>) {
@@ -17,7 +26,7 @@ pub async fn wait(stop: &mut Stop, stop_tasks: Option<impl Future<Output = ()>>)
     let is_signalled = tokio::select! {
         biased;
         Some(()) = power => true,
-        () = stop.wanted() => false,
+        () = stop.wanted() => IS_SIGNALLED.load(Ordering::Acquire),
     };
     let Some(stop_tasks) = stop_tasks else { return };
     let finish = async {

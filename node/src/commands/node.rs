@@ -125,7 +125,10 @@ async fn serve(
         end = Some(tokio::select! {
             biased;
             _ = interrupt.recv() => End::Stopped,
-            _ = power.recv() => End::Stopped,
+            _ = power.recv() => {
+                crate::shutdown::record_signal();
+                End::Stopped
+            }
             _ = terminate.recv() => End::Stopped,
             result = &mut life => return result.map(|()| end.unwrap_or(End::Stopped)),
             () = &mut moved, if end.is_none() => End::Moved,
