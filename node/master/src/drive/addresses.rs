@@ -7,7 +7,7 @@ use bytes::Bytes;
 use metrics::Counter;
 use shoal_api::agent::HostPort;
 use shoal_api::member::{Member, MemberEvent, MemberStatus};
-use shoal_api::{Name, RaftId};
+use shoal_api::{Name, NodeId, RaftId};
 use shoal_auth::purpose::Purpose;
 use shoal_gossip_shell::tags;
 use shoal_host::telemetry::metrics::{catalogue, counter};
@@ -33,6 +33,8 @@ pub struct Addresses {
 /// A master as gossip last reported it alive.
 #[derive(Debug)]
 struct Seen {
+    node: NodeId,
+    is_gone: bool,
     name: Option<Name>,
     peer: HostPort,
     gossip: SocketAddr,
@@ -81,11 +83,18 @@ impl Addresses {
         };
         match member.status {
             MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving => {
-                // A wiped master returns with a new id. Masters that swap addresses briefly seem to share one.
-                let (name, gossip) = (member.name.clone(), member.gossip);
-                self.gossip
-                    .retain(|other, seen| *other == raft || seen.peer != peer || seen.name != name);
-                let before = self.gossip.insert(raft, Seen { name, peer, gossip });
+                let (node, name, gossip) = (member.id, member.name.clone(), member.gossip);
+                for earlier in self.gossip.values_mut().filter(|it| it.node == node) {
+                    earlier.is_gone = true;
+                }
+                let seen = Seen {
+                    node,
+                    is_gone: false,
+                    name,
+                    peer,
+                    gossip,
+                };
+                let before = self.gossip.insert(raft, seen);
                 // The peer address may be a DNS name, which only a new connection resolves.
                 if before.is_some_and(|before| before.gossip != gossip) {
                     self.links.retain(|(to, _), _| *to != raft);
@@ -96,9 +105,21 @@ impl Addresses {
                     }
                 }
             }
-            MemberStatus::Left | MemberStatus::Failed => {}
+            MemberStatus::Left | MemberStatus::Failed => {
+                self.gossip.entry(raft).and_modify(|it| it.is_gone = true);
+            }
         }
+        self.forget_replaced();
         self.drop_moved();
+    }
+
+    /// A wiped master returns at its address with a new id. Reports about the two ids arrive in any order, so both
+    /// keep the address until one is gone. A link checks the id of the master that answers.
+    fn forget_replaced(&mut self) {
+        let place = |seen: &Seen| (seen.name.clone(), seen.peer.clone());
+        let taken = Vec::from_iter(self.gossip.values().filter(|it| !it.is_gone).map(place));
+        self.gossip
+            .retain(|_, it| !it.is_gone || !taken.contains(&place(it)));
     }
 
     /// The ledger's word: all masters.
@@ -246,8 +267,24 @@ mod tests {
             addresses.at(RaftId(2)),
             Some(&HostPort::new("127.0.0.1", 10))
         );
-        addresses.event(&seen(3, 10));
-        assert_eq!(addresses.at(RaftId(2)), None, "a wiped master has a new id");
+    }
+
+    #[tokio::test]
+    async fn a_wiped_master_replaces_its_old_id_in_any_order_of_reports() {
+        use MemberStatus::{Alive, Failed, Suspect};
+        for position in 0..=3 {
+            let mut reports = vec![(2, Alive), (2, Suspect), (2, Failed)];
+            reports.insert(position, (3, Alive));
+            let mut addresses = addresses();
+            for (raft, status) in reports {
+                let MemberEvent::Joined(member) = seen(raft, 9) else {
+                    unreachable!()
+                };
+                addresses.member(&Member { status, ..member });
+            }
+            let ports = [2, 3].map(|raft| addresses.at(RaftId(raft)).map(|at| at.port));
+            assert_eq!(ports, [None, Some(9)], "position {position}");
+        }
     }
 
     #[tokio::test]
