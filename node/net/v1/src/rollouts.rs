@@ -69,7 +69,7 @@ pub struct History {
 }
 
 /// One version of a service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Version {
     /// Counts from 1, and does not change when older versions are pruned.
     pub number: u64,
@@ -79,4 +79,18 @@ pub struct Version {
     pub current: bool,
     /// Why the version failed, if it did.
     pub failure: Option<String>,
+    /// `succeeded`, `failed`, `deploying` or `superseded`. Absent from a master before release 0.4.
+    pub outcome: Option<String>,
+    /// The image of its main container, with the digest if one is recorded.
+    pub image: Option<String>,
+    /// The principal that wrote it through a native route, or `automatic rollback`.
+    pub author: Option<String>,
+    /// The task that failed last with this definition.
+    pub failed_task: Option<String>,
+    /// Whether it differs from the version before it in more than its scale and its update policy.
+    #[serde(default)]
+    pub new_release: bool,
+    /// Whether a rollback without a version restores this one.
+    #[serde(default)]
+    pub rollback_target: bool,
 }

@@ -102,7 +102,7 @@ pub struct AlterService {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RollBackService {
-    /// The number of the version. By default, the newest earlier one that did not fail.
+    /// The number of the version. By default, the last different release that was healthy, at the current scale.
     pub version: Option<u64>,
     /// Whether to cancel even a deployment that has work left for other services.
     pub force: bool,

@@ -33,6 +33,7 @@ pub mod origin;
 pub mod page;
 pub mod publishing;
 pub mod reader;
+pub mod releases;
 pub mod responses;
 pub mod root;
 pub mod route;

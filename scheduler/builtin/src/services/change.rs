@@ -240,6 +240,7 @@ impl Services {
             self.release_homes(&change, now.level, out);
             self.write_change((version, now.level), change, layer, &mut actions, out);
             self.update_history(&id, *now);
+            self.begin_release(&id, *now);
         }
         actions
     }

@@ -4,12 +4,13 @@
 //! scale that configuration.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_api::service::DeploymentId;
-use shoal_api::{Instant, ServiceId, TaskState, Timestamp};
+use shoal_api::{Instant, ServiceId, ServiceSpec, TaskState, Timestamp};
 use shoal_ledger::Proto;
 
-use super::{Counter, Moment, Pace, Seen, ServiceRow, Services, level1};
+use super::{Counter, Moment, Pace, Seen, ServiceRow, Services, level1, level3};
 use crate::limits::{CRASH_LOOP_FAILURES, CRASH_LOOP_WINDOW, STABLE_UPTIME};
 
 /// Extends the row of a version.
@@ -26,6 +27,32 @@ pub(super) struct VersionRecord {
     /// Whether an automatic rollback wrote this version.
     #[prost(bool, tag = "4")]
     is_rollback: bool,
+    /// The principal that wrote it. This field and the next two are from format level 4.
+    #[prost(string, optional, tag = "5")]
+    author: Option<String>,
+    /// Whether this configuration has never been rolled out in full.
+    #[prost(bool, tag = "6")]
+    is_incomplete: bool,
+    /// The task of this configuration that failed last.
+    #[prost(string, optional, tag = "7")]
+    failed_task: Option<String>,
+}
+
+/// Names the author of versions.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Attribution {
+    /// The principal.
+    #[prost(string, tag = "1")]
+    pub author: String,
+    /// The versions of its deployments, in nanoseconds.
+    #[prost(int64, repeated, tag = "2")]
+    pub versions: Vec<i64>,
+}
+
+impl From<Attribution> for super::ServicesCommand {
+    fn from(attribution: Attribution) -> Self {
+        Self::Attribute(Proto(attribution))
+    }
 }
 
 /// One version in the history of a service.
@@ -37,12 +64,22 @@ pub struct Revision<'a> {
     pub version: Timestamp,
     /// Why it failed, if it did.
     pub failure: Option<&'a str>,
+    /// Its definition.
+    pub spec: &'a ServiceSpec,
+    /// The principal that wrote it.
+    pub author: Option<&'a str>,
+    /// Whether an automatic rollback wrote it.
+    pub is_rollback: bool,
+    /// Whether its configuration has never been rolled out in full.
+    pub is_incomplete: bool,
+    /// The task of its configuration that failed last.
+    pub failed_task: Option<&'a str>,
 }
 
 impl Services {
     /// The retained versions of a service, oldest first.
     pub fn history(&self, id: &ServiceId, now: Instant) -> Vec<Revision<'_>> {
-        let recovered = self.recovered(id, now);
+        let (recovered, serving) = (self.recovered(id, now), self.serving(id, now));
         let failure = |version| {
             let record = self.record(id, version)?;
             let is_recovered = recovered.is_some_and(|versions| versions.contains(&version));
@@ -50,8 +87,15 @@ impl Services {
         };
         let mut number = 0;
         let revisions = self.versions(id).map(|(version, row)| {
-            number = self.record(id, version).map_or(number + 1, |r| r.number);
+            let (own, first) = (self.record(id, version), self.record(id, row.configured));
+            number = own.map_or(number + 1, |r| r.number);
             Revision {
+                spec: &row.spec,
+                author: own.and_then(|it| it.author.as_deref()),
+                is_rollback: own.is_some_and(|it| it.is_rollback),
+                is_incomplete: first.is_some_and(|it| it.is_incomplete)
+                    && serving != Some(row.configured),
+                failed_task: first.and_then(|it| it.failed_task.as_deref()),
                 number,
                 version,
                 failure: failure(version).or_else(|| failure(row.configured)),
@@ -85,6 +129,62 @@ impl Services {
         }
     }
 
+    pub(super) fn attribute(&mut self, attribution: &Attribution) {
+        for version in attribution
+            .versions
+            .iter()
+            .map(|it| Timestamp::from_nanos(*it))
+        {
+            let services = self.roots.get(&version).map(|it| it.services.clone());
+            for (id, _) in services.unwrap_or_default() {
+                self.update_record(&id, version, |it| {
+                    it.author = Some(attribution.author.clone())
+                });
+            }
+        }
+    }
+
+    /// Marks the newest version as incomplete, if it introduces a configuration.
+    pub(super) fn begin_release(&mut self, id: &ServiceId, now: Moment) {
+        let row = self
+            .services
+            .get(id)
+            .filter(|it| it.configured == it.version);
+        if let Some(row) = row.filter(|_| !level3::lacks_release_checks(now.level)) {
+            self.update_record(id, row.version, |it| it.is_incomplete = true);
+        }
+    }
+
+    /// Records that the goal of a service has been rolled out.
+    pub(super) fn complete_release(&mut self, id: &ServiceId) {
+        if let Some(row) = self.services.get(id) {
+            self.update_record(id, row.goal.configured, |it| it.is_incomplete = false);
+        }
+    }
+
+    /// Records which task has the logs of a configuration's failure.
+    pub(super) fn record_failed_task(&mut self, id: &ServiceId, task: &str, now: Moment) {
+        if let Some(row) = self
+            .services
+            .get(id)
+            .filter(|_| !level3::lacks_release_checks(now.level))
+        {
+            self.update_record(id, row.goal.configured, |it| {
+                it.failed_task = Some(task.to_owned())
+            });
+        }
+    }
+
+    /// The configuration that all instances serve. Its deployment may have ended before that.
+    fn serving(&self, id: &ServiceId, now: Instant) -> Option<Timestamp> {
+        let row = self
+            .services
+            .get(id)
+            .filter(|it| it.goal.former.is_none())?;
+        let uptime = self.uptime(row, now);
+        (!uptime.is_zero() && uptime < Duration::MAX).then_some(row.goal.configured)
+    }
+
     fn record(&self, id: &ServiceId, version: Timestamp) -> Option<&VersionRecord> {
         let record = self.version_records.get(&(id.clone(), version));
         record.map(|record| &record.0)
@@ -108,6 +208,9 @@ impl Services {
     pub(super) fn update_history(&mut self, id: &ServiceId, now: Moment) {
         if level1::keeps_no_history(now.level) {
             return;
+        }
+        if self.serving(id, now.time).is_some() {
+            self.complete_release(id);
         }
         for version in self.recovered(id, now.time).into_iter().flatten() {
             self.update_record(id, version, |record| record.failure = None);
@@ -152,6 +255,7 @@ impl Services {
             false => Arc::clone(seen.message),
         };
         self.number_versions(id);
+        self.record_failed_task(id, seen.task, now);
         self.update_record(id, configured, |record| {
             record.last_crash = Some(crash.to_string());
             if is_loop {

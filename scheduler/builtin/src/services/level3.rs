@@ -6,3 +6,8 @@ use shoal_api::FormatLevel;
 pub(super) fn pairs_system_instances(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether the ledger neither records the outcome of a release nor verifies it.
+pub(super) fn lacks_release_checks(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

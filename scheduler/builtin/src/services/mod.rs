@@ -89,7 +89,7 @@ pub use fallback::Delegation;
 pub use forecast::{Forecast, NoPlacement};
 pub use gates::{Download, Prefetch, Prefetched, Recipient, downloads, job_named};
 pub use groups::{GroupChange, GroupPast, GroupWanted};
-pub use history::Revision;
+pub use history::{Attribution, Revision};
 pub(crate) use homes::needs as needs_with_volumes;
 pub use homes::{HomeRow, kept, volume_id};
 use index::IndexTables;
@@ -190,6 +190,8 @@ pub enum ServicesCommand {
     Transfer(shoal_ledger::Proto<transfers::TransferCommand>),
     /// Merges a local override of a site service.
     Override(shoal_ledger::Proto<shoal_api::overrides::Override>),
+    /// Records the author of versions.
+    Attribute(shoal_ledger::Proto<Attribution>),
 }
 
 /// What somebody wants of one service.
@@ -595,6 +597,7 @@ impl Services {
             ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
+            ServicesCommand::Attribute(it) => self.attribute(&it.0),
             ServicesCommand::Tick => self.tick(now, out),
             ServicesCommand::Measured(all) => self.measured(all, now, out),
             ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),

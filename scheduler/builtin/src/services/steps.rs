@@ -332,6 +332,7 @@ impl Services {
             self.services
                 .update(&action.service, |row| row.goal.former = None);
         } else if action.kind != ActionKind::Start {
+            self.complete_release(&action.service);
             self.finish_update(&action.service);
             self.sync_agents(action.number, now, out);
             self.keep(action.number, now, out);

@@ -117,7 +117,7 @@ pub fn history(client: &Client, failure: Failure, id: &str) -> Result<History, F
         number,
         version: version.clone(),
         current: number == count,
-        failure: None,
+        ..Version::default()
     });
     let history = history.collect();
     Ok(History { versions, history })

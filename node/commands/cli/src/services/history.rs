@@ -18,7 +18,7 @@ pub(super) fn history(
     form: OutputForm,
     flags: &ServiceFlags,
 ) -> Result<(), Failure> {
-    let columns: [ColumnOf<Version>; 4] = [
+    let columns: [ColumnOf<Version>; 7] = [
         ColumnOf {
             heading: "VERSION",
             cell: |row| row.number.to_string(),
@@ -40,9 +40,20 @@ pub(super) fn history(
             heading: "REASON",
             cell: |row| optional(row.failure.as_ref()),
         },
+        ColumnOf::new("OUTCOME", |row| optional(row.outcome.as_ref())),
+        ColumnOf::new("AUTHOR", |row| optional(row.author.as_ref())),
+        ColumnOf::new("IMAGE", short_image),
     ];
     let history = fetch(client, &flags.service)?;
     print_rows(form, &to_json(&history), &history.history, &columns)
+}
+
+fn short_image(version: &Version) -> String {
+    let image = version.image.as_deref().unwrap_or_default();
+    match image.split_once("@sha256:") {
+        Some((name, digest)) => format!("{name}@{digest:.12}"),
+        None => image.to_owned(),
+    }
 }
 
 fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
@@ -70,7 +81,7 @@ pub(super) fn previous(client: &Client, service: &str) -> Result<String, Failure
     })
 }
 
-/// The given version, or else the newest one before the current one that did not fail.
+/// The given version, or else the master's choice. For an older master, that is the newest earlier one that did not fail.
 fn select<'a>(
     history: &'a History,
     service: &str,
@@ -86,7 +97,10 @@ fn select<'a>(
             found.ok_or_else(|| format!("{service} has no version {given}"))
         }
         None => {
-            let found = all.find(|one| !one.current && one.failure.is_none());
+            let found = all.find(|one| {
+                one.rollback_target
+                    || one.outcome.is_none() && !one.current && one.failure.is_none()
+            });
             found.ok_or_else(|| format!("{service} has no older version that did not fail"))
         }
     };
@@ -107,7 +121,7 @@ pub(super) fn rollback(
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
-    let (force, version) = (flags.change.force, Some(number));
+    let (force, version) = (flags.change.force, flags.earlier.as_ref().map(|_| number));
     let made = actions::start(
         client,
         service,
@@ -138,6 +152,7 @@ mod tests {
             version: format!("2026-01-{number:02}T00:00:00.000Z"),
             current: number == 10,
             failure: (number == 8 || number == 9).then(|| "crash".to_owned()),
+            ..Version::default()
         });
         let mut history = History {
             versions: Vec::new(),

@@ -221,7 +221,7 @@ pub struct RollbackFlags {
     pub change: ChangeFlags,
     /// The service, such as web or /shop/web.
     pub service: String,
-    /// A number or a timestamp from `shoal history` [default: the newest earlier version that did not fail].
+    /// A number or a timestamp from `shoal history` [default: the last different release that was healthy, at the current scale].
     #[arg(value_name = "VERSION")]
     pub earlier: Option<String>,
 }

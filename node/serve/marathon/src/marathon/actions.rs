@@ -5,18 +5,19 @@ use std::sync::Arc;
 use http::{HeaderMap, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Map;
-use shoal_api::ServiceId;
 use shoal_api::service::Deployed;
+use shoal_api::{ServiceId, ServiceSpec};
 use shoal_auth::authorize::Caller;
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Cancel, Others, Revision, ServiceChange, ServiceRow, Steer, Wanted};
+use shoal_builtin::extension::WORKLOAD_PREFIX;
+use shoal_builtin::services::{Cancel, Others, ServiceChange, ServiceRow, Steer, Wanted};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{authorization, changes};
+use shoal_serve_core::{authorization, changes, releases};
 use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceChanged};
 
 use super::change::Change;
@@ -100,7 +101,11 @@ impl Call<'_> {
             Ok(Change { services, groups })
         };
         let (made, before) = call.change(call.others(Flag::No), plan).await?;
-        Ok(changed(made, options::is_earlier(made, &before)))
+        let is_unchanged = options::is_earlier(made, &before);
+        if !is_unchanged {
+            releases::attribute(self.master, self.caller, before.state.level(), &[made]).await;
+        }
+        Ok(changed(made, is_unchanged))
     }
 
     async fn order_whole(&self, id: &ServiceId, wanted: Wanted) -> Changed {
@@ -128,9 +133,19 @@ impl Call<'_> {
 
     async fn scale(&self, id: &ServiceId, request: ScaleService) -> Changed {
         let given = Map::from_iter([("instances".to_owned(), request.instances.into())]);
-        let wanted = |view: &View, row: &ServiceRow| match row.spec.is_pod() {
-            true => pods::scaled(id, row, &given["instances"]),
-            false => Ok(self.plan(view, id, &given, true)?.wanted),
+        let wanted = |view: &View, row: &ServiceRow| {
+            let mut wanted = match row.spec.is_pod() {
+                true => pods::scaled(id, row, &given["instances"])?,
+                false => self.plan(view, id, &given, true)?.wanted,
+            };
+            // In Marathon's form, the service would lose the rules of native releases.
+            if let Some(spec) = wanted.spec_mut().filter(|_| is_native(row)) {
+                *spec = ServiceSpec {
+                    instances: spec.instances,
+                    ..(*row.spec).clone()
+                };
+            }
+            Ok(wanted)
         };
         let options = format!("force={}", request.force);
         self.change_one(id, &options, wanted).await
@@ -139,12 +154,14 @@ impl Call<'_> {
     async fn roll_back(&self, id: &ServiceId, request: RollBackService) -> Changed {
         let view = self.view().await?;
         let (row, services) = (self.visible(&view, id)?, &view.state.services);
-        let history = services.history(id, view.time);
-        let is_target = |one: &&Revision<'_>| match request.version {
-            Some(number) => one.number == number,
-            None => one.version != row.version && one.failure.is_none(),
+        let target = match request.version {
+            Some(number) => services
+                .history(id, view.time)
+                .into_iter()
+                .find(|it| it.number == number),
+            None => releases::rollback_target(&view, id),
         };
-        let target = history.iter().rfind(is_target).map(|one| one.version);
+        let target = target.map(|one| one.version);
         let past = services.versions(id).find(|(at, _)| Some(*at) == target);
         let (_, past) = past.ok_or_else(|| {
             let error = match request.version {
@@ -181,7 +198,15 @@ impl Call<'_> {
             "{SKIP_UNCHANGED}=true&{SUPERSEDE}=true&{}={guarded}&force={force}",
             options::AUTO_ROLLBACK
         );
-        let wanted = Wanted::Kept(Box::new((*past.spec).clone()));
+        let mut spec = (*past.spec).clone();
+        // The scale is not part of a release, unless the two releases count their instances in different ways.
+        if request.version.is_none() && is_native(row) && spec.kind == row.spec.kind {
+            spec.instances = match spec.supervision().is_oneshot {
+                true => 0,
+                false => services.declared(id, row).instances,
+            };
+        }
+        let wanted = Wanted::Kept(Box::new(spec));
         (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
     }
 
@@ -204,6 +229,10 @@ impl Call<'_> {
         };
         Ok(changed(made, false))
     }
+}
+
+fn is_native(row: &ServiceRow) -> bool {
+    row.spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes())
 }
 
 fn changed(made: Deployed, unchanged: bool) -> ServiceChanged {

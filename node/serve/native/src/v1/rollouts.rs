@@ -7,10 +7,11 @@ use http::StatusCode;
 use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
-use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceRow};
+use shoal_builtin::services::{ActionKind, DeploymentRow, Revision, ServiceRow};
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{STANDARD_WATCH, format_indexes};
 use shoal_master::View;
+use shoal_serve_core::releases;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
 
@@ -90,15 +91,46 @@ impl Call<'_> {
         let (id, row) = self.visible_service(&view, name)?;
         let services = &view.state.services;
         let revisions = services.history(&id, view.time);
-        let history = revisions.iter().rev().map(|revision| Version {
-            number: revision.number,
-            version: revision.version.to_string(),
-            current: revision.version == row.version,
-            failure: revision.failure.map(str::to_owned),
-        });
+        let target = releases::rollback_target(&view, &id).map(|it| it.number);
+        let history = revisions
+            .iter()
+            .enumerate()
+            .rev()
+            .map(|(at, revision)| Version {
+                rollback_target: Some(revision.number) == target,
+                new_release: revisions[..at]
+                    .last()
+                    .is_none_or(|it| !releases::is_same_release(it.spec, revision.spec)),
+                ..version(revision, row)
+            });
         let history: Vec<Version> = history.collect();
         let versions = history.iter().map(|one| one.version.clone()).collect();
         Ok(listing(&view, &History { versions, history }))
+    }
+}
+
+fn version(revision: &Revision<'_>, row: &ServiceRow) -> Version {
+    let (spec, current) = (revision.spec, revision.version == row.version);
+    let main = spec.containers().first().map_or(&spec.task, |it| &it.task);
+    let outcome = match (revision.failure, revision.is_incomplete) {
+        (Some(_), _) => "failed",
+        (None, true) if current => "deploying",
+        (None, true) => "superseded",
+        (None, false) => "succeeded",
+    };
+    let author = revision
+        .author
+        .or(revision.is_rollback.then_some("automatic rollback"));
+    Version {
+        number: revision.number,
+        version: revision.version.to_string(),
+        current,
+        failure: revision.failure.map(str::to_owned),
+        outcome: Some(outcome.to_owned()),
+        image: main.image.as_ref().map(|it| it.name.to_string()),
+        author: author.map(str::to_owned),
+        failed_task: revision.failed_task.map(str::to_owned),
+        ..Version::default()
     }
 }
 

@@ -220,3 +220,29 @@ fn a_first_deployment_is_replaceable_once_it_fails() {
     world.hear(task, TaskState::Failed);
     assert!(world.services.only_failing_deployments_lock(&fix));
 }
+
+#[test]
+fn a_superseded_version_stays_incomplete_and_each_version_keeps_its_author() {
+    let mut world = running(guarded(1, 1));
+    let superseded = deploy(&mut world, guarded(1, 2));
+    let attribution = super::super::Attribution {
+        author: "ci".to_owned(),
+        versions: vec![
+            world
+                .services
+                .deployment(superseded)
+                .unwrap()
+                .version
+                .as_nanos(),
+        ],
+    };
+    deploy(&mut world, guarded(1, 3));
+    world
+        .apply(ServicesCommand::Attribute(shoal_ledger::Proto(attribution)))
+        .unwrap();
+    world.place();
+    world.pass(WATCH);
+    let history = world.services.history(&id("/web"), world.now.time);
+    let found = Vec::from_iter(history.iter().map(|it| (it.is_incomplete, it.author)));
+    assert_eq!(found, [(false, None), (true, Some("ci")), (false, None)]);
+}

@@ -24,7 +24,7 @@ use shoal_master::{Answer, Refused};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::limits::RECORD_ATTEMPTS;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{audit, listing, page};
+use shoal_serve_core::{audit, listing, page, releases};
 use shoal_spec::apply::{Applied, Apply};
 
 pub use deployments::check_anonymous;
@@ -73,7 +73,10 @@ async fn apply(
         let mut draft = draft.map_err(|error| reply::unchanged(error.to_string(), ""))??;
         let steps = draft.steps.drain(..).map(|(_, step)| step).collect();
         match commit(master, level, steps).await {
-            Ok(started) => return Ok(draft.applied(&started)),
+            Ok(started) => {
+                releases::attribute(master, caller, level, &started).await;
+                return Ok(draft.applied(&started));
+            }
             Err(Refused::Conflict | Refused::Service(ServiceRefusal::Changed(_))) => {}
             Err(refused) => return Err(Refusal::from(refused).into()),
         }

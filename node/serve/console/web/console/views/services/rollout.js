@@ -22,7 +22,7 @@ export function Rollout({ service }) {
   const { deployment, state, reason, updated, old } = /** @type {Api<"RolloutStatus">} */ (service.rollout);
   /** @type {Resource<Api<"History">>} */
   const versions = useResource(path`history/${id}`);
-  const target = versions.data?.history.find(({ current, failure }) => !current && !failure);
+  const target = versions.data?.history.find((it) => it.rollback_target);
   const steer = (/** @type {string} */ verb) => () => post(path`deployments/${deployment}/${verb}`);
   const actions = html`
     ${state === "canary" && html`

@@ -28,9 +28,12 @@ export function Versions({ service }) {
     {
       title: "Status",
       class: "wide",
-      cell: ({ current, failure }) => html`
+      cell: ({ current, failure, outcome, image, author }) => html`
         ${current && html`<${Badge} state="current" tone="good" /> `}
         ${failure && html`<${Badge} state="failed" /><div class="muted">${failure}</div>`}
+        ${!failure && outcome && html`<${Badge} state=${outcome} />`}
+        ${image && html`<div class="muted" title=${image}>${image.replace(/@sha256:(.{12}).*/, "@$1")}</div>`}
+        ${author && html`<div class="muted">by ${author}</div>`}
       `,
     },
     { title: "Created", class: "number", cell: ({ version }) => html`<${Time} at=${Date.parse(version) / 1000} />` },
