@@ -10,7 +10,16 @@ use shoal_api::{Instant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use super::{
     ActionKind, Counter, Fate, Goal, Moment, Seen, ServiceChange, ServiceRow, Services, level1,
+    level3,
 };
+
+/// Whether the rules for native releases apply. A definition in Marathon's format keeps Marathon's rules.
+pub(super) fn is_release(spec: &ServiceSpec, now: Moment) -> bool {
+    !level3::lacks_release_checks(now.level)
+        && spec
+            .definition
+            .starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes())
+}
 
 impl Goal {
     /// The watch time of [`Verdict::Guarded`], while an update replaces instances.
@@ -141,6 +150,41 @@ impl Services {
             {
                 self.mark_failed(&action.service, row.configured, why);
             }
+        }
+    }
+
+    /// Whether a rollback can repair a failed service. It never removes a new service, which would delete its data.
+    pub(super) fn can_undo(&self, number: u64, service: u64, now: Moment) -> bool {
+        let before = self
+            .deployments
+            .get(&number)
+            .into_iter()
+            .flat_map(|it| &it.before);
+        before.filter(|(_, spec)| spec.is_none()).all(|(id, _)| {
+            self.services
+                .get(id)
+                .is_some_and(|it| it.number != service && is_release(&it.spec, now))
+        })
+    }
+
+    /// Keeps a rollback from running one-shots, and adds to its reason that volumes keep their contents.
+    pub(super) fn spare_data(&mut self, number: u64, why: Arc<str>, now: Moment) -> Arc<str> {
+        let mut has_written = false;
+        self.deployments.update(&number, |deployment| {
+            for (id, before) in &mut deployment.before {
+                let Some(row) = self.services.get(id).filter(|it| is_release(&it.spec, now)) else {
+                    continue;
+                };
+                has_written |= row.goal.version == deployment.version
+                    && (row.spec.has_volumes() || row.spec.supervision().is_oneshot);
+                if let Some(spec) = before.as_mut().filter(|it| it.supervision().is_oneshot) {
+                    Arc::make_mut(spec).instances = 0;
+                }
+            }
+        });
+        match has_written {
+            true => format!("{why}; volumes were not reverted").into(),
+            false => why,
         }
     }
 

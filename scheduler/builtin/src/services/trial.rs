@@ -13,6 +13,13 @@ use super::{
 };
 use crate::reasons::reason;
 
+/// What a rollback does with the services that its deployment has created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Created {
+    Keep,
+    Remove,
+}
+
 impl Services {
     /// Has a deployment stand still, or go on.
     pub(super) fn steer(
@@ -220,10 +227,9 @@ impl Services {
             let is_judged = row.paused.is_none() && row.undoes.is_none();
             let mut step = row.step().iter().filter(|_| is_judged);
             let action = step.find(|action| action.number == service && !self.is_done(action, now));
-            Some((*number, row, has_failed(action?.kind)))
+            Some((*number, has_failed(action?.kind)))
         });
-        let Some((number, deployment, failed)) = judged.filter(|(.., failed)| *failed || is_late)
-        else {
+        let Some((number, failed)) = judged.filter(|(.., failed)| *failed || is_late) else {
             return self.halt(service, now, out);
         };
         if !failed && (self.is_at_stop(service) || self.all_serve(service, now)) {
@@ -241,10 +247,23 @@ impl Services {
             (true, Some(crash), count) => format!("{count} instances of {id} failed: {crash}"),
             (true, None, count) => format!("{count} instances of {id} failed"),
         };
-        // What was not there before is not removed with what it says of itself.
-        let can_undo = deployment.before.iter().all(|(_, spec)| spec.is_some());
-        let pauses = trial.verdict.pauses() || !can_undo;
-        if !is_brief {
+        self.fail_update(number, service, why, now, out);
+    }
+
+    /// Rolls back or pauses a deployment in which a service has failed.
+    pub(super) fn fail_update(
+        &mut self,
+        number: u64,
+        service: u64,
+        why: String,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let pauses = self
+            .numbered(service)
+            .is_none_or(|it| it.goal.spec.trial.verdict.pauses())
+            || !self.can_undo(number, service, *now);
+        if !level1::keeps_no_history(now.level) {
             self.mark_deployment(number, pauses.then_some(service), &why);
         }
         match pauses {
@@ -264,7 +283,8 @@ impl Services {
         if !level1::rolls_back_to_unfinished(now.level) {
             self.aim_rollback(number);
         }
-        match self.revert(now, number, Arc::clone(&why), out) {
+        let why = self.spare_data(number, why, *now);
+        match self.revert(now, number, Arc::clone(&why), Created::Keep, out) {
             Ok(_) if level1::keeps_no_history(now.level) => {}
             Ok(rollback) => self.record_rollback(rollback.deployment),
             Err(_) => self.pause(number, why, now, out),
@@ -335,11 +355,13 @@ impl Services {
                 // A refusal must change nothing.
                 let mut reverted = self.clone();
                 reverted.aim_rollback(deployment.0);
-                let rollback = reverted.revert(now, deployment.0, why, out)?;
+                let rollback = reverted.revert(now, deployment.0, why, Created::Remove, out)?;
                 *self = reverted;
                 Ok(Some(rollback))
             }
-            Cancel::Revert => self.revert(now, deployment.0, why, out).map(Some),
+            Cancel::Revert => self
+                .revert(now, deployment.0, why, Created::Remove, out)
+                .map(Some),
         }
     }
 
@@ -349,6 +371,7 @@ impl Services {
         now: Context<'_>,
         deployment: u64,
         why: Arc<str>,
+        created: Created,
         out: &mut Vec<Consequence>,
     ) -> Result<Deployed, ServiceRefusal> {
         let row = self.deployments.get(&deployment);
@@ -358,7 +381,7 @@ impl Services {
             let known = self.services.get(service).map(|row| row.version);
             let wanted = match spec {
                 Some(spec) => Wanted::Spec(Box::new(self.rollback_target(service, spec))),
-                None if known.is_none() => return None,
+                None if known.is_none() || created == Created::Keep => return None,
                 None => Wanted::Nothing,
             };
             Some(ServiceChange {

@@ -246,3 +246,51 @@ fn a_superseded_version_stays_incomplete_and_each_version_keeps_its_author() {
     let found = Vec::from_iter(history.iter().map(|it| (it.is_incomplete, it.author)));
     assert_eq!(found, [(false, None), (true, Some("ci")), (false, None)]);
 }
+
+fn native(config: u64) -> ServiceSpec {
+    ServiceSpec {
+        definition: format!("{}{{}}}}", crate::extension::WORKLOAD_PREFIX).into(),
+        ..guarded(1, config)
+    }
+}
+
+#[test]
+fn a_native_update_rolls_back_although_its_deployment_creates_another_service() {
+    for (make, rollbacks) in [
+        (native as fn(u64) -> ServiceSpec, 1),
+        (|it| guarded(1, it), 0),
+    ] {
+        let mut world = running(make(1));
+        let added = ServiceSpec {
+            ports: Vec::new(),
+            ..make(3)
+        };
+        world
+            .set(&[("/web", make(2)), ("/new/cache", added)])
+            .unwrap();
+        let web = world
+            .place()
+            .into_iter()
+            .find(|it| it.starts_with("web"))
+            .unwrap();
+        world.hear(&web, TaskState::Failed);
+        assert_eq!(world.services.rollbacks(), rollbacks);
+        assert!(world.services.service(&id("/new/cache")).is_some());
+    }
+}
+
+#[test]
+fn a_rollback_does_not_run_an_unfinished_oneshot_again() {
+    let once = |config| ServiceSpec {
+        demands: vec![shoal_api::supervision::Rule::Oneshot.into()],
+        ..native(config)
+    };
+    let mut world = World::new(1);
+    world.agents.list[0].1.version = "0.3.0".into();
+    deploy(&mut world, once(1));
+    deploy(&mut world, once(2));
+    let new = world.place();
+    world.hear(&new[0], TaskState::Failed);
+    assert_eq!(world.services.rollbacks(), 1);
+    assert_eq!(instances(&world), []);
+}
