@@ -75,6 +75,7 @@ fn shell(
         Kind::Serversets => Box::pin(serversets::run(driver, config.kv.serversets.clone())),
         Kind::Snapshots => Box::pin(v1::run_snapshots(driver, api)),
         Kind::Transfers => Box::pin(v1::run_transfers(driver, api)),
+        Kind::Updates => Box::pin(v1::run_updates(driver, api)),
         Kind::Upgrades => Box::pin(shoal_upgrade::service::control(driver)),
     })
 }

@@ -172,6 +172,8 @@ catalogue! {
         "Deliveries of loaded images to agents that this master directed, by result (ok or failed).";
     IMAGE_INSPECTIONS = Kind::Counter, "shoal_image_inspections_total", ["result"],
         "Images whose user and volumes this master asked agents for, by result (ok or failed).";
+    UPDATE_PROBES = Kind::Counter, "shoal_update_probes_total", ["result"],
+        "Connections to instances that this master asked agents to try during updates, by result (ok or failed).";
     CONTROLLER_ROUNDS = Kind::Counter, "shoal_controller_rounds_total", ["controller"],
         "Reconciliation rounds that this master started as the leader. An idle cluster starts none.";
     UPGRADE_TURNS = Kind::Counter, "shoal_upgrade_turns_total", [],

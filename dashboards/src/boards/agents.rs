@@ -376,6 +376,12 @@ fn volume_copies() -> Row {
                 ),
             ),
             lines(
+                "Probes of updates",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({})", rate(&catalogue::UPDATE_PROBES, &[])),
+            ),
+            lines(
                 "Restarts with a new binary",
                 Unit::PerSecond,
                 "ordered",

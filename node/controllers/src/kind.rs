@@ -39,5 +39,6 @@ kinds! {
     Serversets = "serversets",
     Snapshots = "snapshots",
     Transfers = "transfers",
+    Updates = "updates",
     Upgrades = "upgrades",
 }

@@ -26,6 +26,7 @@ pub mod rollouts;
 pub mod serversets;
 pub mod snapshots;
 pub mod transfers;
+pub mod updates;
 pub mod upgrades;
 pub mod volumes;
 mod windows;

@@ -171,3 +171,16 @@ pub const UPGRADE_ATTEMPTS: u32 = 3;
 pub const UPGRADE_ANSWER: Duration = Duration::from_secs(120);
 /// Entries by which a voter may lag. More: no other master is upgraded. Ours.
 pub const UPGRADE_MASTER_LAG: u64 = 256;
+
+/// How long a new instance may be unreachable if no health check gives a time. Longer: its update fails.
+pub const UPDATE_PATIENCE: Duration = Duration::from_secs(300);
+/// The least such time with a health check. It covers the delivery of the instance's address to all routers.
+pub const UPDATE_PATIENCE_MIN: Duration = Duration::from_secs(10);
+/// The first pause between two probes of a new instance.
+pub const UPDATE_PROBE_RETRY: Duration = Duration::from_millis(500);
+/// Updates that are probed at a time. Others wait.
+pub const PROBED_UPDATES: usize = 8;
+/// New instances of one update that are probed at a time. Others wait.
+pub const PROBED_INSTANCES: usize = 64;
+/// Old instances that a path must reach to count as working.
+pub const BASELINE_INSTANCES: usize = 2;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("dns", 4),
     ("groups", 4),
+    ("health.update_failures", 4),
     ("image.confined", 4),
     ("image.docker_rules", 4),
     ("image.inspected", 4),

@@ -20,6 +20,7 @@ fn features_combine_and_every_table_survives_a_snapshot() {
         "prefetches",
         "restores",
         "secret restarts",
+        "update probes",
         "upgrade turns",
     ];
     for seed in 1..=MOST_SEEDS {

@@ -57,3 +57,5 @@ pub const OWN_NAME_ADDRESSES: usize = 24;
 /// UDP queries of one task that are relayed to its own name servers at once. More: dropped, and the client retries.
 /// Ours: a silent server or a loop must leave slots for other tasks.
 pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;
+/// How long an instance may take to accept the probe of an update. Longer: the probe fails.
+pub const PROBE_CONNECT: Duration = Duration::from_secs(2);

@@ -31,4 +31,5 @@ pub mod table;
 mod tests;
 mod udp;
 
+pub use probes::explain_failure;
 pub use shoal_publishing::{conflict, exposure};

@@ -43,6 +43,15 @@ impl Probes {
     }
 }
 
+/// Describes a failed connection to an instance, with its likely cause. `error` is an [`io::ErrorKind`] as text.
+pub fn explain_failure(address: &str, error: &str) -> String {
+    let cause = match error == io::ErrorKind::ConnectionRefused.to_string() {
+        true => "the program may listen only on 127.0.0.1, or on another port",
+        false => "a firewall or a broken link may block it",
+    };
+    format!("cannot connect to {address} ({error}): {cause}")
+}
+
 async fn probe(address: &str, reported: &watch::Sender<Option<String>>) {
     let mut has_failed = false;
     loop {

@@ -81,26 +81,38 @@ impl Deriver {
         self.previous = std::mem::take(&mut self.current);
         let mut all = Vec::new();
         for (id, row) in state.services.services() {
-            let ports = self.ports(&row.spec);
-            // Agents of release 0.2 cannot reach a private network, and skip a port with options.
-            let implied = row.spec.private_networks().map(|_| Listener::default());
-            for (name, exposure) in &ports.exposures {
-                let (instances, backends) = self.backends(state, row, name, exposure);
-                all.push(Endpoint {
-                    service: id.clone(),
-                    number: row.number,
-                    site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
-                    name: name.clone(),
-                    exposure: exposure.clone(),
-                    listener: ports.listeners.get(name).or(implied.as_ref()).cloned(),
-                    backends,
-                    instances,
-                });
-            }
+            all.extend(self.endpoints_of(state, id, row));
         }
         self.previous.clear();
         self.killed.clear();
         all.sort_by_key(|endpoint| endpoint.number);
+        all
+    }
+
+    /// The endpoints of one service.
+    pub fn endpoints_of(
+        &mut self,
+        state: &State,
+        id: &ServiceId,
+        row: &ServiceRow,
+    ) -> Vec<Endpoint> {
+        let mut all = Vec::new();
+        let ports = self.ports(&row.spec);
+        // Agents of release 0.2 cannot reach a private network, and skip a port with options.
+        let implied = row.spec.private_networks().map(|_| Listener::default());
+        for (name, exposure) in &ports.exposures {
+            let (instances, backends) = self.backends(state, row, name, exposure);
+            all.push(Endpoint {
+                service: id.clone(),
+                number: row.number,
+                site: row.spec.site().map(|policy| Arc::clone(&policy.site)),
+                name: name.clone(),
+                exposure: exposure.clone(),
+                listener: ports.listeners.get(name).or(implied.as_ref()).cloned(),
+                backends,
+                instances,
+            });
+        }
         all
     }
 

@@ -137,6 +137,9 @@ pub enum Order {
     Fingerprints(OwnedVolume),
     /// The body is a stream of files for the volume, which then has this generation.
     WriteFiles(OwnedVolume, u64),
+    /// The body is a JSON list of instances as `HOST:PORT`. The agent opens and closes a TCP connection to each. The
+    /// result lists their errors.
+    Connect,
 }
 
 /// The image whose configuration an agent reads.

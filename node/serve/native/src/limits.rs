@@ -180,3 +180,10 @@ pub const OVERWRITE_PATHS: usize = 100;
 pub const BASELINE_VERSIONS: usize = 8;
 /// Bytes in all baselines of a cluster. More: a baseline cannot grow.
 pub const BASELINE_BYTES: usize = 64 * 1024 * 1024;
+
+/// The agents that probe one port during an update. The paths of other agents are not verified.
+pub const PROBING_AGENTS: usize = 3;
+/// The ports of a service that an update verifies.
+pub const PROBED_PORTS: usize = 8;
+/// How long the leader waits for an agent's probes. Longer: they count as failed.
+pub const PROBE_WAIT: Duration = Duration::from_secs(8);

@@ -84,7 +84,7 @@ impl Services {
         self.give_ports(&mut changes)?;
         let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
         for deployment in locked {
-            self.fail(deployment, Arc::clone(&why), out);
+            self.fail(deployment, Arc::clone(&why), now, out);
         }
         self.begin_carries(carries);
         let before = changes.iter().map(|change| {
@@ -427,9 +427,16 @@ impl Services {
         &mut self,
         deployment: DeploymentId,
         why: Arc<str>,
+        now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
         self.stop_all_lingering(deployment.0, out);
+        let step = self
+            .deployment(deployment)
+            .map_or(&[][..], DeploymentRow::step);
+        for service in Vec::from_iter(step.iter().map(|it| it.number)) {
+            self.end_verification(service, *now);
+        }
         let told = self.deployments.update(&deployment.0, |row| {
             let told = row.tell(deployment.0, Turn::Failed);
             row.done = Done::Failed(why);

@@ -203,9 +203,10 @@ impl Services {
         }
     }
 
-    /// A deployment that has ended and still has a gate or a run.
+    /// A deployment that has ended and still has a gate, a run or a verification.
     pub(super) fn stray_gate(&self) -> Option<u64> {
         let gates = self.gates.iter().map(|(_, gate)| gate.0.deployment);
+        let gates = gates.chain(self.verifications.iter().map(|(_, it)| it.0.deployment));
         let mut all = gates.chain(self.gate_runs.iter().map(|(key, _)| key.0));
         all.find(|number| self.deployments.get(number).is_none_or(|row| !row.runs()))
     }

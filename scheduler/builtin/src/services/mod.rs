@@ -62,6 +62,7 @@ pub mod transfers;
 mod trash;
 mod trial;
 mod unknown;
+mod verify;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,6 +119,7 @@ pub use site::Standby;
 pub use steady::Trigger;
 pub use trash::TrashMoves;
 pub use unknown::Unmanaged;
+pub use verify::{Defect, JudgedUpdate, Path, Verified};
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,6 +194,8 @@ pub enum ServicesCommand {
     Override(shoal_ledger::Proto<shoal_api::overrides::Override>),
     /// Records the author of versions.
     Attribute(shoal_ledger::Proto<Attribution>),
+    /// The leader has checked the instances of an update.
+    Verified(shoal_ledger::Proto<Verified>),
 }
 
 /// What somebody wants of one service.
@@ -359,6 +363,7 @@ pub struct Services {
     failures: avoid::FailureTable,
     kept_layers: layers::LayerTable,
     carries: carry::CarryTable,
+    verifications: verify::Verifications,
     /// See [`steady`].
     steady: Table<u64, Mark>,
 }
@@ -391,6 +396,7 @@ impl Default for Services {
             failures: Table::new(section(50)),
             kept_layers: Table::new(section(62)),
             carries: Table::new(section(63)),
+            verifications: Table::new(section(70)),
             steady: Table::new(section(54)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
         }
@@ -598,6 +604,7 @@ impl Services {
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
             ServicesCommand::Attribute(it) => self.attribute(&it.0),
+            ServicesCommand::Verified(it) => self.verified(it.0, now, out),
             ServicesCommand::Tick => self.tick(now, out),
             ServicesCommand::Measured(all) => self.measured(all, now, out),
             ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),
@@ -669,6 +676,7 @@ impl Module for Services {
             .with(self.failures.hash())
             .with(self.kept_layers.hash())
             .with(self.carries.hash())
+            .with(self.verifications.hash())
             .with(self.overrides.hash())
             .with(self.steady.hash())
     }
@@ -704,6 +712,7 @@ impl Module for Services {
         self.failures.write_unless_empty(1, writer);
         self.kept_layers.write_unless_empty(1, writer);
         self.carries.write_unless_empty(1, writer);
+        self.verifications.write_unless_empty(1, writer);
         self.overrides.write_unless_empty(1, writer);
         self.steady.write_unless_empty(1, writer);
     }
@@ -747,6 +756,7 @@ impl Module for Services {
             failures: Table::read_or_empty(section(50), 1, snapshot)?,
             kept_layers: Table::read_or_empty(section(62), 1, snapshot)?,
             carries: Table::read_or_empty(section(63), 1, snapshot)?,
+            verifications: Table::read_or_empty(section(70), 1, snapshot)?,
             steady: Table::read_or_empty(section(54), 1, snapshot)?,
             dark: Services::default().dark.filled(VERSION, snapshot)?,
         })

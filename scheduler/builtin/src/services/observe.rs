@@ -212,6 +212,7 @@ impl Services {
             placed.found = seen.findings.check.filter(|_| spec.check.is_some());
         }
         placed.steady = match placed.serves() {
+            true if self.needs_verification(id) => placed.steady,
             true => placed.steady.or(Some(now.time)),
             false => None,
         };

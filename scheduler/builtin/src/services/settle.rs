@@ -124,6 +124,10 @@ impl Services {
         };
         let members = self.members(row, now.time);
         let mut actions = self.next_actions(row, &members, now);
+        if self.awaits_baseline(service) {
+            actions.start.clear();
+            actions.stop.clear();
+        }
         let mut active = self.indexes_of(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}

@@ -287,6 +287,7 @@ impl Services {
                 row.goal.pace = Pace::Upto(first);
             }
         });
+        self.begin_verification(number, action, now);
         self.remind_of_limit(action.number);
         self.keep(action.number, now, out);
     }
@@ -324,6 +325,7 @@ impl Services {
 
     /// Drops the definition that a finished action replaced.
     fn finish_action(&mut self, action: &Action, now: Context<'_>, out: &mut Vec<Consequence>) {
+        self.end_verification(action.number, *now);
         let row = self.services.get(&action.service);
         if row.is_none_or(|row| row.number != action.number) {
             return;

@@ -348,7 +348,7 @@ impl Services {
         ));
         match how {
             Cancel::Stop => {
-                self.fail(deployment, why, out);
+                self.fail(deployment, why, now, out);
                 Ok(None)
             }
             Cancel::Revert if self.is_revertible_restart(deployment, now.level) => {

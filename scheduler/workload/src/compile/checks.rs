@@ -37,6 +37,9 @@ impl Checks<'_> {
                     true => self.of_image(&key, &Check::from(health)),
                     false => self.compile(&key, &Check::from(health))?,
                 };
+                if let Some(count) = health.update_failures {
+                    key.refuse_if(count == 0, "update_failures", "must be at least 1");
+                }
                 Some(ServiceHealth {
                     probe,
                     host: if health.ipv6 {

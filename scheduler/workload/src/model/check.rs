@@ -45,6 +45,9 @@ check! {
         pub grace: Option<Duration>,
         /// The instance is replaced after this many consecutive failures. With 0 it is never replaced. Default: 3.
         pub failures: Option<u32>,
+        /// With `failures = 0`, an update fails after this many consecutive failures of a new instance. Default: 3, or
+        /// the retries of the image's check.
+        pub update_failures: Option<u32>,
         /// Whether the check connects to `::1` in place of `127.0.0.1`. Default: false.
         pub ipv6: bool,
     }

@@ -134,6 +134,8 @@ table! {
         pub user: String,
         /// The paths that it declares as `VOLUME`.
         pub volumes: Vec<String>,
+        /// The retries of its `HEALTHCHECK`, if it has one.
+        pub retries: Option<u32>,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The effects of rollouts, prefetches, promotions, restarts, key rotations, upgrades and transfers.
+//! The effects of rollouts, prefetches, updates, promotions, restarts, key rotations, upgrades and transfers.
 
 use shoal_api::ServiceId;
 use shoal_builtin::services::transfers::Phase;
@@ -9,6 +9,7 @@ use shoal_controllers::promotions::{Liveness, Promotions};
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
 use shoal_controllers::transfers::{self, Transfers};
+use shoal_controllers::updates::{Attempt, Updates};
 use shoal_controllers::upgrades::{self, Upgrades};
 use shoal_master::{Request, State};
 use shoal_publishing::conflict;
@@ -91,6 +92,21 @@ impl Simulated for Prefetches {
                 )
             });
         }
+    }
+}
+
+impl Simulated for Updates {
+    fn perform(world: &mut Cluster, probe: Self::Effect, tasks: &mut Tasks<Self::Report>) {
+        world.count_effect("update probes");
+        let (key, instances) = (probe.key, probe.instances);
+        tasks.spawn(world, SECOND, move |world| {
+            let attempts = instances.into_iter().map(|instance| Attempt {
+                path: Default::default(),
+                instance,
+                error: world.injects(200).then(|| "connection refused".to_owned()),
+            });
+            (key, attempts.collect())
+        });
     }
 }
 

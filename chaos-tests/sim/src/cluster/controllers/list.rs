@@ -8,6 +8,7 @@ use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::Rollouts;
 use shoal_controllers::snapshots::Snapshots;
 use shoal_controllers::transfers::Transfers;
+use shoal_controllers::updates::Updates;
 
 use super::effects::{AllAlive, Ports};
 use super::records::Store;
@@ -31,6 +32,7 @@ impl Cluster {
             Kind::Networks => drive(host, networks::controller()),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
+            Kind::Updates => drive(host, Updates::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),

@@ -7,9 +7,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{PoisonError, RwLock};
 
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
 
 use crate::settings::Subnet;
-use crate::space;
+use crate::{Networks, limits, space};
 
 /// The private range and the router's namespace. A data plane process serves one agent.
 pub(super) static ROUTER: RwLock<Option<(Subnet, File)>> = RwLock::new(None);
@@ -24,6 +25,36 @@ pub async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
         SocketAddr::V6(_) => TcpSocket::new_v6(),
     })?;
     socket.connect(to).await
+}
+
+/// Connects from the agent's process to backends, on the paths of its data plane. Returns the error of each.
+pub async fn probe(networks: &Networks, addresses: Vec<String>) -> Vec<Option<String>> {
+    let router = networks.router.channels.get().and_then(|channels| {
+        let config = channels.config.borrow();
+        let config = config.as_ref().filter(|it| it.inode != 0)?;
+        Some((super::dns::range(config), config.namespace.clone()))
+    });
+    let running = addresses.into_iter().map(|address| {
+        let router = router.clone();
+        tokio::spawn(timeout(limits::PROBE_CONNECT, async move {
+            match (router, address.parse()) {
+                (Some((range, path)), Ok(SocketAddr::V4(to))) if range.contains(*to.ip()) => {
+                    let socket = space::visit(&File::open(path)?, TcpSocket::new_v4)?;
+                    socket.connect(to.into()).await.map(drop)
+                }
+                _ => TcpStream::connect(address).await.map(drop),
+            }
+        }))
+    });
+    let mut errors = Vec::new();
+    for one in Vec::from_iter(running) {
+        let result = one.await.ok().and_then(Result::ok);
+        let kind = result.map_or(Some(io::ErrorKind::TimedOut), |it| {
+            it.err().map(|it| it.kind())
+        });
+        errors.push(kind.map(|it| it.to_string()));
+    }
+    errors
 }
 
 /// A nonblocking socket that is connected to a backend, which may be on a private network.

@@ -23,7 +23,7 @@ mod server;
 mod tests;
 mod tunnel;
 
-pub use dial::{connect, udp_socket};
+pub use dial::{connect, probe, udp_socket};
 pub use follow::follow;
 pub use protocol::{Client, Config, Record, Status, Zone};
 pub use router::Channels;

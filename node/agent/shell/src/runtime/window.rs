@@ -198,6 +198,12 @@ impl Window {
         ))
     }
 
+    /// Connects to instances, and returns the error of each. It blocks.
+    pub fn probe(&self, addresses: Vec<String>) -> Vec<Option<String>> {
+        let probing = shoal_network::private::probe(&self.around.networks, addresses);
+        tokio::runtime::Handle::current().block_on(probing)
+    }
+
     /// Pulls an image that no task needs yet. `secret` names the credentials for its registry.
     ///
     /// # Errors

@@ -196,12 +196,8 @@ fn every_key_changes_the_result_or_is_reported() {
             silent.push(sample.to_string());
         }
     }
-    // A period needs a quota, all ports are reachable, and only a stack replaces unhealthy instances.
-    let expected = [
-        r#"{"cpu_period":7}"#,
-        r#"{"expose":"z"}"#,
-        r#"{"healthcheck":{"retries":7}}"#,
-    ];
+    // A period needs a quota, and all ports are reachable.
+    let expected = [r#"{"cpu_period":7}"#, r#"{"expose":"z"}"#];
     assert_eq!(silent, expected);
 }
 

@@ -303,6 +303,9 @@ fn health(service: &mut Service<'_>) {
         native.set("delay", first);
     }
     if !service.is_stack {
+        if let (Some(retries), Rules::Docker) = (native.take("failures"), service.rules) {
+            native.set("update_failures", retries);
+        }
         native.put("failures", 0);
     }
     service.native.set("health", native);

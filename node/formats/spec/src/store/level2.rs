@@ -15,8 +15,9 @@ use shoal_workload::compile::{self, mount_point};
 use crate::model::{Job, Service};
 
 pub(crate) fn service(name: &str, service: &Service) -> Option<ServiceSpec> {
-    // Only the definition holds this key, so the comparison below would miss it.
+    // Only the definition holds these keys, so the comparison below would miss them.
     if service.snapshots.is_some()
+        || !crate::model::keys_above(super::LEVEL, &serde_json::json!(service)).is_empty()
         || service.ports_with_publish_options().next().is_some()
         || service.tls_secrets().next().is_some()
     {

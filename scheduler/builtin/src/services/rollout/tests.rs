@@ -5,7 +5,7 @@ use shoal_api::service::Trial;
 use shoal_api::{FormatLevel, InstanceId};
 
 use super::super::tests::{World, id, spec};
-use super::super::{Done, Others, ServicesCommand, Wanted};
+use super::super::{Defect, Done, Others, Path, ServicesCommand, Verified, Wanted};
 use super::*;
 use crate::limits::{SERVICE_VERSIONS, STABLE_UPTIME};
 
@@ -293,4 +293,67 @@ fn a_rollback_does_not_run_an_unfinished_oneshot_again() {
     world.hear(&new[0], TaskState::Failed);
     assert_eq!(world.services.rollbacks(), 1);
     assert_eq!(instances(&world), []);
+}
+
+/// An update whose new instance runs after this baseline, and an empty result for it.
+fn verifying(baseline: Vec<Path>) -> (World, Verified) {
+    let mut world = running(native(1));
+    for (_, info) in &mut world.agents.list {
+        info.version = "0.4.0".into();
+    }
+    let blank = Verified {
+        deployment: deploy(&mut world, native(2)).0,
+        service: instances(&world)[0].service,
+        ..Verified::default()
+    };
+    assert_eq!(
+        instances(&world).len(),
+        1,
+        "nothing starts before the baseline"
+    );
+    verify(
+        &mut world,
+        Verified {
+            baseline,
+            ..blank.clone()
+        },
+    );
+    assert_eq!(world.place().len(), 1);
+    world.pass(10 * WATCH);
+    (world, blank)
+}
+
+fn verify(world: &mut World, result: Verified) {
+    world
+        .apply(ServicesCommand::Verified(shoal_ledger::Proto(result)))
+        .unwrap();
+}
+
+#[test]
+fn an_old_instance_stays_until_the_paths_that_worked_reach_the_new_one() {
+    assert_eq!(instances(&verifying(Vec::new()).0).len(), 1);
+    let (mut world, blank) = verifying(vec![Path::default()]);
+    let new = instances(&world)[1];
+    verify(
+        &mut world,
+        Verified {
+            reached: vec![new.number],
+            ..blank
+        },
+    );
+    assert_eq!(instances(&world).len(), 2);
+    world.pass(WATCH);
+    assert_eq!(instances(&world), [new]);
+}
+
+#[test]
+fn a_defect_rolls_back_once() {
+    let (mut world, mut result) = verifying(vec![Path::default()]);
+    let old = instances(&world)[0];
+    result.defect = Some(Defect::default());
+    for _ in 0..2 {
+        verify(&mut world, result.clone());
+        assert_eq!(instances(&world), [old]);
+        assert_eq!(history(&world), [(1, false), (2, true), (3, false)]);
+    }
 }

@@ -65,6 +65,7 @@ pub(super) async fn answer(
         | Order::MissingBlobs(_)
         | Order::RetainImages
         | Order::InspectImage
+        | Order::Connect
         | Order::LoadBundle(_)
         | Order::Fingerprints(_)
         | Order::WriteFiles(..)
@@ -132,15 +133,12 @@ fn execute(
             done(out, ())
         }
         Order::MissingBlobs(id) => done(out, images.missing_blobs(&digest(&id)?)),
-        Order::GetBlob(blob, range) => {
-            let mut file = File::open(images.blob(&digest(&blob)?))?;
-            file.seek(io::SeekFrom::Start(range.start))?;
-            io::copy(&mut file.take(range.end.saturating_sub(range.start)), out).map(drop)
-        }
+        Order::GetBlob(blob, range) => send_range(&images.blob(&digest(&blob)?), range, out),
         Order::RetainImages => done(
             out,
             images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,
         ),
+        Order::Connect => done(out, window.probe(serde_json::from_reader(body)?)),
         Order::InspectImage => inspect_image(window, body, out),
         Order::Describe(target) => copies.describe(&trash.target(target)?, out),
         Order::Send {
@@ -177,6 +175,16 @@ fn execute(
             done(out, Installed { replaced })
         }
     }
+}
+
+fn send_range(
+    path: &std::path::Path,
+    range: std::ops::Range<u64>,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let mut file = File::open(path)?;
+    file.seek(io::SeekFrom::Start(range.start))?;
+    io::copy(&mut file.take(range.end.saturating_sub(range.start)), out).map(drop)
 }
 
 fn inspect_image(window: &Window, body: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {

@@ -1,0 +1,139 @@
+//! Runs the controller of updates, and has agents connect to instances as their data planes do.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use shoal_api::{AgentId, FormatLevel, HostPort, InstanceId};
+use shoal_builtin::services::Path;
+use shoal_client::copy::Order;
+use shoal_controllers::updates::{Attempt, Probe, Updates};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_master::State;
+use shoal_master_shell::controllers::Driver;
+use shoal_proxy::exposure::Selection;
+use shoal_proxy::setup::Settings;
+use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_serve_core::state::Api;
+use tokio::time::timeout;
+
+use super::copy::Copier;
+use crate::limits::{PROBE_WAIT, PROBED_PORTS, PROBING_AGENTS};
+
+/// Runs the controller until it is dropped.
+pub async fn run_updates(driver: Driver, api: Arc<Api>) {
+    for result in ["ok", "failed"] {
+        counter(&catalogue::UPDATE_PROBES, &[result]).increment(0);
+    }
+    let driving = driver.run(Updates::default, |probe: Probe, tasks| {
+        let copier = Copier {
+            tunnels: api.tunnels.clone(),
+            master: tasks.master.clone(),
+        };
+        tasks.spawn(async move { (probe.key, perform(copier, probe).await) });
+    });
+    driving.await;
+}
+
+/// The connections that one agent is asked to open.
+type Targets = Vec<(Path, InstanceId, HostPort)>;
+
+async fn perform(copier: Copier, probe: Probe) -> Vec<Attempt> {
+    let mut running = tokio::task::JoinSet::new();
+    for (agent, targets) in targets(&probe) {
+        running.spawn(ask(
+            copier.clone(),
+            agent,
+            probe.state.agent_label(agent).to_string(),
+            targets,
+        ));
+    }
+    running.join_all().await.into_iter().flatten().collect()
+}
+
+fn targets(probe: &Probe) -> BTreeMap<AgentId, Targets> {
+    let (state, mut all) = (&*probe.state, BTreeMap::<_, Targets>::new());
+    let row = state.services.service(&probe.service);
+    let endpoints = row.map(|row| Deriver::default().endpoints_of(state, &probe.service, row));
+    for endpoint in endpoints.iter().flatten().take(PROBED_PORTS) {
+        let paths = entrances(state, endpoint).into_iter().map(|agent| {
+            (
+                agent,
+                Path {
+                    port: endpoint.name.clone(),
+                    agent: agent.to_string(),
+                },
+            )
+        });
+        let paths = paths.filter(|(_, it)| probe.paths.is_empty() || probe.paths.contains(it));
+        for (agent, path) in paths.take(PROBING_AGENTS) {
+            let backends = endpoint.instances.iter().zip(&endpoint.backends);
+            for (instance, address) in backends.filter(|(it, _)| probe.instances.contains(it)) {
+                all.entry(agent)
+                    .or_default()
+                    .push((path.clone(), *instance, address.clone()));
+            }
+        }
+    }
+    all
+}
+
+/// The connected agents that forward TCP connections to a port, and can probe it.
+fn entrances(state: &State, endpoint: &Endpoint) -> Vec<AgentId> {
+    let (exposure, selection) = (
+        &endpoint.exposure,
+        Selection::of(&endpoint.exposure.publish_on),
+    );
+    let is_tcp =
+        exposure.publish.is_some() && endpoint.listener.as_ref().is_none_or(|it| !it.omits_tcp);
+    let ingress = Settings::of(&state.records).filter(|_| !exposure.hostnames.is_empty());
+    let (publishes, routes) = (selection.filter(), ingress.map(|it| it.filter(state)));
+    let all = state.offers.agents().filter(|(_, row)| {
+        let info = &*row.info;
+        row.is_connected()
+            && FormatLevel::of_agent(&info.version) >= FormatLevel(4)
+            && endpoint
+                .site
+                .as_ref()
+                .map_or(!info.is_confined(), |it| info.site().as_ref() == Some(it))
+            && (is_tcp && publishes(info) || routes.as_ref().is_some_and(|it| it(info)))
+    });
+    all.map(|(id, _)| id).collect()
+}
+
+async fn ask(copier: Copier, agent: AgentId, name: String, targets: Targets) -> Vec<Attempt> {
+    let addresses = Vec::from_iter(targets.iter().map(|it| it.2.to_string()));
+    let body = Bytes::from(serde_json::to_vec(&addresses).expect("addresses are strings"));
+    let sending = copier.send::<Vec<Option<String>>>(agent, Order::Connect, Full::new(body));
+    let errors = timeout(PROBE_WAIT, sending)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    let attempts = targets
+        .into_iter()
+        .enumerate()
+        .map(|(at, (path, instance, address))| {
+            let error = match errors.get(at) {
+                None => Some(format!("agent {name} does not answer")),
+                Some(error) => error.as_ref().map(|it| {
+                    format!(
+                        "agent {name} {}",
+                        shoal_proxy::explain_failure(&address.to_string(), it)
+                    )
+                }),
+            };
+            counter(
+                &catalogue::UPDATE_PROBES,
+                &[if error.is_none() { "ok" } else { "failed" }],
+            )
+            .increment(1);
+            Attempt {
+                path,
+                instance,
+                error,
+            }
+        });
+    attempts.collect()
+}
