@@ -5,6 +5,7 @@
 mod checks;
 mod container;
 pub mod context;
+mod digests;
 mod exclusive;
 pub mod extension;
 mod files;

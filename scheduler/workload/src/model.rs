@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 /// A path starts at a service, a job, a lane or a sidecar. It passes through lists, `*` stands for any name, and
 /// `=WORD` at its end stands for one value. It also covers the keys below it.
 pub const KEY_LEVELS: &[(&str, u16)] = &[
+    ("digests", 4),
     ("dns", 4),
     ("groups", 4),
     ("health.update_failures", 4),
@@ -19,6 +20,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("image.inspected", 4),
     ("image.keep_volumes", 4),
     ("image.non_root", 4),
+    ("image.pin", 4),
     ("image.platform", 4),
     ("init_process", 4),
     ("no_new_privileges", 4),
@@ -61,6 +63,7 @@ macro_rules! words {
 mod check;
 mod constraint;
 mod container;
+mod digest;
 mod effective;
 mod file;
 mod forms;
@@ -77,6 +80,7 @@ mod workload;
 pub use check::{Check, Health, PortRef, Ready};
 pub use constraint::Constraint;
 pub use container::{Capabilities, Device, Dns, Hook, Pid, Tmpfs, Ulimit, UlimitRange, Word};
+pub use digest::ImageDigest;
 pub use effective::NetworkMode;
 pub use file::File;
 pub use forms::{OneOrMany, Short, Shorthand};

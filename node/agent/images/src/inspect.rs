@@ -1,43 +1,110 @@
 //! Reads the configuration of an image without downloading its layers.
 
-use shoal_agent::image::{Config, Digest, ImageName, Process};
+use shoal_agent::image::{Config, Digest, ImageHealth, ImageName, Process, Version};
 use shoal_api::Image;
 use shoal_host::cancel::Cancel;
 
 use crate::allowance::Allowance;
+use crate::health::{self, RecordWithHealth};
+use crate::layers::chain_id;
 use crate::layout::parse;
 use crate::pull::Found;
 use crate::{Images, digest_of, failed};
 
+/// What is known about an image without its layers.
+#[derive(Debug, Default, PartialEq, Eq, serde::Deserialize)]
+pub struct Description {
+    /// The digest of its configuration.
+    pub digest: Option<Digest>,
+    /// What it runs.
+    pub process: Process,
+    /// Its `HEALTHCHECK`.
+    pub health: Option<ImageHealth>,
+    /// The digest under which a registry serves it to all platforms.
+    #[serde(skip)]
+    pub manifest: Option<Digest>,
+    /// Whether the cache has the same build under this name.
+    #[serde(skip)]
+    pub matches_cache: bool,
+}
+
 impl Images {
-    /// The digest and the configuration of a cached image.
-    pub fn inspect_cached(&self, wanted: &Image) -> Option<(Option<Digest>, Process)> {
-        #[derive(serde::Deserialize)]
-        struct Cached {
-            digest: Option<Digest>,
-            process: Process,
-        }
-        let text = std::fs::read(self.record_path(&ImageName::of(wanted).ok()?)).ok()?;
-        let record: Cached = serde_json::from_slice(&text).ok()?;
-        Some((record.digest, record.process))
+    /// Describes a cached image.
+    pub fn inspect_cached(&self, wanted: &Image) -> Option<Description> {
+        self.describe(&ImageName::of(wanted).ok()?)
     }
 
-    /// The digest and the configuration of the image that a pull would get. It blocks like [`Images::provide`].
+    fn describe(&self, name: &ImageName) -> Option<Description> {
+        serde_json::from_slice(&std::fs::read(self.record_path(name)).ok()?).ok()
+    }
+
+    /// Describes the image that a pull would get. It blocks like [`Images::provide`].
     ///
     /// # Errors
     /// The error of each source.
-    pub fn inspect(&self, wanted: &Image, cancel: &Cancel) -> Result<(Digest, Process), String> {
+    pub fn inspect(&self, wanted: &Image, cancel: &Cancel) -> Result<Description, String> {
         let name = ImageName::of(wanted)?;
         self.layers.make().map_err(|error| error.to_string())?;
         let allowance = Allowance::new(&self.home, cancel.clone());
         let found = self.search(wanted, &name, &allowance, &|found| {
-            let bytes = match found {
-                Found::Local(_, draft) => draft.config.clone(),
-                Found::Remote(_, resolved, _) => resolved.into_draft().config,
+            let (count, bytes, manifest) = match found {
+                Found::Local(_, draft) => (draft.layers.len(), draft.config.clone(), None),
+                Found::Remote(_, resolved, registry) => {
+                    let draft = resolved.into_draft();
+                    (
+                        draft.layers.len(),
+                        draft.config,
+                        registry.and_then(|it| it.manifest.clone()),
+                    )
+                }
             };
             let config: Config = parse(&bytes)?;
-            Ok((digest_of(&bytes), config.config.unwrap_or_default()))
+            let mut layers = config.layers(count)?.to_vec();
+            layers.dedup();
+            let top = layers
+                .iter()
+                .fold(None, |lower, it| Some(chain_id(lower.as_ref(), it)));
+            let process = config.config.unwrap_or_default();
+            let matches_cache = self
+                .record(&name)
+                .is_some_and(|it| it.layers.last() == top.as_ref() && it.process == process);
+            let (digest, health) = (Some(digest_of(&bytes)), Some(health::of_config(&bytes)));
+            Ok(Description {
+                digest,
+                process,
+                health,
+                manifest,
+                matches_cache,
+            })
         });
-        found.map_err(|why| failed(wanted, &why))
+        let found = found.map_err(|why| failed(wanted, &why))?;
+        if let Some(digest) = found.manifest.clone().filter(|_| found.matches_cache) {
+            // A running service that adopts this digest must still restart without the registry.
+            self.alias(
+                &name,
+                &ImageName {
+                    version: Version::Digest(digest),
+                    ..name.clone()
+                },
+            );
+        }
+        Ok(found)
+    }
+
+    /// Caches an image under a second name, unless that name is taken. After an error, that name needs a pull.
+    pub(crate) fn alias(&self, known: &ImageName, name: &ImageName) {
+        if !self.record_path(name).exists()
+            && let Some(mut record) = self.record(known)
+            && let Some(Description {
+                digest,
+                health: Some(health),
+                ..
+            }) = self.describe(known)
+        {
+            record.name = name.cache_key();
+            if let Err(error) = self.keep(name, &RecordWithHealth { record, health }, digest) {
+                tracing::warn!(image = %name, %error, "cannot cache an image under this name");
+            }
+        }
     }
 }

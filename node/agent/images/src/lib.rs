@@ -71,6 +71,7 @@ use self::sum::digest_of;
 use crate::root::spare::Spare;
 
 pub use self::gate::Gate;
+pub use self::inspect::Description;
 pub use self::pax::Headers as PaxHeaders;
 pub use self::remove::remove_tree;
 pub use self::root::Root;

@@ -61,7 +61,11 @@ impl Specs {
 
     /// Adds a service.
     pub fn add_service(&mut self, id: &ServiceId, spec: &ServiceSpec) {
-        let Exported { native, warnings } = service(spec);
+        let Exported {
+            mut native,
+            warnings,
+        } = service(spec);
+        native.digests.clear();
         let errors = compile::service(id.as_str(), &native).err();
         self.warn(&format!("service {id}"), warnings, errors);
         let name = id.as_str().trim_start_matches('/');

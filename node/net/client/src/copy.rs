@@ -129,7 +129,7 @@ pub enum Order {
     GetBlob(String, std::ops::Range<u64>),
     /// The body is a JSON list of the ids of the loaded images to keep. The result is the number of blobs left.
     RetainImages,
-    /// The body is an [`Inspection`]. The result is the image's digest, its user and its volumes.
+    /// The body is an [`Inspection`]. The result is an [`InspectedImage`].
     InspectImage,
     /// The body is the layer of the bundle with this name. The result is as for `LoadImages`.
     LoadBundle(String),
@@ -149,6 +149,26 @@ pub struct Inspection {
     pub image: shoal_api::Image,
     /// Whether the agent must not contact any source.
     pub cached_only: bool,
+    /// Whether the agent asks its sources although it has the image. An image that a Docker daemon has may be a local
+    /// build, so that also needs `image.fresh`.
+    pub resolves: bool,
+}
+
+/// The result of an [`Inspection`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct InspectedImage {
+    /// The digest of the configuration.
+    pub id: String,
+    /// Its `USER`.
+    pub user: String,
+    /// The paths of its `VOLUME`s.
+    pub volumes: Vec<String>,
+    /// The retries of its `HEALTHCHECK`, if it has one.
+    pub retries: Option<u32>,
+    /// The digest under which a registry serves it to all platforms.
+    pub manifest: Option<String>,
+    /// Whether the agent's cache has the same build under this name.
+    pub matches_cache: bool,
 }
 
 /// One line of a response. An empty line is a heartbeat.

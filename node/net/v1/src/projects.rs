@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shoal_spec::read::MultiSite;
 use shoal_workload::Workload;
-use shoal_workload::model::{Inspected, Volume};
+use shoal_workload::model::{ImageDigest, Inspected, Volume};
 
 /// `POST` of a [`ProjectRequest`] returns a [`ProjectPlan`]. A master before release 0.4 answers 404.
 pub const PATH: &str = "/shoal/v1/plan-project";
@@ -15,7 +15,7 @@ pub const PATH: &str = "/shoal/v1/plan-project";
 /// The native keys of a service, with or without `sites`.
 pub type Keys = Map<String, Value>;
 
-/// The services of a Compose project, and native services with `image.docker_rules`.
+/// The services of a Compose project, and native services with images.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ProjectRequest {
@@ -27,6 +27,8 @@ pub struct ProjectRequest {
     pub earlier: BTreeMap<String, Keys>,
     /// Whether unchanged services get Docker's rules too.
     pub docker_rules: bool,
+    /// Whether the tags of all images are resolved again.
+    pub pull: bool,
     /// The ids of the project's other services, which are no orphans: those of disabled profiles, for example.
     pub disabled: Vec<String>,
     /// For each id, the services whose volumes it mounts, and whether it does so read-only.
@@ -40,6 +42,10 @@ pub struct ProjectPlan {
     pub earlier: Vec<String>,
     /// The keys to add to the other services, by id.
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
+    /// The value of the key `digests`, by id.
+    pub digests: BTreeMap<String, BTreeMap<String, ImageDigest>>,
+    /// The ids of the services in which a recorded digest changes.
+    pub moved: std::collections::BTreeSet<String>,
     /// The deployed services in the project's group that the request omits.
     pub orphans: Vec<Orphan>,
     /// Why the services must not be applied.
@@ -84,40 +90,71 @@ pub fn keys(workload: &Workload, sites: Option<&MultiSite>) -> Option<Keys> {
         .or_else(|| json!(service).as_object().cloned())
 }
 
-/// Whether the main container or a sidecar has `image.docker_rules`.
-pub fn has_docker_rules(keys: &Keys) -> bool {
-    let sidecars = keys
+/// Whether the main container or a sidecar has an image.
+pub fn has_image(keys: &Keys) -> bool {
+    let mut sidecars = keys
         .get("sidecars")
         .and_then(Value::as_object)
         .into_iter()
         .flatten();
-    let mut images = sidecars
-        .map(|(_, it)| &it["image"])
-        .chain(keys.get("image"));
-    images.any(|it| it["docker_rules"] == true)
+    keys.contains_key("image") || sidecars.any(|(_, it)| it.get("image").is_some())
+}
+
+/// Empties the mounted files of a service.
+pub fn clear_contents(keys: &mut Keys) {
+    fn clear(value: &mut Value) {
+        for (key, inner) in value.as_object_mut().into_iter().flatten() {
+            match (key.as_str(), inner) {
+                ("content" | "base64", Value::String(text)) => text.clear(),
+                ("templates", _) => {}
+                (_, inner) => clear(inner),
+            }
+        }
+        value.as_array_mut().into_iter().flatten().for_each(clear);
+    }
+    for key in ["volumes", "sidecars"] {
+        keys.get_mut(key).into_iter().for_each(clear);
+    }
 }
 
 impl ProjectRequest {
     /// Adds a service without the contents of its mounted files, which would double the size of the request.
     pub fn add(&mut self, id: String, mut keys: Keys) {
-        fn clear(value: &mut Value) {
-            for (key, inner) in value.as_object_mut().into_iter().flatten() {
-                match (key.as_str(), inner) {
-                    ("content" | "base64", Value::String(text)) => text.clear(),
-                    ("templates", _) => {}
-                    (_, inner) => clear(inner),
-                }
-            }
-            value.as_array_mut().into_iter().flatten().for_each(clear);
-        }
-        for key in ["volumes", "sidecars"] {
-            keys.get_mut(key).into_iter().for_each(clear);
-        }
+        clear_contents(&mut keys);
         self.services.insert(id, keys);
     }
 }
 
 impl ProjectPlan {
+    /// Gives each job in `depends_on`, such as a migration, its service's build of their common image.
+    pub fn pin_jobs<'a>(all: impl Iterator<Item = (&'a str, &'a mut Workload)>) {
+        let (mut references, mut jobs) = (BTreeMap::new(), Vec::new());
+        for (name, workload) in all {
+            match workload {
+                Workload::Service(service) => {
+                    for path in &service.depends_on {
+                        let job = path.trim_start_matches('/').replace('/', "_");
+                        references.extend(service.digests.iter().map(|(image, it)| {
+                            ((job.clone(), image.clone()), it.reference(image))
+                        }));
+                    }
+                }
+                Workload::Job(job) => jobs.extend(
+                    job.image
+                        .as_mut()
+                        .filter(|it| it.0.is_pinnable())
+                        .map(|it| (name, &mut it.0.name)),
+                ),
+                Workload::Lane(_) => {}
+            }
+        }
+        for (job, image) in jobs {
+            if let Some(reference) = references.remove(&(job.to_owned(), image.clone())) {
+                *image = reference;
+            }
+        }
+    }
+
     /// Adds the keys for the service `id` to its definition.
     ///
     /// # Errors
@@ -128,12 +165,22 @@ impl ProjectPlan {
         workload: &mut Workload,
         sites: Option<&mut MultiSite>,
     ) -> serde_json::Result<()> {
-        let (Some(all), Workload::Service(service)) = (self.additions.get(id), workload) else {
+        let Workload::Service(service) = workload else {
             return Ok(());
         };
-        *service = completed(service, all)?;
+        let (all, digests) = (self.additions.get(id), self.digests.get(id));
+        if let Some(all) = all {
+            *service = completed(service, all)?;
+        }
+        service.digests = digests.cloned().unwrap_or_default();
         if let Some(sites) = sites {
-            sites.definition = completed(&sites.definition, all)?;
+            sites.definition = completed(&sites.definition, all.map_or(&[][..], Vec::as_slice))?;
+            match digests.filter(|it| !it.is_empty()) {
+                Some(digests) => sites
+                    .definition
+                    .insert("digests".to_owned(), json!(digests)),
+                None => sites.definition.remove("digests"),
+            };
         }
         Ok(())
     }

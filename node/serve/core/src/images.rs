@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use shoal_api::AgentId;
-use shoal_workload::model::Inspected;
+use shoal_client::copy::InspectedImage;
 use tokio::sync::watch;
 
 /// An agent and an image name.
@@ -47,5 +47,5 @@ pub struct Findings {
     /// The volumes of the images that running services use, for `shoal status`.
     pub running: BTreeMap<Need, Vec<String>>,
     /// Recent answers for the editor, which plans repeatedly, by the digest of their question.
-    pub recent: BTreeMap<Vec<u8>, (Instant, Result<Inspected, String>)>,
+    pub recent: BTreeMap<Vec<u8>, (Instant, Result<InspectedImage, String>)>,
 }

@@ -54,6 +54,7 @@ pub fn is_same_release(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let release = |spec: &ServiceSpec| {
         Service::stored(&spec.definition).map(|it| Service {
             update: Default::default(),
+            digests: Default::default(),
             ..it
         })
     };

@@ -78,6 +78,7 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
     }
     let additions = service.extension();
     spec.config = config(&spec, service, additions.clone());
+    super::digests::pin(&root.at("digests"), service, &mut spec);
     extension::check(&root, &service.templates, &additions);
     root.include(extension::add_to_service(
         &additions,

@@ -93,6 +93,8 @@ table! {
         pub name: String,
         /// When the image is pulled. Default: `"missing"`.
         pub pull: Option<Pull>,
+        /// Whether a service's release records the digest of the tag. With false, each agent resolves it. Default: true.
+        pub pin: Option<bool>,
         /// Whose conventions apply to the container. Default: `"docker"`. A pod supports only `"mesos"`.
         pub runtime: Option<Runtime>,
         /// The secret that holds a Docker `config.json` with the registry's credentials.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::check::{Check, Health, Ready};
 use super::constraint::Constraint;
 use super::container::{Capabilities, Device, Dns, Hook, Pid, Tmpfs, Ulimit, Word};
+use super::digest::ImageDigest;
 use super::forms::{OneOrMany, Short};
 use super::job::{
     CatchUp, Delivery, Event, Overlap, Parameter, RepeatedHour, SkippedHour, UntrustedClock,
@@ -220,6 +221,8 @@ container! {
         pub owner: Option<String>,
         /// The Compose project that deployed the service, for `shoal apply --remove-orphans`. A change restarts nothing.
         pub project: Option<String>,
+        /// The build of each image name. `shoal apply` sets this key, and `shoal get` omits it.
+        pub digests: BTreeMap<String, ImageDigest>,
         /// More containers in each instance, by name. They make the service a pod.
         pub sidecars: BTreeMap<String, Container>,
         /// The settings of the pod as a whole. This key makes a pod even without sidecars.

@@ -32,6 +32,8 @@ const ANYTHING: &str = "*/*";
 /// One repository of a registry, for one pull.
 pub struct Registry<'a> {
     session: Session<'a>,
+    /// The digest of the index or the manifest that the name refers to.
+    pub manifest: Option<Digest>,
 }
 
 impl<'a> Registry<'a> {
@@ -46,7 +48,13 @@ impl<'a> Registry<'a> {
         sources: &'a Sources,
     ) -> Result<Option<(Registry<'a>, Draft<Descriptor>)>, Failure> {
         let session = Session::new(endpoint, login, sources)?;
-        let (mut registry, mut refusal) = (Registry { session }, None);
+        let (mut registry, mut refusal) = (
+            Registry {
+                session,
+                manifest: None,
+            },
+            None,
+        );
         for repository in &endpoint.repositories {
             registry.session.repository = repository;
             match registry.draft(name).await {
@@ -61,7 +69,7 @@ impl<'a> Registry<'a> {
         refusal.map_or(Ok(None), |why| Err(why.into()))
     }
 
-    async fn draft(&self, name: &ImageName) -> Result<Option<Draft<Descriptor>>, Failure> {
+    async fn draft(&mut self, name: &ImageName) -> Result<Option<Draft<Descriptor>>, Failure> {
         let path = format!("manifests/{}", name.reference());
         let Some(first) = self.document(&path, MANIFESTS).await? else {
             return Ok(None);
@@ -69,6 +77,7 @@ impl<'a> Registry<'a> {
         if let Version::Digest(digest) = &name.version {
             check(&first, digest)?;
         }
+        self.manifest = Some(crate::digest_of(&first));
         let mut document: Document = parse(&first)?;
         for _ in 0..limits::LISTS {
             match document.parts()? {

@@ -1,6 +1,5 @@
 //! Pulls or inspects an image before any task needs it.
 
-use shoal_agent::image::{Digest, Process};
 use shoal_api::Image;
 use shoal_api::image::Rules;
 use shoal_api::secret::Secret;
@@ -8,6 +7,7 @@ use shoal_api::task::Assignment;
 use shoal_client::copy::Inspection;
 use shoal_client::limits::IMAGE_INSPECTION;
 use shoal_host::cancel::Cancel;
+use shoal_images::Description;
 
 use super::isolators::Means;
 use super::prepare::Surroundings;
@@ -55,20 +55,24 @@ pub(super) fn pull(
 }
 
 /// The digest and the configuration of the image that a task would get on this agent. It blocks.
-pub(super) fn inspect(
-    around: &Surroundings,
-    wanted: &Inspection,
-) -> Result<(Option<Digest>, Process), String> {
+pub(super) fn inspect(around: &Surroundings, wanted: &Inspection) -> Result<Description, String> {
     let image = &wanted.image;
     let daemon = (around.docker.as_ref()).filter(|_| image.rules == Rules::Docker);
     let cached = match daemon {
-        Some(daemon) => daemon.inspect_image(image),
+        Some(daemon) => daemon
+            .inspect_image(image)
+            .map(|(digest, process)| Description {
+                digest,
+                process,
+                ..Description::default()
+            }),
         None if around.isolation.images.is_none() => {
             return Err("images are disabled on this agent (image_providers)".to_owned());
         }
         None => around.images.inspect_cached(image),
     };
-    if wanted.cached_only || cached.is_some() && !image.fresh {
+    let trusts_cache = !image.fresh && (!wanted.resolves || daemon.is_some());
+    if wanted.cached_only || cached.is_some() && trusts_cache {
         return cached.ok_or_else(|| "the agent does not have the image".to_owned());
     }
     let cancel = Cancel::default();
@@ -77,10 +81,20 @@ pub(super) fn inspect(
         tokio::time::sleep(IMAGE_INSPECTION).await;
         expiry.cancel();
     });
-    match around.images.inspect(image, &cancel) {
+    let image = Image {
+        fresh: image.fresh || wanted.resolves,
+        ..image.clone()
+    };
+    match around.images.inspect(&image, &cancel) {
         Err(_) if cancel.is_cancelled() => {
             Err(format!("no source answered within {IMAGE_INSPECTION:?}"))
         }
-        found => found.map(|(digest, process)| (Some(digest), process)),
+        found => found.map(|it| Description {
+            matches_cache: cached.is_some_and(|own| {
+                own.digest
+                    .map_or(it.matches_cache, |id| Some(id) == it.digest)
+            }),
+            ..it
+        }),
     }
 }

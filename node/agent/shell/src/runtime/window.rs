@@ -188,14 +188,21 @@ impl Window {
     pub fn inspect_image(
         &self,
         wanted: &shoal_client::copy::Inspection,
-    ) -> Result<(String, String, Vec<String>), String> {
-        let (digest, process) = super::pull::inspect(&self.around, wanted)?;
-        let volumes = process.volume_paths().map(|it| format!("/{it}")).collect();
-        Ok((
-            digest.map(|it| it.to_string()).unwrap_or_default(),
-            process.user.unwrap_or_default(),
-            volumes,
-        ))
+    ) -> Result<shoal_client::copy::InspectedImage, String> {
+        let found = super::pull::inspect(&self.around, wanted)?;
+        let check = found.health.filter(|it| it.command().is_some());
+        Ok(shoal_client::copy::InspectedImage {
+            id: found.digest.map(|it| it.to_string()).unwrap_or_default(),
+            volumes: found
+                .process
+                .volume_paths()
+                .map(|it| format!("/{it}"))
+                .collect(),
+            user: found.process.user.unwrap_or_default(),
+            retries: check.map(|it| it.timing(Default::default()).failures),
+            manifest: found.manifest.map(|it| it.to_string()),
+            matches_cache: found.matches_cache,
+        })
     }
 
     /// Connects to instances, and returns the error of each. It blocks.

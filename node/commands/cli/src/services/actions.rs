@@ -77,8 +77,11 @@ pub(super) fn restart(
     flags: &AlterFlags,
 ) -> Result<(), Failure> {
     let (id, force) = (absolute("", &flags.service), flags.change.force);
-    let made = start(client, &id, "restart", &AlterService { force })
-        .or_else(|failure| old_master::restart(client, failure, &id, force))?;
+    let made = match super::refresh::update(client, &id, force)? {
+        Some(update) => update,
+        None => start(client, &id, "restart", &AlterService { force })
+            .or_else(|failure| old_master::restart(client, failure, &id, force))?,
+    };
     let started = format!("{id}: restart started");
     let done = format!("{id} is restarted");
     await_deployment(client, flags.change, &made, Some(&flags.service))?;

@@ -213,7 +213,8 @@ pub(super) fn native_pair(
         let new = export::job(&job.spec).native;
         return Ok((deployed.job.get(name).map(to_json), json!(new)));
     }
-    let new = export::service(&stored_apps(one, FormatLevel::NEWEST)?[0].spec).native;
+    let mut new = export::service(&stored_apps(one, FormatLevel::NEWEST)?[0].spec).native;
+    new.digests.clear();
     Ok((deployed.service.get(name).map(to_json), json!(new)))
 }
 

@@ -18,6 +18,7 @@ mod native;
 mod plan;
 mod project;
 mod project_plan;
+mod refresh;
 mod removal;
 pub mod scaling;
 mod wait;

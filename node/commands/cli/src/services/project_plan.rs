@@ -17,7 +17,7 @@ use crate::output::{OutputForm, printable, say};
 use crate::response::{found, parse, to_json};
 use crate::{images, site_rollouts};
 
-/// The options of `shoal apply` and `shoal plan` for a Compose project.
+/// The options of `shoal apply` and `shoal plan` for images and Compose projects.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct ProjectUpdateFlags {
     /// First stop and remove the project's services that have left the Compose file. Their named volumes stay.
@@ -26,6 +26,9 @@ pub struct ProjectUpdateFlags {
     /// Give Docker's container rules to unchanged Compose services too, which replaces their instances.
     #[arg(long)]
     pub docker_rules: bool,
+    /// Resolve the tags of all images again, and deploy the builds that have changed.
+    #[arg(long)]
+    pub pull: bool,
 }
 
 /// The master's plan for the files of one command.
@@ -45,6 +48,7 @@ pub(super) fn load(
 ) -> Result<(Vec<Definition>, Planned), Failure> {
     let mut planned = Planned::default();
     planned.request.docker_rules = flags.docker_rules;
+    planned.request.pull = flags.pull;
     let all = definitions::load_with(
         &input.files,
         &input.variables,
@@ -64,6 +68,17 @@ pub(super) fn load(
             let completed = plan.complete(&one.name, native, one.sites.as_mut());
             completed.map_err(|error| one.invalid(&error.to_string()))?;
         }
+    }
+    ProjectPlan::pin_jobs(
+        all.iter_mut()
+            .filter_map(|it| Some((it.name.as_str(), it.native.as_mut()?))),
+    );
+    if flags.pull && planned.request.services.is_empty() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--pull needs a native or Compose service with an image",
+            "",
+        ));
     }
     for (label, lines) in [("warning", &plan.warnings), ("note", &plan.notes)] {
         lines
@@ -103,9 +118,8 @@ impl Planned {
             wanted.clone_from(&earlier);
         }
         let (project, request) = (Project::of(&wanted), &mut self.request);
-        let has_rules =
-            |it: &&Definition| keys(it).is_some_and(|it| projects::has_docker_rules(&it));
-        wanted.extend(others.iter().filter(has_rules).cloned());
+        let has_image = |it: &&Definition| keys(it).is_some_and(|it| projects::has_image(&it));
+        wanted.extend(others.iter().filter(has_image).cloned());
         if wanted.is_empty() {
             return Ok(Context::default());
         }
@@ -122,10 +136,10 @@ impl Planned {
                 .collect();
         }
         let Some(plan) = found(client.post(PATH, &to_json(request)))? else {
-            let why = "the master is too old for Docker's rules; upgrade the cluster";
+            let why = "the master is too old for Docker's rules and --pull; upgrade the cluster";
             self.plan
                 .refusals
-                .extend(request.docker_rules.then(|| why.to_owned()));
+                .extend((request.docker_rules || request.pull).then(|| why.to_owned()));
             return Ok(Context::earlier());
         };
         self.plan = parse(plan)?;

@@ -31,7 +31,7 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "pull_policy pull_refresh_after",
-        "an agent pulls the image if it is missing, or with `always` at each start",
+        "an agent pulls the image if it is missing, and with `always` each apply resolves its tag",
     ),
     (
         "runtime isolation credential_spec",

@@ -8,7 +8,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1::projects::{Freshness, plan};
 use shoal_spec::read::Object;
-use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, has_docker_rules, keys};
+use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, has_image, keys};
 
 use super::file;
 use super::slot::Slot;
@@ -32,7 +32,7 @@ pub(super) fn read(
         read(&Context::default(), warnings)?,
         ProjectRequest::default(),
     );
-    for (id, keys) in services(&objects).filter(|it| has_docker_rules(&it.1)) {
+    for (id, keys) in services(&objects).filter(|it| has_image(&it.1)) {
         request.add(id, keys);
     }
     if let Some(project) = &project {
@@ -77,10 +77,19 @@ pub(super) fn read(
         objects = read(&project.outline.keeping(&plan.earlier), warnings)?.0;
     }
     warnings.extend(plan.warnings.iter().chain(&plan.notes).map(locate));
+    complete(objects, &plan)
+}
+
+fn complete(mut objects: Vec<Object>, plan: &ProjectPlan) -> Result<Vec<Object>, Vec<Diagnostic>> {
     for one in &mut objects {
         let completed = plan.complete(&one.name, &mut one.spec, one.sites.as_mut());
         completed.map_err(|error| vec![Diagnostic::new(one.position, error.to_string())])?;
     }
+    ProjectPlan::pin_jobs(
+        objects
+            .iter_mut()
+            .map(|it| (it.name.as_str(), &mut it.spec)),
+    );
     Ok(objects)
 }
 
@@ -96,7 +105,7 @@ fn inspect(
     let wait = || plan(api, caller, master, &view.state, request, Freshness::Recent);
     let is_small =
         serde_json::to_vec(request).is_ok_and(|it| it.len() <= EDITOR_SMALL_PROJECT_BYTES);
-    match is_small && request.project.is_some() {
+    match is_small && !request.services.is_empty() {
         true => slot.released(api, wait)?,
         false => wait(),
     }

@@ -8,7 +8,9 @@ use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
+use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
+use shoal_workload::Workload;
 
 use super::permit::{Permit, samples};
 use crate::limits::SITE_ROLLOUTS;
@@ -19,6 +21,8 @@ pub(super) fn plan(
     view: &View,
     request: &ApplySites,
 ) -> Result<(AppliedSites, Option<Rollout>), Box<Reply>> {
+    let completed = with_digests(view, request);
+    let request = completed.as_ref().unwrap_or(request);
     let (wanted, state) = (&request.wanted, &*view.state);
     let (name, kind) = (&wanted.name, wanted.kind.table());
     permit.name(wanted)?;
@@ -59,6 +63,30 @@ pub(super) fn plan(
     rollout.define(serde_json::to_string(wanted).expect("a definition is JSON"));
     applied.version = rollout.target.number;
     Ok((applied, Some(rollout)))
+}
+
+/// The request with the deployed digests, if its client knows none.
+fn with_digests(view: &View, request: &ApplySites) -> Option<ApplySites> {
+    let sample = |all: &MultiSite| match all.samples().ok()?.pop()?.spec {
+        Workload::Service(service) => Some(service),
+        Workload::Job(_) | Workload::Lane(_) => None,
+    };
+    let old = view
+        .state
+        .records
+        .get::<Rollout>(&request.wanted.name)?
+        .target
+        .read()?;
+    let (mut new, old) = (sample(&request.wanted)?, sample(&old)?);
+    new.inherit_digests(&old);
+    (!new.digests.is_empty()).then(|| {
+        let mut request = request.clone();
+        request.wanted.definition.insert(
+            "digests".to_owned(),
+            serde_json::to_value(&new.digests).expect("digests are plain data"),
+        );
+        request
+    })
 }
 
 /// Refuses a selector or canary sites that look misspelled.

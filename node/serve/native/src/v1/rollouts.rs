@@ -58,7 +58,8 @@ impl Call<'_> {
                 &past.spec
             }
         };
-        let exported = shoal_spec::export::service(spec);
+        let mut exported = shoal_spec::export::service(spec);
+        exported.native.digests.clear();
         let stored = StoredDefinition {
             definition: shoal_marathon::stored(spec),
             native: Some(exported.native),

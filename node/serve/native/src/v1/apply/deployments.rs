@@ -18,6 +18,7 @@ use shoal_serve_core::{authorization, publishing};
 use shoal_spec::apply::{Apply, Outcome, batches, check_sidecars};
 use shoal_spec::{export, store};
 use shoal_workload::compile::CompiledService;
+use shoal_workload::model::Service;
 
 use super::draft::{Deployment, Draft, Planner, invalid};
 use super::refusal::{Refusal, about};
@@ -31,7 +32,7 @@ impl Planner {
     ) -> Result<(), Refusal> {
         let (state, indexes) = (&self.view.state, indexes(request)?);
         for (name, service) in &request.service {
-            let app = store::service(name, service, state.level());
+            let app = store::service(name, &self.with_digests(name, service), state.level());
             let app = app.map_err(invalid("service", name))?;
             let id = app.id.to_string();
             let change = self.change_of(app).map_err(about("service", &id))?;
@@ -76,6 +77,19 @@ impl Planner {
             draft.steps.push((subject, Step::Services(command)));
         }
         Ok(())
+    }
+
+    /// A client that knows no digests must not restart a service by omitting them.
+    fn with_digests(&self, name: &str, service: &Service) -> Service {
+        let (id, mut service) = (shoal_marathon::resolve("", name).ok(), service.clone());
+        let row = id.and_then(|id| self.view.state.services.service(&id));
+        if let Some(deployed) = row
+            .and_then(|it| Service::stored(&it.spec.definition))
+            .filter(|it| !it.digests.is_empty())
+        {
+            service.inherit_digests(&deployed);
+        }
+        service
     }
 
     /// The change to one service. It keeps a stored definition that is equivalent, so that no instance restarts.

@@ -21,6 +21,7 @@ use shoal_spec::apply::{Apply, Outcome, differing_keys};
 use shoal_spec::export::Specs;
 use shoal_v1::placement::Forecast;
 use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
+use shoal_workload::model::Service;
 
 use super::draft::{Planner, may_deploy};
 use super::refusal::Refusal;
@@ -60,10 +61,18 @@ impl Planner {
             let (old, spec) = (self.visible(&id), spec.expect("a draft removes nothing"));
             let (name, both) = (id.as_str(), (old.map(|row| &*row.spec), &spec));
             let add = |specs: &mut Specs, spec: &_| specs.add_service(&id, spec);
-            changes.push(PlannedChange {
+            let mut change = PlannedChange {
                 instances: Some(instances(view, old, &spec)),
                 ..describe(("service", name), outcomes.services[name], both, add)
-            });
+            };
+            let digests =
+                |it: &ServiceSpec| Service::stored(&it.definition).unwrap_or_default().digests;
+            if old.is_some_and(|it| digests(&it.spec) != digests(&spec))
+                && !change.keys.iter().any(|it| it == "image")
+            {
+                change.keys.push("digests".to_owned());
+            }
+            changes.push(change);
             all.services.push(App { id, spec });
         }
         for job in (draft.jobs.iter()).filter(|job| request.job.contains_key(job.name.as_str())) {

@@ -137,7 +137,9 @@ impl Change<'_> {
         let stored = same.and_then(|it| it.inspected.as_ref());
         let found = self.answer(Version::Wanted).and_then(Result::ok);
         let is_current = |it: &&Inspected| {
-            found.is_none_or(|new| (&new.user, &new.volumes) == (&it.user, &it.volumes))
+            found.is_none_or(|new| {
+                (&new.user, &new.volumes, new.retries) == (&it.user, &it.volumes, it.retries)
+            })
         };
         stored
             .filter(is_current)

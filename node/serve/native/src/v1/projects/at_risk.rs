@@ -51,6 +51,7 @@ fn running(state: &State, row: &ServiceRow) -> Vec<(AgentId, Inspection)> {
                 Inspection {
                     image,
                     cached_only: true,
+                    resolves: false,
                 },
             ))
         });
@@ -108,7 +109,7 @@ pub fn describe(
             return Some((why, "shoal upgrade status"));
         };
         let paths = containers(&service).into_values().find_map(|own| {
-            own.image.as_ref().filter(|it| *it.0.name == *image.name && it.0.keep_volumes != Some(false))?;
+            own.image.as_ref().filter(|it| it.0.name.split('@').next() == image.name.split('@').next() && it.0.keep_volumes != Some(false))?;
             let open = declared.iter().filter(|it| !is_mounted(&own, it) && !is_kernel_path(it));
             Some(Vec::from_iter(open.map(String::as_str)).join(", ")).filter(|it| !it.is_empty())
         })?;

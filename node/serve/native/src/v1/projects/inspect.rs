@@ -10,7 +10,7 @@ use shoal_api::image::Rules;
 use shoal_api::{AgentId, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_auth::grant::SecretUse;
-use shoal_client::copy::{Inspection, Order};
+use shoal_client::copy::{InspectedImage, Inspection, Order};
 use shoal_client::secrets::SecretName;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::State;
@@ -24,14 +24,18 @@ use tokio::time::{Instant, timeout_at};
 use super::super::apply::may_deploy;
 use super::super::copy::Copier;
 use super::super::images::records::{ImageRecord, id_in};
-use super::rules::LEVEL;
+use super::digests::{Need, Resolver};
+use super::rules::{LEVEL, Rules as ContainerRules};
 use super::subject::{Subject, containers};
 use crate::limits::{
     INSPECTION_AGENTS, INSPECTION_REUSE, INSPECTIONS, INSPECTIONS_KEPT, INSPECTIONS_WAIT,
 };
 
+/// The error of a question without agents, as in a dark site.
+pub(super) const NO_AGENT: &str = "no agent that can inspect it is connected";
+
 /// What an agent found, or why none could answer.
-pub(super) type Answer = Result<Inspected, String>;
+pub(super) type Answer = Result<InspectedImage, String>;
 
 /// An image, and the agents to ask in turn.
 pub(super) type Question = (Inspection, Vec<AgentId>);
@@ -50,10 +54,12 @@ pub enum Freshness {
 pub(super) enum Version {
     Wanted,
     Running,
+    /// What the tag of the wanted image refers to now.
+    Latest,
 }
 
 /// The answers for one service, by version and sidecar.
-pub(super) type Answers = BTreeMap<(Version, Option<String>), Answer>;
+pub(super) type Answers = BTreeMap<(Version, Option<String>), Result<Inspected, String>>;
 
 /// The inspections of one request. Services that share an image and their agents share a question.
 pub(super) struct Inspections<'a> {
@@ -78,31 +84,44 @@ impl<'a> Inspections<'a> {
         }
     }
 
-    /// Adds the images of a service, and those of its running instance that were never inspected.
-    pub fn add(&mut self, subject: &Subject<'a>) {
+    /// Adds the tags to resolve. Under Docker's rules, also adds the images that the service will run, and those of its
+    /// running instance that were never inspected.
+    pub fn add(&mut self, subject: &Subject<'a>, rules: ContainerRules, resolver: &Resolver) {
         if may_deploy(self.api, self.caller)
             .and_then(|()| self.caller.may_change(subject.id))
             .is_err()
         {
             return;
         }
+        let wanted = &subject.wanted.service;
+        let needs_images = rules.needs_images() && wanted.images().any(|it| it.docker_rules);
         let running = subject.running().map(|it| (Version::Running, it));
-        for (version, service) in running
+        let inspected = running
             .into_iter()
-            .chain([(Version::Wanted, &subject.wanted.service)])
-        {
-            for (sidecar, container) in containers(service) {
-                let Some(image) = container
-                    .image
-                    .filter(|it| version == Version::Wanted || it.0.inspected.is_none())
-                else {
-                    continue;
-                };
-                let mut inspection = inspection(service, &image.0);
-                inspection.image.fresh &= version == Version::Wanted;
-                inspection.image.login =
-                    image.0.auth_secret.as_ref().and_then(|it| self.secret(it));
-                let question = (inspection, self.agents(subject, &image.0));
+            .chain([(Version::Wanted, wanted)])
+            .filter(|_| needs_images);
+        for (version, service) in inspected.chain([(Version::Latest, wanted)]) {
+            for (sidecar, image) in containers(service)
+                .into_iter()
+                .filter_map(|(name, it)| Some((name, it.image?.0)))
+            {
+                let (need, mut inspection) = (resolver.need(&image), inspection(service, &image));
+                match version {
+                    Version::Running if image.inspected.is_some() => continue,
+                    Version::Latest if need == Need::Nothing => continue,
+                    Version::Latest => {
+                        (inspection.resolves, inspection.image.fresh) = (true, need == Need::Pull)
+                    }
+                    Version::Running | Version::Wanted => {
+                        inspection.image.name = resolver.deployed_reference(&image).into();
+                        inspection.image.fresh &= version == Version::Wanted;
+                        // Registries limit the rate of requests.
+                        inspection.cached_only =
+                            version == Version::Wanted && need != Need::Nothing;
+                    }
+                }
+                inspection.image.login = image.auth_secret.as_ref().and_then(|it| self.secret(it));
+                let question = (inspection, self.agents(subject, &image));
                 let known = self.questions.iter().position(|it| *it == question);
                 self.uses.push((
                     subject.id,
@@ -185,12 +204,38 @@ impl<'a> Inspections<'a> {
             .collect();
     }
 
-    pub fn results(&self, id: &str) -> Answers {
-        let own = self.uses.iter().filter(|it| it.0 == id);
-        own.map(|(_, version, sidecar, at)| {
-            ((*version, sidecar.clone()), self.answers[*at].clone())
-        })
-        .collect()
+    /// What each tag of a service refers to now.
+    pub fn latest(&self, id: &str) -> BTreeMap<&str, &Answer> {
+        let own = self
+            .uses
+            .iter()
+            .filter(|it| (it.0, it.1) == (id, Version::Latest));
+        own.map(|it| (&*self.questions[it.3].0.image.name, &self.answers[it.3]))
+            .collect()
+    }
+
+    /// The images of a service. `moved` has the names whose latest build it will run.
+    pub fn results(&self, id: &str, moved: &[String]) -> Answers {
+        let mut all = Answers::new();
+        for (_, version, sidecar, at) in self.uses.iter().filter(|it| it.0 == id) {
+            let answer = self.answers[*at].clone().map(|it| Inspected {
+                digest: it.id,
+                user: it.user,
+                volumes: it.volumes,
+                retries: it.retries,
+            });
+            if *version != Version::Latest {
+                all.insert((*version, sidecar.clone()), answer);
+            } else if let Some(cached) = all.get_mut(&(Version::Wanted, sidecar.clone()))
+                && (cached.is_err()
+                    || moved
+                        .iter()
+                        .any(|it| **it == *self.questions[*at].0.image.name))
+            {
+                *cached = answer;
+            }
+        }
+        all
     }
 }
 
@@ -213,6 +258,7 @@ fn inspection(service: &Service, own: &Image) -> Inspection {
     Inspection {
         image: image.for_platform(own.platform.as_deref()),
         cached_only: false,
+        resolves: false,
     }
 }
 
@@ -240,19 +286,13 @@ pub(super) async fn ask_all(copier: &Copier, questions: Vec<Question>) -> Vec<An
 
 async fn ask(copier: &Copier, (inspection, agents): Question) -> Answer {
     let body = Bytes::from(serde_json::to_vec(&inspection).expect("it is plain data"));
-    let mut why = "no agent that can inspect it is connected".to_owned();
+    let mut why = NO_AGENT.to_owned();
     for agent in agents {
         match copier
             .send(agent, Order::InspectImage, Full::new(body.clone()))
             .await
         {
-            Ok((digest, user, volumes)) => {
-                return Ok(Inspected {
-                    digest,
-                    user,
-                    volumes,
-                });
-            }
+            Ok(found) => return Ok(found),
             Err(error) => why = error.message,
         }
     }

@@ -1,10 +1,11 @@
 //! `POST /shoal/v1/plan-project`: compares a Compose project with the cluster before it is applied. It changes nothing.
 //!
-//! It chooses the rules of each service, has agents inspect the images, derives the anonymous volumes, and finds the
+//! It chooses the rules of each service, has agents inspect the images and resolve their tags, derives the anonymous volumes, and finds the
 //! orphans. The client then applies ordinary definitions, so no permission depends on this answer.
 
 mod additions;
 pub(super) mod at_risk;
+mod digests;
 mod inspect;
 mod orphans;
 mod rules;
@@ -22,6 +23,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
 
+use self::digests::Resolver;
 pub use self::inspect::Freshness;
 use self::inspect::Inspections;
 use self::rules::Rules;
@@ -82,16 +84,21 @@ pub fn plan(
             .iter()
             .map(|it| Rules::of(it, state.level(), request)),
     );
-    for (subject, _) in subjects
-        .iter()
-        .zip(&rules)
-        .filter(|(_, it)| it.needs_images())
-    {
-        inspections.add(subject);
+    let mut resolvers = Vec::new();
+    for (subject, rules) in subjects.iter().zip(&rules) {
+        let resolver = Resolver::new(state, subject, *rules, request);
+        inspections.add(subject, *rules, &resolver);
+        resolvers.push(resolver);
     }
     tokio::runtime::Handle::current().block_on(inspections.run(master, freshness));
-    for (subject, rules) in subjects.iter().zip(&rules) {
-        let found = inspections.results(subject.id);
+    for ((subject, rules), resolver) in subjects.iter().zip(&rules).zip(resolvers) {
+        let moved = resolver.plan(
+            subject.id,
+            &subject.wanted.service,
+            &inspections.latest(subject.id),
+            &mut plan,
+        );
+        let found = inspections.results(subject.id, &moved);
         match rules {
             Rules::Docker => additions::plan(subject, &found, &mut plan),
             Rules::OldAgent => {
@@ -102,6 +109,7 @@ pub fn plan(
             Rules::Unchanged | Rules::NotFinalized => plan.earlier.push(subject.id.to_owned()),
         }
     }
+    digests::check(&mut plan);
     rules::explain(&subjects, &rules, request, &mut plan);
     additions::inherit(&subjects, request, &mut plan);
     orphans::plan(state, request, (&subjects, &deployed), &mut plan);

@@ -36,6 +36,7 @@ impl Rules {
         if level < LEVEL {
             Rules::NotFinalized
         } else if !request.docker_rules
+            && !request.pull
             && subject
                 .deployed
                 .is_some_and(|it| has_same_tasks(subject.id, it, earlier))

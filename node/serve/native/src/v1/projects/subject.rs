@@ -30,7 +30,7 @@ impl Definition {
                 sites: None,
             });
         }
-        let all = MultiSite {
+        let mut all = MultiSite {
             kind: Kind::Service,
             name: id.to_owned(),
             definition: keys.clone(),
@@ -45,6 +45,8 @@ impl Definition {
         else {
             return Err("it is no service".to_owned());
         };
+        // Only the service keeps the digests, so that the keys compare equal to those of a file.
+        all.definition.remove("digests");
         Ok(Definition {
             service: *service,
             sites: Some(all),

@@ -1,0 +1,63 @@
+//! The restart of a service with `pull = "always"`, which deploys the newest build of its tag.
+
+use serde_json::{Value, json};
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::apply::{self, Applied, Apply, Outcome};
+use shoal_v1::projects::{self, ProjectPlan, ProjectRequest};
+use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
+use shoal_workload::Workload;
+use shoal_workload::model::Pull;
+
+use crate::output::{printable, say};
+use crate::response::{found, parse, to_json};
+
+/// Starts an update if a recorded tag has moved, and returns its JSON output.
+pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Value>, Failure> {
+    // The restart reports why a service cannot be read.
+    let stored = client
+        .get(&format!("{DEFINITIONS_PATH}/{}", encode(id)))
+        .and_then(parse::<StoredDefinition>);
+    let service = stored.ok().and_then(|it| it.native);
+    let Some(service) = service.filter(|it| {
+        it.images()
+            .any(|it| it.is_pinnable() && it.pull == Some(Pull::Always))
+    }) else {
+        return Ok(None);
+    };
+    let (mut workload, mut request) = (
+        Workload::Service(Box::new(service)),
+        ProjectRequest::default(),
+    );
+    request.add(
+        id.to_owned(),
+        projects::keys(&workload, None).unwrap_or_default(),
+    );
+    let plan: Option<ProjectPlan> = found(client.post(projects::PATH, &to_json(&request)))?
+        .map(parse)
+        .transpose()?;
+    let plan = plan.unwrap_or_default();
+    if let Some(why) = plan.refusals.first() {
+        say(format!(
+            "warning: restarting the recorded build: {}",
+            printable(why)
+        ));
+    }
+    if plan.moved.is_empty() || !plan.refusals.is_empty() {
+        return Ok(None);
+    }
+    plan.notes
+        .iter()
+        .for_each(|it| say(format!("note: {}", printable(it))));
+    plan.complete(id, &mut workload, None)
+        .map_err(|it| Failure::new(Exit::Failed, it.to_string(), ""))?;
+    let mut request = Apply {
+        force,
+        ..Apply::default()
+    };
+    request.add(id.to_owned(), workload);
+    let applied: Applied = parse(client.post(apply::PATH, &to_json(&request))?)?;
+    let is_updated = applied.services.get(id) == Some(&Outcome::Updated);
+    Ok(is_updated.then(|| json!({ "deploymentId": applied.deployment, "version": applied.version, "unchanged": false })))
+}
