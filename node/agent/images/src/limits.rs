@@ -96,3 +96,5 @@ pub const BUNDLE_BYTES: u64 = 1024 * 1024 * 1024;
 pub const BUNDLE_ENTRIES: u64 = 200_000;
 /// Bytes in the archive of one bundle, with its headers. More: refused.
 pub const BUNDLE_ARCHIVE_BYTES: u64 = BUNDLE_BYTES + BUNDLE_ENTRIES * 2048;
+/// How long a credential helper may run. Longer: it is killed.
+pub const CREDENTIAL_HELPER: Duration = Duration::from_secs(30);

@@ -178,7 +178,10 @@ impl Images {
         let place = &endpoint.host;
         let login = match (&wanted.login, &self.sources.logins) {
             (Some(config), _) => Login::find(config, place)?,
-            (None, Some(file)) => Login::find(&login::read(file)?, place)?,
+            (None, Some(file)) => allowance.block_on(registry::credential_store::login(
+                &login::read(file)?,
+                place,
+            ))??,
             (None, None) => Login::default(),
         };
         let key = resolved::key(place, name, &login);

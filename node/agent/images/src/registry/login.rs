@@ -1,6 +1,6 @@
 //! Who pulls: logins by the configuration of Docker, `config.json` or the older `.dockercfg`.
 //!
-//! What deliberately does not live here: programs that keep passwords (`credsStore`, `credHelpers`); none is started.
+//! It starts no program, so it is safe for the configuration of a task. See `credential_store` for `credsStore` and `credHelpers`.
 
 use std::path::Path;
 
@@ -33,19 +33,17 @@ impl Login {
             |_| "the registry credentials are not JSON in the format of Docker's config.json";
         let config: Value = serde_json::from_slice(&config).map_err(wrong)?;
         let all = config.get("auths").unwrap_or(&config).as_object();
-        let is_it = |name: &str| {
-            let name = name.split_once("://").map_or(name, |(_, name)| name);
-            let name = name.split('/').next().unwrap_or_default();
-            name.eq_ignore_ascii_case(host) || (is_docker_hub(name) && is_docker_hub(host))
-        };
-        let entries = all.into_iter().flatten().filter(|(name, _)| is_it(name));
+        let entries = all
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| names_host(name, host));
         let mut logins = entries.map(|(_, entry)| Login::of(entry));
         Ok(logins
             .find(|login| !login.is_anonymous())
             .unwrap_or_default())
     }
 
-    fn of(entry: &Value) -> Login {
+    pub(super) fn of(entry: &Value) -> Login {
         let text = |name: &str| entry.get(name)?.as_str().filter(|text| !text.is_empty());
         let token = |name: &str| text(name).map(|token| token.trim().to_owned());
         let pair = text("username").zip(text("password"));
@@ -61,6 +59,13 @@ impl Login {
     pub fn is_anonymous(&self) -> bool {
         self.basic.is_none() && self.identity_token.is_none() && self.registry_token.is_none()
     }
+}
+
+/// Whether a key of the configuration refers to a registry.
+pub(super) fn names_host(name: &str, host: &str) -> bool {
+    let name = name.split_once("://").map_or(name, |(_, name)| name);
+    let name = name.split('/').next().unwrap_or_default();
+    name.eq_ignore_ascii_case(host) || (is_docker_hub(name) && is_docker_hub(host))
 }
 
 /// The bytes of a configuration.

@@ -3,6 +3,7 @@
 //! All content is checked against its digest, except a manifest that is requested by tag.
 
 mod certificates;
+pub mod credential_store;
 pub mod endpoint;
 pub mod login;
 mod session;
