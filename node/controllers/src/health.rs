@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::service::{DeploymentId, ServiceKind};
-use shoal_api::{AgentId, Instant, ServiceId, TaskState};
+use shoal_api::{AgentId, Instant, ServiceId, TaskState, Timestamp};
 use shoal_builtin::Services;
-use shoal_builtin::limits::{CRASH_LOOP_FAILURES, STABLE_UPTIME};
+use shoal_builtin::limits::{CRASH_LOOP_FAILURES, CRASH_LOOP_WINDOW, STABLE_UPTIME};
 use shoal_builtin::services::{DeploymentRow, Done, Placed, ServiceRow};
 use shoal_master::{Site, View};
 use shoal_offers::{AgentRow, Presence};
 
-use crate::limits::{STATUS_RECONNECT, STATUS_SLOW_ROLLOUT};
+use crate::limits::{STATUS_OUTAGE, STATUS_RECONNECT, STATUS_SLOW_ROLLOUT};
 
 /// A deployment with its id.
 pub type Deployment<'a> = (DeploymentId, &'a DeploymentRow);
@@ -121,9 +121,19 @@ impl<'a> Assessor<'a> {
             true => row.spec.instances,
             false => row.goal.instances,
         };
+        // An update stops no instance before it has passed its gates.
+        let outage_began = |it: &DeploymentRow| {
+            row.goal
+                .former
+                .as_ref()
+                .map_or(it.began, |_| row.goal.since)
+        };
         let is_on_track = |(_, it): Deployment<'_>| {
             row.goal.failures == 0
                 && self.is_before(it.began + STATUS_SLOW_ROLLOUT)
+                && (healthy > 0
+                    || row.spec.supervision().is_oneshot
+                    || self.is_before(outage_began(it) + STATUS_OUTAGE))
                 && !is_blocked()
         };
         let state = match () {
@@ -156,9 +166,37 @@ impl<'a> Assessor<'a> {
 
     /// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as
     /// healthy between its crashes.
-    fn is_crashing(&self, row: &ServiceRow) -> bool {
+    pub fn is_crashing(&self, row: &ServiceRow) -> bool {
         row.goal.failures > 1
-            && (row.delay.is_for_ever() || self.is_before(row.delay.until + STABLE_UPTIME))
+            && (row.delay.is_for_ever()
+                || self.is_before(row.delay.until + STABLE_UPTIME)
+                || self.replaces_unhealthy(row))
+    }
+
+    /// Whether a health check has killed a young instance, whose successor is not stable yet. Such a kill has no backoff.
+    fn replaces_unhealthy(&self, row: &ServiceRow) -> bool {
+        let follows = |first: Timestamp, next: Timestamp| {
+            u128::try_from(next.as_nanos().saturating_sub(first.as_nanos()))
+                .is_ok_and(|it| it < CRASH_LOOP_WINDOW.as_nanos())
+        };
+        let killed = row
+            .failure
+            .as_ref()
+            .filter(|it| it.state == TaskState::Killed && follows(it.began, it.at));
+        killed.is_some_and(|killed| {
+            let mut placed = self
+                .view
+                .state
+                .services
+                .instances_of(row.number)
+                .filter_map(|(_, it)| it.placed());
+            placed.any(|it| {
+                follows(killed.at, it.staged)
+                    && it
+                        .steady
+                        .is_none_or(|since| self.is_before(since + STABLE_UPTIME))
+            })
+        })
     }
 
     /// Whether a service in this state is crashing, and its backoff has grown over several failures in a row.

@@ -72,6 +72,8 @@ pub const NOTIFY_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a deployment may go without enough healthy instances before the status calls that a problem.
 pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
+/// The same without any healthy instance.
+pub const STATUS_OUTAGE: Duration = Duration::from_secs(30);
 /// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
 /// moves to another master sooner.
 pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);

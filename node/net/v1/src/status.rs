@@ -117,7 +117,8 @@ pub struct ServiceSummary {
 pub struct RolloutStatus {
     /// The deployment id.
     pub deployment: String,
-    /// `running`, `paused`, `canary`, `rolling_back`, `rolled_back`, `failed` or `succeeded`.
+    /// `running`, `paused`, `canary`, `rolling_back`, `rolled_back`, `failed` or `succeeded`; `failing` if it has
+    /// ended and its instances crash.
     pub state: String,
     /// Why it is paused, failed or was rolled back, or the job or downloads that it waits for.
     pub reason: Option<String>,

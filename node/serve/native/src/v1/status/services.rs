@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
+use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::placement::Needs;
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, secrets_of,
@@ -279,6 +280,9 @@ impl<'a> Inspector<'a> {
             Done::Not if undone.is_some() => ("rolling_back", undone),
             Done::Not => ("running", gate.as_deref()),
             Done::Now | Done::All if services.is_rolled_back(id, row) => ("rolled_back", undone),
+            Done::Now | Done::All if self.is_failing_release(id, row) => {
+                ("failing", services.last_crash(id, row))
+            }
             Done::Now | Done::All => ("succeeded", None),
             Done::Failed(why) => ("failed", Some(&**why)),
         };
@@ -296,6 +300,16 @@ impl<'a> Inspector<'a> {
             updated,
             old,
         }
+    }
+
+    /// Whether instances keep crashing. Without a health check, a new service's deployment ends when they start.
+    fn is_failing_release(&self, id: &ServiceId, row: &ServiceRow) -> bool {
+        let services = &self.view.state.services;
+        let has_failed_early = row.goal.failures > 0
+            && self.view.time.since(row.goal.since) < STABLE_UPTIME
+            && services.uptime(row, self.view.time) < CREATION_WATCH;
+        services.last_crash(id, row).is_some()
+            && (has_failed_early || self.assessor.is_crashing(row))
     }
 
     fn instance(
