@@ -81,6 +81,8 @@ conditions! {
         "An operator has suspended or rolled back a service inside its site.";
     SERVICE_DOWN = "service_down", "service", Some("ShoalServiceDown"),
         "A service has no healthy instance.";
+    SERVICE_UNREACHABLE = "service_unreachable", "service", Some(PROBLEM_ALERT),
+        "A published port or the ingress cannot reach a healthy instance, or gets only errors from it.";
     SERVICE_DEGRADED = "service_degraded", "service", Some("ShoalServiceDegraded"),
         "A service lacks healthy instances, or they keep crashing.";
     SERVICE_UNPLACEABLE = "service_unplaceable", "service", Some("ShoalDeploymentStuck"),

@@ -160,6 +160,7 @@ fn route_messages() -> Vec<Vec<u8>> {
     let greeting = Greeting {
         faults: vec![Default::default()],
         follows: true,
+        broken_paths: vec![Default::default()],
         network: Some(Default::default()),
         forwarding: Some(Default::default()),
         floating: Some(Default::default()),

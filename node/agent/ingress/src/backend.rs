@@ -13,6 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits;
+use crate::outcomes::{Outcomes, Suspect};
 use crate::upload::Upload;
 
 type Dialing = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
@@ -35,6 +36,7 @@ pub(crate) fn tune(socket: SockRef<'_>) -> io::Result<()> {
 pub(crate) struct Backend {
     address: String,
     pool: Mutex<Pool>,
+    pub outcomes: Outcomes,
 }
 
 #[derive(Debug, Default)]
@@ -49,7 +51,16 @@ struct Pool {
 impl Backend {
     pub fn new(address: String) -> Arc<Backend> {
         let pool = Mutex::default();
-        Arc::new(Backend { address, pool })
+        Arc::new(Backend {
+            address,
+            pool,
+            outcomes: Outcomes::default(),
+        })
+    }
+
+    pub fn suspect(&self, service: &str) -> Option<Suspect> {
+        self.outcomes
+            .suspect(service, &self.address, self.pool().failed)
     }
 
     pub fn is_suspended(&self) -> bool {
@@ -73,7 +84,10 @@ impl Backend {
         dial: Dial,
         slot: OwnedSemaphorePermit,
     ) -> Option<SendRequest<Upload>> {
+        // The client may give up before the connection times out.
+        let attempt = self.outcomes.begin();
         let stream = timeout(limits::INGRESS_CONNECT, self.open(dial)).await;
+        attempt.ignore();
         let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let failed = stream.is_err().then(Instant::now);
         let previous = std::mem::replace(&mut self.pool().failed, failed);

@@ -105,6 +105,9 @@ pub struct Status {
     /// Attempts that failed and were repeated.
     #[prost(uint64, tag = "5")]
     pub retries: u64,
+    /// The instances whose requests fail.
+    #[prost(message, repeated, tag = "60")]
+    pub suspects: Vec<crate::outcomes::Suspect>,
 }
 
 /// A port or a certificate that the ingress cannot use.

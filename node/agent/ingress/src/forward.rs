@@ -147,9 +147,15 @@ impl Client {
             };
             if let Some(mut sender) = sender {
                 let spare = (replays > 0).then(|| copy(&request));
+                let exchange = backend.outcomes.begin();
                 let response = pin!(sender.try_send_request(request));
                 let mut error = match in_time(response, limit, progress.as_deref()).await? {
-                    Ok(response) => return Ok((response, Lease::new(backend, sender))),
+                    Ok(response) => {
+                        if !response.status().is_server_error() {
+                            exchange.succeed();
+                        }
+                        return Ok((response, Lease::new(Arc::clone(&backend), sender)));
+                    }
                     Err(error) => error,
                 };
                 request = match error.take_message() {

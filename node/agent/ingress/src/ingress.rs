@@ -113,6 +113,7 @@ impl Ingress {
         Status {
             problems: [&self.listener_problems[..], &self.certificate_problems].concat(),
             open_connections: open as u64,
+            suspects: self.shared.table().suspects(),
             ..self.shared.counters.status()
         }
     }

@@ -53,3 +53,10 @@ pub const INGRESS_POOL: usize = 1024;
 pub const INGRESS_POOL_IDLE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(INGRESS_HEADER_BYTES <= INGRESS_BUFFER_BYTES);
+
+/// Consecutive failed exchanges after which an instance is reported.
+pub const FAILING_COUNT: u32 = 3;
+/// The least time from the first of them to the latest.
+pub const FAILING_AFTER: Duration = Duration::from_secs(10);
+/// How long a failure is remembered.
+pub const FAILING_MEMORY: Duration = Duration::from_secs(30);

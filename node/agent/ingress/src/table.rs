@@ -80,6 +80,17 @@ impl Table {
         table
     }
 
+    /// Sorted, so that an unchanged list does not wake the agent.
+    pub fn suspects(&self) -> Vec<crate::outcomes::Suspect> {
+        let mut all = Vec::from_iter(
+            self.backends
+                .iter()
+                .filter_map(|((service, _), it)| it.suspect(service)),
+        );
+        all.sort();
+        all
+    }
+
     pub fn host(&self, name: &str) -> Result<&Host, Refusal> {
         self.hosts.get(name).ok_or(Refusal::NoRoute)
     }

@@ -105,7 +105,7 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
         let config = Config::of(&settings.info, &settings.addresses, &all);
         let mut config = config.with_floating(*floating.borrow_and_update());
         let reported = status.borrow_and_update().clone();
-        let lacks_ingress = ingress.borrow().is_none();
+        let lacks_ingress = ingress.borrow_and_update().is_none();
         let wants_ingress =
             (ingress_config.borrow_and_update().as_ref()).is_some_and(|it| it.encoded_len() > 0);
         let entrances = Entrances::of(&site_routes.borrow(), &config, wants_ingress);
@@ -120,10 +120,9 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
         let mut failures = overdue(&Vec::from_iter(unserved), &mut awaited_until);
         let deadline = awaited_until.filter(|_| failures.is_empty());
         let reported = reported.unwrap_or_default();
+        report_paths(settings, &mut config, &reported);
         failures.extend(reported.failures);
-        failures.extend(crate::ingress::failures(
-            ingress.borrow_and_update().as_ref(),
-        ));
+        failures.extend(crate::ingress::failures(ingress.borrow().as_ref()));
         settings
             .floating
             .serving
@@ -148,6 +147,16 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     }
+}
+
+fn report_paths(settings: &Settings, config: &mut Config, ports: &Status) {
+    let (ingress_config, ingress) = &settings.ingress.dataplane;
+    let mut suspects = ports.suspects.clone();
+    suspects.extend(ingress.borrow().iter().flat_map(|it| it.suspects.clone()));
+    let ingress_config = ingress_config.borrow();
+    let hosts = ingress_config.as_ref().map_or(&[][..], |it| &it.routes);
+    let broken = crate::paths::judge(config, hosts, &suspects, &ports.unreachable);
+    settings.feed.report(|report| report.broken_paths = broken);
 }
 
 fn serving(settings: &Settings, config: &Config, all: &Routes) -> Serving {

@@ -32,6 +32,8 @@ pub struct Hub {
     pub networks: crate::networks::Hub,
     /// The problems of agents with forwarding logs and metrics.
     pub forwarding: Reports<Forwarding>,
+    /// The services to which agents cannot forward clients.
+    pub broken_paths: Reports<Vec<Failure>>,
     /// The holders of floating addresses.
     pub floating: crate::floating::Hub,
 }
@@ -145,12 +147,18 @@ impl Hub {
         let has_failures = !report.failures.is_empty() || !report.faults.is_empty();
         let faults = report.faults.iter().take(shoal_site::limits::FAULTS);
         let faults = faults.map(|it| Fault::new(it.kind(), &it.subject, it.port, &it.error));
-        let failures = report.failures.into_iter().take(limits::ROUTES_FAILURES);
-        let failures = failures.map(|it| Failure {
-            error: printable(&it.error),
-            ..it
-        });
-        let both = has_failures.then(|| (failures.collect(), faults.collect()));
+        let bounded = |all: Vec<Failure>| {
+            all.into_iter()
+                .take(limits::ROUTES_FAILURES)
+                .map(|it| Failure {
+                    error: printable(&it.error),
+                    ..it
+                })
+        };
+        let broken = Some(report.broken_paths).filter(|it| !it.is_empty());
+        self.broken_paths
+            .set(node, stamp, broken.map(|it| bounded(it).collect()));
+        let both = has_failures.then(|| (bounded(report.failures).collect(), faults.collect()));
         self.reports.set(node, stamp, both);
         let forwarding = report.forwarding.map(|it| Forwarding {
             failing: printable(&it.failing),

@@ -17,6 +17,7 @@ pub mod limits;
 pub mod listeners;
 mod metrics;
 pub mod networks;
+mod paths;
 mod pool;
 mod probes;
 pub mod protocol;

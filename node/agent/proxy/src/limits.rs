@@ -58,9 +58,9 @@ pub const NETWORK_REGISTER: Duration = Duration::from_secs(20);
 /// Problems with private networks that a master keeps for one agent. It drops the others.
 pub const NETWORK_PROBLEMS: usize = 8;
 
-/// Instances of its site that one agent probes. Further ones count as reachable.
+/// Instances that one agent probes. Further ones count as reachable.
 pub const PROBES: usize = 1024;
-/// The time between two probes of an instance that accepts connections.
+/// The time between two probes of a suspected instance that accepts connections.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The same for one that does not. The second failure is reported.
 pub const PROBE_RETRY: Duration = Duration::from_secs(2);

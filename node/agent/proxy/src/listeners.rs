@@ -12,6 +12,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use shoal_api::{AgentInfo, HostPort};
 use shoal_host::descriptors;
 use shoal_host::telemetry::metrics::catalogue::{self, Metric};
+use shoal_ingress::outcomes::Suspect;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -35,9 +36,12 @@ pub struct Config {
     /// One more, on which the agent listens even while the machine lacks it.
     #[prost(fixed32, optional, tag = "55")]
     pub floating: Option<u32>,
-    /// The instances of the agent's site to probe, each as `HOST:PORT`.
+    /// The instances of the agent's site to probe until they accept, each as `HOST:PORT`.
     #[prost(string, repeated, tag = "50")]
     pub probed: Vec<String>,
+    /// The instances to probe repeatedly, because traffic to them has failed.
+    #[prost(string, repeated, tag = "60")]
+    pub suspected: Vec<String>,
 }
 
 impl Config {
@@ -56,6 +60,7 @@ impl Config {
         let addresses = addresses.iter().filter(|_| !routes.is_empty());
         Config {
             probed: Vec::new(),
+            suspected: Vec::new(),
             addresses: addresses.map(IpAddr::to_string).collect(),
             routes,
             floating: None,
@@ -99,6 +104,9 @@ pub struct Status {
     /// The probed instances that accept no connections, each with the error.
     #[prost(btree_map = "string, string", tag = "50")]
     pub unreachable: BTreeMap<String, String>,
+    /// The instances whose connections fail.
+    #[prost(message, repeated, tag = "60")]
+    pub suspects: Vec<Suspect>,
 }
 
 /// What one socket is bound to.
@@ -168,6 +176,7 @@ impl Binding {
 /// One open socket. Dropping it leaves its TCP connections open.
 #[derive(Debug)]
 struct Socket {
+    service: String,
     descriptor: OwnedFd,
     pool: Arc<Pool>,
     proxy_protocol: Arc<AtomicU32>,
@@ -237,13 +246,14 @@ impl Listeners {
     pub fn update(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
         let mut old = std::mem::take(&mut self.sockets);
         self.failures.clear();
-        self.probes.set(&config.probed);
+        self.probes.set(&config.probed, &config.suspected);
         for route in &config.routes {
             let mut result = Ok(());
             for binding in config.bindings(route) {
                 let socket = if self.sockets.contains_key(&binding) {
                     Err("an older service publishes the same port".to_owned())
-                } else if let Some(socket) = old.remove(&binding) {
+                } else if let Some(mut socket) = old.remove(&binding) {
+                    socket.service.clone_from(&route.service);
                     configure(&socket.pool, &socket.proxy_protocol, route);
                     Ok(socket)
                 } else {
@@ -283,6 +293,7 @@ impl Listeners {
             "published a port"
         );
         Ok(Socket {
+            service: route.service.clone(),
             descriptor,
             pool,
             proxy_protocol,
@@ -306,6 +317,16 @@ impl Listeners {
     /// See [`Status::unreachable`].
     pub fn unreachable(&self) -> BTreeMap<String, String> {
         self.probes.unreachable()
+    }
+
+    /// See [`Status::suspects`].
+    pub fn suspects(&self) -> Vec<Suspect> {
+        let tcp = self
+            .sockets
+            .iter()
+            .filter(|(it, _)| matches!(it, Binding::Tcp(_)));
+        tcp.flat_map(|(_, it)| it.pool.suspects(&it.service))
+            .collect()
     }
 
     /// The number of open TCP connections.

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use shoal_api::HostPort;
+use shoal_ingress::outcomes::{Outcomes, Suspect};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,6 +30,7 @@ struct Backend {
     resolved: Option<SocketAddr>,
     /// When it last failed to accept a connection.
     failed: Option<Instant>,
+    outcomes: Arc<Outcomes>,
 }
 
 impl Backend {
@@ -36,6 +39,7 @@ impl Backend {
             resolved: address.ip().map(|ip| SocketAddr::new(ip, address.port)),
             address,
             failed: None,
+            outcomes: Arc::default(),
         }
     }
 
@@ -59,7 +63,11 @@ struct Rotation {
 
 /// The instances of one port, shared by its connections.
 #[derive(Debug, Default)]
-pub struct Pool(Mutex<Rotation>);
+pub struct Pool {
+    rotation: Mutex<Rotation>,
+    /// Whether an instance has ever sent data. Silence is no failure in a protocol such as syslog.
+    pub has_answered: AtomicBool,
+}
 
 impl Pool {
     /// Replaces the instances. Those that stay keep their failure history, and open connections are not affected.
@@ -75,11 +83,12 @@ impl Pool {
     }
 
     /// Connects to the next instance that accepts. Each attempt uses the newest routes.
-    pub async fn connect(&self) -> Result<TcpStream, Unserved> {
+    pub async fn connect(&self) -> Result<(TcpStream, Arc<Outcomes>), Unserved> {
         let began = Instant::now();
         let mut backend = self.pick().ok_or(Unserved::NoInstance)?;
         loop {
             if let Ok(Ok(stream)) = timeout(limits::PROXY_CONNECT, backend.connect()).await {
+                let outcomes = Arc::clone(&backend.outcomes);
                 if backend.failed.is_some() || backend.resolved.is_none() {
                     let resolved = stream.peer_addr().ok();
                     self.replace(Backend {
@@ -88,7 +97,7 @@ impl Pool {
                         ..backend
                     });
                 }
-                return Ok(stream);
+                return Ok((stream, outcomes));
             }
             self.suspend(backend.address);
             backend = self.pick().ok_or(Unserved::Unreachable)?;
@@ -133,6 +142,16 @@ impl Pool {
         });
     }
 
+    /// The instances whose connections fail.
+    pub fn suspects(&self, service: &str) -> Vec<Suspect> {
+        let rotation = self.lock();
+        rotation
+            .backends
+            .iter()
+            .filter_map(|it| it.outcomes.suspect(service, &it.address, it.failed))
+            .collect()
+    }
+
     /// All instances.
     pub fn addresses(&self) -> BTreeSet<HostPort> {
         self.lock()
@@ -163,6 +182,6 @@ impl Pool {
     }
 
     fn lock(&self) -> MutexGuard<'_, Rotation> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

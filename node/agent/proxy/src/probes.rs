@@ -1,8 +1,9 @@
-//! Tests from the data plane whether the instances of a site accept its TCP connections.
+//! Tests from the data plane whether instances accept its TCP connections.
 //!
 //! A health check runs on the instance's own agent, so it misses a firewall or a listener on loopback.
+//! An instance that works is left alone, because MariaDB blocks a host that aborts many handshakes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use tokio::net::TcpStream;
@@ -13,18 +14,27 @@ use crate::limits;
 
 /// The error of each probed address, if it has one. Dropping a receiver stops its probe.
 #[derive(Debug, Default)]
-pub(crate) struct Probes(BTreeMap<String, watch::Receiver<Option<String>>>);
+pub(crate) struct Probes(BTreeMap<(String, Reason), watch::Receiver<Option<String>>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    New,
+    Suspected,
+}
 
 impl Probes {
-    /// Probes exactly these addresses from now on.
-    pub fn set(&mut self, addresses: &[String]) {
-        self.0.retain(|address, _| addresses.contains(address));
-        for address in addresses.iter().take(limits::PROBES) {
-            self.0.entry(address.clone()).or_insert_with(|| {
-                let ((error, receiver), address) = (watch::channel(None), address.clone());
+    /// Probes the `new` addresses until their first success, and the `suspected` ones while they are listed.
+    pub fn set(&mut self, new: &[String], suspected: &[String]) {
+        let suspected = suspected.iter().map(|it| (it.clone(), Reason::Suspected));
+        let all = suspected.chain(new.iter().map(|it| (it.clone(), Reason::New)));
+        let all = BTreeSet::from_iter(all.take(limits::PROBES));
+        self.0.retain(|key, _| all.contains(key));
+        for (address, reason) in all {
+            self.0.entry((address.clone(), reason)).or_insert_with(|| {
+                let (error, receiver) = watch::channel(None);
                 tokio::spawn(async move {
                     tokio::select! {
-                        () = probe(&address, &error) => {}
+                        () = probe(&address, reason, &error) => {}
                         () = error.closed() => {}
                     }
                 });
@@ -38,7 +48,7 @@ impl Probes {
         let errors = self
             .0
             .iter()
-            .filter_map(|(address, error)| Some((address.clone(), error.borrow().clone()?)));
+            .filter_map(|((address, _), error)| Some((address.clone(), error.borrow().clone()?)));
         errors.collect()
     }
 }
@@ -52,13 +62,16 @@ pub fn explain_failure(address: &str, error: &str) -> String {
     format!("cannot connect to {address} ({error}): {cause}")
 }
 
-async fn probe(address: &str, reported: &watch::Sender<Option<String>>) {
+async fn probe(address: &str, reason: Reason, reported: &watch::Sender<Option<String>>) {
     let mut has_failed = false;
     loop {
         let error = connect(address).await.err().map(|it| it.kind().to_string());
         // An instance without a health check enters the routes before it listens.
         let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
         reported.send_replace(error.filter(|_| is_repeated));
+        if !has_failed && reason == Reason::New {
+            return;
+        }
         sleep(if has_failed {
             limits::PROBE_RETRY
         } else {

@@ -107,6 +107,9 @@ pub struct Greeting {
     /// Its faults as a member of a site. They count for as long, too.
     #[prost(message, repeated, tag = "50")]
     pub faults: Vec<shoal_site::fault::Fault>,
+    /// The services with an instance to which it cannot forward clients. Their port is 0.
+    #[prost(message, repeated, tag = "60")]
+    pub broken_paths: Vec<Failure>,
 }
 
 /// An agent's problems with forwarding logs and metrics. An empty message means none.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::net::sockopt;
+use shoal_ingress::outcomes::Outcomes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -25,14 +26,14 @@ pub fn tune(socket: impl AsFd) -> io::Result<()> {
 
 /// Serves a client until both directions have ended. `proxy_protocol` is a version, or 0 for none.
 pub async fn serve(mut client: TcpStream, pool: &Pool, proxy_protocol: u32) {
-    let mut instance = match pool.connect().await {
+    let (mut instance, outcomes) = match pool.connect().await {
         Ok(instance) => instance,
         Err(Unserved::NoInstance) => return Event::NoInstance.count(),
         Err(Unserved::Unreachable) => return Event::Unreachable.count(),
     };
     Event::Forwarded.count();
     let prepared = prepare(&client, &mut instance, proxy_protocol).await;
-    if prepared.is_err() || relay(&mut client, &mut instance).await == End::Reset {
+    if prepared.is_err() || relay(&mut client, &mut instance, pool, &outcomes).await == End::Reset {
         // A reset keeps the other end from mistaking a truncated stream for a complete one.
         for socket in [&client, &instance] {
             let _best_effort = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
@@ -63,19 +64,39 @@ enum End {
     Reset,
 }
 
-async fn relay(client: &mut TcpStream, instance: &mut TcpStream) -> End {
+async fn relay(
+    client: &mut TcpStream,
+    instance: &mut TcpStream,
+    pool: &Pool,
+    outcomes: &Outcomes,
+) -> End {
     let (from_client, to_client) = client.split();
     let (from_instance, to_instance) = instance.split();
-    let is_active = AtomicBool::new(false);
-    let mut request = pin!(copy(from_client, to_instance, &is_active));
-    let mut response = pin!(copy(from_instance, to_client, &is_active));
+    let (is_active, is_answered) = (AtomicBool::new(false), AtomicBool::new(false));
+    // A connection has failed if either side ends it between the request and the first byte of the response.
+    let judge = |end: End| {
+        let [has_asked, is_answered, can_answer] =
+            [&is_active, &is_answered, &pool.has_answered].map(|it| it.load(Ordering::Relaxed));
+        if has_asked && can_answer && !is_answered {
+            outcomes.fail();
+        }
+        end
+    };
+    let mut request = pin!(copy(from_client, to_instance, || is_active
+        .store(true, Ordering::Relaxed)));
+    let mut response = pin!(copy(from_instance, to_client, || {
+        outcomes.succeed();
+        if !is_answered.swap(true, Ordering::Relaxed) {
+            pool.has_answered.store(true, Ordering::Relaxed);
+        }
+    }));
     tokio::select! {
         biased;
-        end = &mut request => match end {
+        end = &mut request => match judge(end) {
             End::Closed => response.await,
             End::Reset => End::Reset,
         },
-        end = &mut response => match end {
+        end = &mut response => match judge(end) {
             // A client that never closes must not hold its slot after the instance has closed.
             End::Closed => loop {
                 is_active.store(false, Ordering::Relaxed);
@@ -91,7 +112,7 @@ async fn relay(client: &mut TcpStream, instance: &mut TcpStream) -> End {
 }
 
 /// Copies until the end of the stream, and passes that end on as a half-close.
-async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, is_active: &AtomicBool) -> End {
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, on_data: impl Fn()) -> End {
     let mut buffer = Vec::with_capacity(limits::PROXY_BUFFER_BYTES);
     loop {
         buffer.clear();
@@ -100,7 +121,7 @@ async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, is_active: &AtomicB
                 let _already_closed = to.shutdown().await;
                 return End::Closed;
             }
-            Ok(_) => is_active.store(true, Ordering::Relaxed),
+            Ok(_) => on_data(),
             Err(_) => return End::Reset,
         }
         if to.write_all(&buffer).await.is_err() {

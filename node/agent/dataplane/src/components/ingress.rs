@@ -30,8 +30,12 @@ impl Component for Ingress {
 
     /// Omits the counters, so that traffic does not wake the agent.
     fn status(&self) -> Status {
+        let Status {
+            problems, suspects, ..
+        } = Ingress::status(self);
         Status {
-            problems: Ingress::status(self).problems,
+            problems,
+            suspects,
             ..Status::default()
         }
     }

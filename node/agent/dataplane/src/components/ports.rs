@@ -29,6 +29,7 @@ impl Component for Ports {
         Status {
             failures: self.0.failures().to_vec(),
             unreachable: self.0.unreachable(),
+            suspects: self.0.suspects(),
         }
     }
 

@@ -112,7 +112,9 @@ impl Inspector<'_> {
         let endpoints = published::endpoints(&self.view.state, self.sight);
         let ports = published::describe(&self.view.state, &api.routes, endpoints);
         ports.into_iter().filter_map(|port| {
-            let first = port.taken.first()?;
+            let Some(first) = port.taken.first() else {
+                return super::paths::unpublished(&port);
+            };
             let others = match port.taken.len() - 1 {
                 0 => String::new(),
                 more => format!(" and {more} more"),

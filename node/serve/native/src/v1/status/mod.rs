@@ -12,6 +12,7 @@ mod list;
 pub mod metrics;
 mod networks;
 mod nodes;
+mod paths;
 mod plan;
 mod services;
 mod sites;
@@ -94,6 +95,7 @@ impl Call<'_> {
         if let Some(service) = &service {
             let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
             problems.extend(inspector.taken_ports(self.api).filter(is_own));
+            problems.extend(inspector.broken_paths(self.api).into_iter().filter(is_own));
             problems.extend(inspector.data_at_risk(self.api).filter(is_own));
             problems.extend(
                 inspector
@@ -161,6 +163,7 @@ impl<'a> Inspector<'a> {
         }
         overview.problems.extend(self.full_store(api));
         overview.problems.extend(self.taken_ports(api));
+        overview.problems.extend(self.broken_paths(api));
         overview.problems.extend(self.ingress_problems(api));
         overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.image_problems());
