@@ -59,3 +59,5 @@ pub const OWN_NAME_ADDRESSES: usize = 24;
 pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;
 /// How long an instance may take to accept the probe of an update. Longer: the probe fails.
 pub const PROBE_CONNECT: Duration = Duration::from_secs(2);
+/// Checks of the router in which a tunnel has sent data and received none, before it is probed.
+pub const SILENT_CHECKS: u32 = 5;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use shoal_host::stop::Stop;
 use tokio::net::lookup_host;
@@ -11,20 +11,23 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::plan::subnet_of;
 use super::router::Channels;
+use super::silence::Silence;
 use crate::settings::Subnet;
 use crate::{Networks, bridge, limits, lock};
 
 /// Runs the agent's side of private networks until `stop` is set. The router stays as it is then.
 pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop) {
     let channels = networks.router.channels.get_or_init(|| channels);
+    let silent = Mutex::default();
     tokio::select! {
-        () = reconcile(&networks, channels) => {}
+        () = reconcile(&networks, channels, &silent) => {}
+        () = watch_tunnels(channels, &silent) => {}
         () = resolve_hosts(&networks, channels) => {}
         () = stop.wanted() => {}
     }
 }
 
-async fn reconcile(networks: &Arc<Networks>, channels: &Channels) {
+async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex<Option<String>>) {
     let mut table = channels.table.clone();
     let mut next_check = Instant::now();
     loop {
@@ -35,6 +38,9 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels) {
             if is_due {
                 own.router.repair(&own)?;
             }
+            if is_needed {
+                check_bridge(&own)?;
+            }
             Ok(is_needed)
         });
         let outcome = outcome.await.unwrap_or_else(|error| Err(error.to_string()));
@@ -42,12 +48,46 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels) {
             next_check = Instant::now() + limits::ROUTER_CHECK;
         }
         let is_idle = outcome == Ok(false);
-        report(channels, outcome.err());
+        report(channels, outcome.err().or_else(|| lock(silent).clone()));
         tokio::select! {
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
             () = sleep_until(next_check), if !is_idle => {}
         }
+    }
+}
+
+/// Keeps the problem of a silent tunnel in `silent`. It sleeps while no counter changes.
+async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
+    let (mut status, silence) = (channels.status.clone(), Arc::<Mutex<Silence>>::default());
+    while status.changed().await.is_ok() {
+        let tunnels = status
+            .borrow_and_update()
+            .as_ref()
+            .and_then(|it| it.wireguard.clone());
+        let silence = Arc::clone(&silence);
+        let found = tokio::task::spawn_blocking(move || lock(&silence).check(tunnels?)).await;
+        *lock(silent) = found.ok().flatten();
+        if lock(silent).is_some() {
+            status.mark_changed();
+        }
+        sleep(limits::ROUTER_CHECK).await;
+    }
+    std::future::pending().await
+}
+
+/// The host loses its route to the bridge if that is deleted, set down or left without its address.
+fn check_bridge(networks: &Networks) -> Result<(), String> {
+    let held = lock(&networks.leases.bridge);
+    match held
+        .as_ref()
+        .zip(fs::read_to_string(bridge::ROUTES_FILE).ok())
+    {
+        Some((own, routes)) if !bridge::subnets(&routes).contains(&own.subnet()) => Err(format!(
+            "the bridge {} is missing, down or without its address {}/{}, so tasks reach nothing outside their networks",
+            own.device, own.gateway, own.prefix
+        )),
+        Some(_) | None => Ok(()),
     }
 }
 

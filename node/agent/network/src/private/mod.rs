@@ -19,6 +19,7 @@ mod router;
 mod rules;
 mod ruleset;
 mod server;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod tunnel;
