@@ -339,6 +339,8 @@ impl Session {
                 line.unwrap_or_else(|_| panic!("{} does not end: {came:?}", self.at(command)));
             match line.strip_prefix(END) {
                 Some(code) => break code.to_owned(),
+                // The number of progress lines depends on the speed of the machine.
+                None if line.starts_with("waiting (") => {}
                 None => came.push(self.there(&line)),
             }
         };

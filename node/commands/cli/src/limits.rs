@@ -76,3 +76,9 @@ pub const UPGRADE_SIGNATURE_BYTES: u64 = 4096;
 pub const LOCAL_POLL: Duration = Duration::from_secs(1);
 /// Files that one message names. More: it counts the others.
 pub const NAMED_FILES: usize = 20;
+/// The least time between two progress lines of `--wait` without a terminal.
+pub const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
+/// The same for a line that has not changed.
+pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
+/// The lines of each stream of a failed task that `--wait` prints.
+pub const FAILURE_LINES: u64 = 10;

@@ -53,6 +53,8 @@ pub struct Rollout {
     pub watch_seconds: f64,
     /// Whether the requested deployment will pause or roll back by itself after too many failures.
     pub supervised: bool,
+    /// Why an instance of the requested deployment has spent the retries of a health check that does not kill it.
+    pub unhealthy: Option<String>,
     /// Whether the last change of the service was an automatic rollback.
     pub rolled_back: bool,
     /// The indexes, such as `0-2,5`, to which the last update was limited.

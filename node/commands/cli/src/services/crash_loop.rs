@@ -70,6 +70,9 @@ impl Detector {
 }
 
 fn stability(rollout: &Rollout, rounds: u32, since_success: Duration) -> Stability {
+    if let Some(why) = rollout.unhealthy.clone().filter(|_| !rollout.supervised) {
+        return Stability::CrashLoop(why);
+    }
     let uptime = rollout.uptime_seconds.unwrap_or(f64::INFINITY);
     if rounds == 0 {
         // An instance that waits for another reason, such as a lost agent, does not prolong the watch.

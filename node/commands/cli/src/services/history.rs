@@ -56,7 +56,7 @@ fn short_image(version: &Version) -> String {
     }
 }
 
-fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
+pub(super) fn fetch(client: &Client, service: &str) -> Result<History, Failure> {
     match client.get(&format!("{HISTORY_PATH}/{}", encode(service))) {
         Err(failure) => old_master::history(client, failure, service),
         Ok(document) => parse(document),

@@ -11,9 +11,12 @@ use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
-use crate::limits::CRASH_ROUND;
-use crate::output::printable;
+use crate::limits::{
+    CRASH_ROUND, FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT,
+};
+use crate::output::{printable, say};
 use crate::response::parse;
+use crate::tasks::Log;
 
 /// The interval between the first polls.
 const POLL: Duration = Duration::from_millis(100);
@@ -21,12 +24,46 @@ const POLL: Duration = Duration::from_millis(100);
 const CRASH_HINT: &str = "`shoal status SERVICE` shows the failures, and `shoal logs SERVICE` the output; \
                           apply a corrected file, or run `shoal rollback SERVICE`";
 
-/// Waits for a deployment, and shows its progress on a terminal.
+/// Waits for a deployment, and shows its progress. A failure includes the last output of the failed task.
 ///
 /// # Errors
 /// The deployment failed, is paused or timed out, or its instances crash. Waiting never changes the deployment.
 pub(super) fn wait(client: &Client, deployment: &str, timeout: Duration) -> Result<(), Failure> {
-    let deadline = Instant::now() + timeout;
+    conclude(client, deployment, Instant::now() + timeout).map_err(|mut failure| {
+        if failure.exit == Exit::Failed {
+            failure.error += &last_output(client, deployment).unwrap_or_default();
+        }
+        failure
+    })
+}
+
+/// `None` if no task has failed, or its logs are empty or not permitted.
+fn last_output(client: &Client, deployment: &str) -> Option<String> {
+    let row: Deployment = parse(client.get(&format!("{PATH}/{deployment}")).ok()?).ok()?;
+    let task = row
+        .services
+        .iter()
+        .take(LOG_GROUP_MEMBERS)
+        .find_map(|service| {
+            let mut history = super::history::fetch(client, service)
+                .ok()?
+                .history
+                .into_iter();
+            history.find(|it| it.version == row.version)?.failed_task
+        })?;
+    let mut text = String::new();
+    for file in ["stdout", "stderr"] {
+        let (mut log, mut bytes) = (Log::new(file), Vec::new());
+        log.start_at(None, Some(FAILURE_LINES));
+        log.copy_to(client, &task, &mut bytes).ok()?;
+        for line in String::from_utf8_lossy(&bytes).lines() {
+            text += &format!("\n  {file} | {:.500}", printable(line));
+        }
+    }
+    (!text.is_empty()).then(|| format!("\nlast output of {task}:{text}"))
+}
+
+fn conclude(client: &Client, deployment: &str, deadline: Instant) -> Result<(), Failure> {
     let Some(why) = follow(client, deployment, deadline)? else {
         return Ok(());
     };
@@ -103,7 +140,9 @@ fn follow(client: &Client, id: &str, deadline: Instant) -> Result<Option<String>
                     "`shoal why SERVICE` shows what it is waiting for",
                 ));
             }
-            Stability::Stable | Stability::Unproven | Stability::Crashed(_) => line.show(&progress),
+            Stability::Stable | Stability::Unproven | Stability::Crashed(_) => {
+                line.show(&progress, began.elapsed())
+            }
         }
         sleep(pause_after(began.elapsed()));
     }
@@ -138,15 +177,27 @@ pub(super) fn rollouts(
     }
 }
 
-/// A progress line on standard error, shown only on a terminal.
+/// A progress line on standard error. A terminal shows only the newest.
 #[derive(Debug, Default)]
 struct Line {
     shown: String,
+    /// When the last line was written to a file or a pipe.
+    written: Duration,
 }
 
 impl Line {
-    fn show(&mut self, text: &str) {
-        if self.shown != text && io::stderr().is_terminal() {
+    fn show(&mut self, text: &str, waited: Duration) {
+        if !io::stderr().is_terminal() {
+            let pause = if self.shown == text {
+                PROGRESS_REPEAT
+            } else {
+                PROGRESS_PAUSE
+            };
+            if waited >= self.written + pause {
+                say(format!("waiting ({}s): {text}", waited.as_secs()));
+                (self.shown, self.written) = (text.to_owned(), waited);
+            }
+        } else if self.shown != text {
             // Progress is optional, so a failed write is ignored.
             let _ = write!(io::stderr(), "\r\x1b[K{text}");
             let _ = io::stderr().flush();
@@ -157,7 +208,7 @@ impl Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
-        if !self.shown.is_empty() {
+        if !self.shown.is_empty() && io::stderr().is_terminal() {
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
     }

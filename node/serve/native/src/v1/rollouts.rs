@@ -8,6 +8,7 @@ use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::services::{ActionKind, DeploymentRow, Revision, ServiceRow};
+use shoal_controllers::updates::unhealthy;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{STANDARD_WATCH, format_indexes};
 use shoal_master::View;
@@ -104,7 +105,10 @@ impl Call<'_> {
                     .is_none_or(|it| !releases::is_same_release(it.spec, revision.spec)),
                 ..version(revision, row)
             });
-        let history: Vec<Version> = history.collect();
+        let mut history: Vec<Version> = history.collect();
+        if let Some((current, defect)) = history.first_mut().zip(unhealthy(services, &id, row)) {
+            current.failed_task = Some(defect.task);
+        }
         let versions = history.iter().map(|one| one.version.clone()).collect();
         Ok(listing(&view, &History { versions, history }))
     }
@@ -169,6 +173,7 @@ fn of_deployment<'a>(
         if deployment.undoes.is_none() {
             let watch = watch(row, action.kind).as_secs_f64();
             found.watch_seconds = found.watch_seconds.max(watch);
+            found.unhealthy = unhealthy(&view.state.services, id, row).map(|it| it.why);
             found.supervised =
                 deployment.runs() && row.goal.tolerated_failures(action.kind).is_some();
         }
