@@ -82,3 +82,5 @@ pub const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
 /// The lines of each stream of a failed task that `--wait` prints.
 pub const FAILURE_LINES: u64 = 10;
+/// How long `shoal upgrade wait` waits for a change when only deferred agents remain.
+pub const UPGRADE_SETTLE: Duration = Duration::from_secs(60);

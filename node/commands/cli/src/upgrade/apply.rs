@@ -13,7 +13,7 @@ use shoal_v1::upgrade_rollout::{
 };
 
 use crate::flags::ago;
-use crate::limits::{UPGRADE_POLL, UPGRADE_SIGNATURE_BYTES};
+use crate::limits::{UPGRADE_POLL, UPGRADE_SETTLE, UPGRADE_SIGNATURE_BYTES};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, printable, say, table};
 use crate::response::{parse_slow, to_json};
@@ -42,7 +42,7 @@ pub struct ApplyFlags {
     /// When a node that has not confirmed the new binary returns to the previous one.
     #[arg(long, value_name = "DURATION", value_parser = ago, default_value = "2m")]
     health_timeout: Duration,
-    /// Continue as `shoal upgrade wait`.
+    /// Continue as `shoal upgrade wait`, and fail if nodes stay deferred.
     #[arg(long)]
     wait: bool,
 }
@@ -79,7 +79,22 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     request.dry_run = false;
     parse_slow::<AcceptedUpgrade>(client.send("POST", APPLY_PATH, Some(&to_json(&request)))?)?;
     match flags.wait {
-        true => wait(client, form, None),
+        true => {
+            let rollout = follow(client, None)?;
+            print(form, &rollout, "")?;
+            let deferred = rollout.nodes.iter().find(|it| it.state == "deferred");
+            deferred.map_or(Ok(()), |node| {
+                let why = format!(
+                    "the upgrade is incomplete, because {} is deferred",
+                    node.name
+                );
+                Err(Failure::new(
+                    Exit::Failed,
+                    why,
+                    "deferred nodes catch up automatically; `shoal upgrade status` lists them",
+                ))
+            })
+        }
         false => print(
             form,
             &progress(client)?,
@@ -120,13 +135,18 @@ pub(super) fn cancel(client: &Client, form: OutputForm) -> Result<(), Failure> {
     )
 }
 
-/// Prints each change of a node, until the upgrade cannot continue now.
 pub(super) fn wait(
     client: &Client,
     form: OutputForm,
     timeout: Option<Duration>,
 ) -> Result<(), Failure> {
+    print(form, &follow(client, timeout)?, "")
+}
+
+/// Prints each change of a node, until the upgrade cannot continue now.
+fn follow(client: &Client, timeout: Option<Duration>) -> Result<UpgradeRollout, Failure> {
     let (start, mut shown) = (Instant::now(), Vec::new());
+    let mut changed = start;
     let failed =
         |why: String| Failure::new(Exit::Failed, why, "`shoal upgrade status` shows each node");
     loop {
@@ -150,8 +170,14 @@ pub(super) fn wait(
                 if let Some(node) = rollout.nodes.iter().find(|it| it.state == "refused") {
                     return Err(failed(format!("{} refuses the binary", node.name)));
                 }
-                if rollout.state != "running" {
-                    return print(form, &rollout, "");
+                if rollout.nodes != shown {
+                    changed = Instant::now();
+                }
+                // Agents are deferred while they reconnect to a master that has restarted.
+                let is_settled = changed.elapsed()
+                    >= timeout.map_or(UPGRADE_SETTLE, |it| UPGRADE_SETTLE.min(it / 2));
+                if rollout.state == "complete" || rollout.state != "running" && is_settled {
+                    return Ok(rollout);
                 }
                 shown = rollout.nodes;
             }
