@@ -18,13 +18,14 @@ from pathlib import Path
 from hosts import Cluster, Host, isolate
 from images import IMAGES, save
 from testbed import CheckError, check, until
+from truth import Truth
 
 TUTORIAL = Path(__file__).resolve().parents[2] / "docs/tutorial-compose.md"
 HOSTNAME = "shop.example.org"
 
 
 class Shop:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, truth: Truth) -> None:
         self.cluster, self.directory = cluster, cluster.directory / "shop"
         self.directory.mkdir()
         self.rows: list[int] = []
@@ -35,6 +36,8 @@ class Shop:
             self.run("image load image.tar")
         self.run("ingress enable")
         self.run("apply --wait compose.yaml")
+        services = re.findall(r"^/shop/\S+", cluster.shoal("services"), re.MULTILINE)
+        self.witness = truth.witness("/shop/web", *services, *(host.name for host in cluster.hosts))
         self.tls = ssl.create_default_context(cadata=cluster.shoal("ingress", "ca"))
         print(until("every host serves the page", self.get_all)[0], end="")
 
@@ -69,7 +72,9 @@ class Shop:
             try:
                 self.get(next(hosts))
                 successes.append(time.monotonic())
+                self.witness.record(True)
             except CheckError as error:
+                self.witness.record(False)
                 failures.append(f"{time.strftime('%T')} {error}")
         return successes, failures
 
@@ -142,8 +147,9 @@ def main() -> None:
     isolate()
     with tempfile.TemporaryDirectory() as scratch:
         binary, directory = map(Path, [*sys.argv, scratch][1:3])
-        with Cluster(binary, directory, masters=3, agents=0, settings={"docker_registry": scratch}) as cluster:
-            exercise(Shop(cluster))
+        settings = {"docker_registry": scratch}
+        with Cluster(binary, directory, masters=3, agents=0, settings=settings) as cluster, Truth(cluster) as truth:
+            exercise(Shop(cluster, truth))
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from sites import Site
 from testbed import check
+from truth import Witness
 
 FLOATING_ADDRESS = "192.168.1.200"
 INTERVAL = 0.3
@@ -27,8 +28,8 @@ class Result:
 
 
 class Client:
-    def __init__(self, site: Site) -> None:
-        self.site = site
+    def __init__(self, site: Site, witness: Witness) -> None:
+        self.site, self.witness = site, witness
         self.results: list[Result] = []
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -47,6 +48,9 @@ class Client:
             except (OSError, http.client.HTTPException):
                 pass
             self.results.append(Result(began, time.monotonic(), release, sale))
+            # The client starts before the service exists.
+            if release or self.witness.latest:
+                self.witness.record(release is not None)
             time.sleep(INTERVAL)
 
     def sees(self, release: str, since: float, sells: bool = True) -> bool:

@@ -12,6 +12,7 @@ from floating_rig import PORT, deploy, holder, holders, outage
 from hosts import Cluster, Host, isolate
 from sites import ROUTER_ADDRESS, Site
 from testbed import check, until
+from truth import Truth
 
 ADDRESS, FORMER_ADDRESS = "192.168.1.100", "192.168.1.99"
 PLANNED_SECONDS, FAILOVER_SECONDS = 1, 5
@@ -26,8 +27,8 @@ print(udp.recv(99))
 
 def serves(site: Site) -> None:
     curl = ["curl", "-sfm1", "-H", "Host: till.test"]
-    until("the TCP port answers", lambda: site.run(*curl, f"http://{ADDRESS}:{PORT}") == "open")
-    until("the ingress answers", lambda: site.run(*curl, f"http://{ADDRESS}") == "open")
+    until("the TCP port answers", lambda: site.visit(*curl, f"http://{ADDRESS}:{PORT}") == "open")
+    until("the ingress answers", lambda: site.visit(*curl, f"http://{ADDRESS}") == "open")
     until("the UDP port answers", lambda: "open" in site.run(sys.executable, "-c", ECHO))
 
 
@@ -133,7 +134,9 @@ def main() -> None:
         tempfile.TemporaryDirectory() as directory,
         Cluster(Path(sys.argv[1]), Path(directory), agents=0, master_roles="master") as cluster,
         Site(cluster, 1) as site,
+        Truth(cluster) as truth,
     ):
+        site.watch(truth, "/till")
         try:
             site.join()
             cluster.shoal("ingress", "enable")

@@ -15,6 +15,7 @@ from pathlib import Path
 from hosts import LAN_ADDRESS, Cluster, Host, isolate
 from sites import Site
 from testbed import check, spawn, until, workspace
+from truth import Truth
 
 SERVICE = """[service.till]
 command = '''broken={directory}/broken-$(hostname)
@@ -62,7 +63,7 @@ class Scenario:
 
     def get(self, box: Host) -> str:
         """The name of the box that serves a request to this one."""
-        return self.site.run("curl", "-fsS", "-m", "3", f"http://{box.address}:8080/").strip()
+        return self.site.visit("curl", "-fsS", "-m", "3", f"http://{box.address}:8080/").strip()
 
     def boxes(self) -> list[Host]:
         """The box of the instance comes first."""
@@ -161,7 +162,9 @@ def main() -> None:
         workspace("heal") as directory,
         Cluster(options.shoal, directory, agents=0, master_roles="master") as cluster,
         Site(cluster, 1) as site,
+        Truth(cluster) as truth,
     ):
+        site.watch(truth, "/till")
         site.join()
         scenario = Scenario(cluster, site)
         try:

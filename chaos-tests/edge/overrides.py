@@ -18,6 +18,7 @@ from hosts import Cluster, Host, isolate
 from images import Image, save
 from sites import Site
 from testbed import CheckError, check, spawn, until
+from truth import Truth
 
 WEB = """
 [service."shop/web"]
@@ -84,7 +85,8 @@ class Shop:
     def serves(self, release: int, boxes: list[Host], why: str) -> None:
         def probe() -> bool:
             time.sleep(0.5)
-            pages = [self.site.run("busybox", "wget", "-Y", "off", "-qO-", f"http://{it.address}:8080/") for it in boxes * 2]
+            wget = ["busybox", "wget", "-Y", "off", "-qO-"]
+            pages = [self.site.visit(*wget, f"http://{it.address}:8080/") for it in boxes * 2]
             check(all(page.split() == [str(release)] * 4 for page in pages), f"the pages are {pages}")
             return self.count(f"sleep 900{release}", boxes) == self.count("sleep 900", boxes) == 2
 
@@ -182,7 +184,12 @@ def main() -> None:
     files = directory / "files"
     files.mkdir()
     settings = {"docker_registry": str(files)}
-    with Cluster(Path(sys.argv[1]), directory, 1, 0, "master", settings) as cluster, Site(cluster, 1) as site:
+    with (
+        Cluster(Path(sys.argv[1]), directory, 1, 0, "master", settings) as cluster,
+        Site(cluster, 1) as site,
+        Truth(cluster) as truth,
+    ):
+        site.watch(truth, "/shop/web")
         spawn(["busybox", "httpd", "-f", "-p", "192.0.2.1:8000", "-h", files], directory / "files.log")
         site.join()
         shop = Shop(cluster, site, files)

@@ -13,6 +13,7 @@ from hosts import Cluster, Host, run
 from images import IMAGES, SERVE, Image, save
 from sites import ROUTER_ADDRESS, Site
 from testbed import CheckError, spawn, until
+from truth import Truth
 
 PAGE = """#!/bin/sh
 [ -s /run/secrets/licence ] || exit 1
@@ -37,7 +38,11 @@ class Fleet:
         shutil.copy(Path(__file__).with_name("compose.yaml"), self.files)
         (self.files / "licence").write_text("valid")
         self._load(next(image for image in IMAGES if image.tag == "redis:7"))
-        self.clients = [Client(site) for site in self.sites]
+        truth = stack.enter_context(Truth(self.cluster))
+        self.clients = [
+            Client(site, truth.witness(f"/till/web/{site.name}", site.name, *(box.name for box in site.boxes)))
+            for site in self.sites
+        ]
         self.release = "one"
 
     def deploy(self) -> None:

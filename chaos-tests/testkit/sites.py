@@ -12,7 +12,8 @@ import subprocess
 from pathlib import Path
 
 from hosts import Cluster, Host, Lan, run
-from testbed import check, until
+from testbed import CheckError, check, until
+from truth import Truth
 
 ROUTER_ADDRESS = "192.168.1.1"
 
@@ -49,6 +50,20 @@ class Site:
     def run(self, *command: str | Path) -> str:
         """Runs a command on the router, which is also a machine on the site's LAN."""
         return run(*self.lan.enter, *command, env=self.cluster.environment)
+
+    def watch(self, truth: Truth, service: str) -> None:
+        """Makes `visit` the client of this service."""
+        self.witness = truth.witness(service, self.name, *(box.name for box in self.boxes))
+
+    def visit(self, *command: str) -> str:
+        """Runs a client on the router, and records whether it was served."""
+        try:
+            page = self.run(*command)
+        except CheckError:
+            self.witness.record(False)
+            raise
+        self.witness.record(True)
+        return page
 
     def join(self, *flags: str) -> None:
         """Joins every box with these flags, and waits for the sessions."""

@@ -11,6 +11,7 @@ from typing import Any
 from hosts import DevCluster, isolate
 from postgres import BIN, SERVICE, Load, query
 from testbed import CheckError, check, until, workspace
+from truth import Truth
 
 DB = "/shop/db"
 AGENTS = ["agent1", "agent2", "agent3"]
@@ -164,10 +165,10 @@ def main() -> None:
     arguments = parser.parse_args()
     check((BIN / "initdb").exists(), "PostgreSQL is not installed; install the package `postgresql`")
     isolate()
-    with workspace("volumes") as directory, Database(arguments.shoal, directory) as cluster:
+    with workspace("volumes") as directory, Database(arguments.shoal, directory) as cluster, Truth(cluster) as truth:
         try:
             cluster.deploy()
-            load = Load(arguments.scale)
+            load = Load(arguments.scale, truth.witness("/shop/db", *(it["name"] for it in cluster.rows("agents"))))
             for step in arguments.only or steps:
                 steps[step](cluster, load)
         except CheckError:

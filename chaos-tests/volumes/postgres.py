@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 from testbed import check, until
+from truth import Witness
 
 BIN = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path("/usr/bin"))
 SERVICE = f"""
@@ -61,7 +62,8 @@ def exchange(connection: socket.socket, kind: bytes, body: bytes) -> None:
 class Load:
     """pgbench, and a client that commits a numbered row every 10 ms and remembers each acknowledgement."""
 
-    def __init__(self, scale: int) -> None:
+    def __init__(self, scale: int, witness: Witness) -> None:
+        self.witness = witness
         until("PostgreSQL starts", lambda: query("select 1"), 120)
         run("pgbench", "--initialize", f"--scale={scale}")
         query("create table commits (id int primary key); create extension amcheck")
@@ -84,7 +86,9 @@ class Load:
                 for number in numbers:
                     exchange(connection, b"Q", b"insert into commits values (%d)\0" % number)
                     self.commits.append((number, time.monotonic()))
+                    self.witness.record(True)
                     time.sleep(0.01)
+            self.witness.record(False)
             time.sleep(0.05)
 
     def forget_after(self, moment: float) -> None:
