@@ -38,3 +38,21 @@ fn compose_projects_match_the_recorded_results_of_docker() {
 fn a_dark_site_heals() {
     run("edge", &["busybox", "curl"], &["heal", "--short"]);
 }
+
+#[test]
+fn broken_releases_under_one_tag_roll_back() {
+    run(
+        "releases",
+        &["busybox", "docker-registry"],
+        &["pipeline", "--short"],
+    );
+}
+
+#[test]
+fn status_names_a_service_behind_a_firewall() {
+    run(
+        "releases",
+        &[],
+        &["faults", "--pairs=0", "--only=task-ports-dropped"],
+    );
+}
