@@ -364,6 +364,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal job run --shell backup '$HOME/*.db'",
         ],
     ),
+    (&["job", "list"], &["shoal job list"]),
     (&["job", "kill"], &["shoal job kill backup"]),
     (&["job", "remove"], &["shoal job remove backup"]),
     (

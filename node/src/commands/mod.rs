@@ -19,10 +19,11 @@ mod target;
 pub mod tree;
 pub mod version;
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches};
 use shoal_auth::credentials::Credential;
 use shoal_cli::agents::undrain;
@@ -42,7 +43,7 @@ use tree::{Command, Flags, KeeperFlags};
 /// The program. Flags come from the process; the result is its exit code.
 pub fn main() -> ExitCode {
     let outcome = direct::run().unwrap_or_else(|| {
-        let matches = matches();
+        let matches = matches(std::env::args_os().collect());
         let flags = Flags::from_arg_matches(&matches);
         let flags = flags.unwrap_or_else(|error| error.exit());
         speak(&flags)?;
@@ -59,10 +60,22 @@ pub fn main() -> ExitCode {
 
 /// What was typed. An error quotes it, so it is made again of the same words with control characters escaped
 /// and join tokens redacted.
-fn matches() -> ArgMatches {
+fn matches(mut typed: Vec<OsString>) -> ArgMatches {
     // Only help and errors show the examples, and adding them takes longer than parsing.
-    Flags::command().try_get_matches().unwrap_or_else(|error| {
-        let words = std::env::args_os().map(|word| output::escaped(&word.to_string_lossy()));
+    let parsed = Flags::command().try_get_matches_from(typed.clone());
+    parsed.unwrap_or_else(|error| {
+        // A global `--json` would collide with `shoal chaos run --json FILE`.
+        if error.kind() == ErrorKind::UnknownArgument
+            && let Some(unknown) = error.get(ContextKind::InvalidArg).map(ToString::to_string)
+            && unknown == "--json"
+            && let Some(at) = typed.iter().position(|word| word == "--json")
+        {
+            typed[at] = "--output=json".into();
+            return matches(typed);
+        }
+        let words = typed
+            .iter()
+            .map(|word| output::escaped(&word.to_string_lossy()));
         let words: Vec<String> = words.map(|word| shoal_setup::redact(&word)).collect();
         // clap's `help` command takes no flags.
         if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
@@ -155,7 +168,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
         Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
         Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
-        Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command),
+        Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command.as_ref()),
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
         Command::Hosting(command) => command.run(&client()?, form),
         Command::Team { command } => shoal_cli::teams::run(&client()?, form, command),

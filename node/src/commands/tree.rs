@@ -78,7 +78,7 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub credential: Option<String>,
-    /// The output format.
+    /// The output format. `--json` is short for `-o json`.
     #[arg(
         short = 'o',
         long = "output",
@@ -160,6 +160,7 @@ pub enum Command {
     /// List outstanding resource offers.
     Offers(OffersFlags),
     /// List agents.
+    #[command(visible_alias = "nodes")]
     Agents(AgentsFlags),
     /// Migrate the services off an agent, then stop its other tasks.
     Drain(DrainFlags),
@@ -249,10 +250,11 @@ pub enum Command {
         command: Option<VolumesCommand>,
     },
     /// Store, read, list and delete the cluster's secrets.
+    #[command(visible_alias = "secrets")]
     Secret {
-        /// What to do.
+        /// What to do; `list` by default.
         #[command(subcommand)]
-        command: SecretCommand,
+        command: Option<SecretCommand>,
     },
     /// List, restore or purge the volumes of removed services.
     Trash {

@@ -403,11 +403,9 @@ fn placed_secret(text: &str) -> Result<(String, SecretName), String> {
     Ok((place.to_owned(), name.map_err(|error| error.to_string())?))
 }
 
+/// The value of a `SECONDS` flag, which also takes the units of [`ago`].
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    let number: f64 = text
-        .parse()
-        .map_err(|_| format!("'{text}' is not a number of seconds"))?;
-    Duration::try_from_secs_f64(number).map_err(|_| format!("'{text}' is out of range"))
+    ago(text)
 }
 
 /// A duration: `90`, `90s`, `10m`, `2h` or `1d`.
@@ -420,13 +418,9 @@ pub fn ago(text: &str) -> Result<Duration, String> {
         .iter()
         .find_map(|(name, unit)| Some((text.strip_suffix(*name)?, *unit)));
     let (number, unit) = unit.unwrap_or((text, 1));
-    let time = seconds(number).map(|time| time.checked_mul(unit));
-    match time {
-        Ok(Some(time)) => Ok(time),
-        Ok(None) | Err(_) => Err(format!(
-            "'{text}' is not a duration such as 90s, 10m, 2h or 1d"
-        )),
-    }
+    let number = number.parse::<f64>().ok();
+    let time = number.and_then(|it| Duration::try_from_secs_f64(it).ok()?.checked_mul(unit));
+    time.ok_or_else(|| format!("'{text}' is not a duration such as 90s, 10m, 2h or 1d"))
 }
 
 #[cfg(test)]

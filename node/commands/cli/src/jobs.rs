@@ -26,6 +26,8 @@ use crate::{foreign, job_show};
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
 pub enum JobCommand {
+    /// List jobs; the same as `shoal jobs`.
+    List,
     /// Show a job's definition, its next run and its run times.
     Show(JobFlags),
     /// Run a job now, regardless of its schedule.
@@ -137,6 +139,7 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
     let own = |job: &str, verb: &str| format!("/shoal/v1/jobs/{}/{verb}", encode(job));
     let done = |line: String| confirm(form, &to_json(&Empty {}), &line);
     let result = match command {
+        JobCommand::List => jobs(client, form),
         JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
         JobCommand::Run(flags) => return job_run::run(client, form, flags),
         JobCommand::Kill(flags) => {

@@ -64,8 +64,13 @@ const COLUMNS: [ColumnOf<Summary>; 4] = [
 ///
 /// # Errors
 /// The value cannot be read or written, or the API refuses.
-pub fn run(client: &Client, form: OutputForm, command: &SecretCommand) -> Result<(), Failure> {
-    match command {
+pub fn run(
+    client: &Client,
+    form: OutputForm,
+    command: Option<&SecretCommand>,
+) -> Result<(), Failure> {
+    let list = SecretCommand::List { prefix: None };
+    match command.unwrap_or(&list) {
         SecretCommand::Set { name, file } => set(client, form, name, file.as_deref()),
         SecretCommand::Get { name, version } => {
             let version = version.map(|version| version.to_string());

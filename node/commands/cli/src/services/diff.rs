@@ -62,6 +62,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             strict: false,
             variables: flags.variables.clone(),
             files: paths,
+            file: Vec::new(),
         };
         let (definitions, planned) = super::project_plan::load(client, &input, Default::default())?;
         Preparation::review(

@@ -116,7 +116,7 @@ pub struct ChangeFlags {
     /// Wait until the new instances are healthy and stable; fail on a rollback or a crash loop.
     #[arg(long)]
     pub wait: bool,
-    /// Stop waiting after this time. The deployment continues.
+    /// Stop waiting after this time, such as 90 or 5m. The deployment continues.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "600", requires = "wait")]
     pub timeout: Duration,
 }
@@ -168,13 +168,20 @@ pub struct FileFlags {
     #[command(flatten)]
     pub variables: VariableFlags,
     /// A TOML, YAML or JSON file, a directory of such files, or - for standard input. Compose, Marathon and Chronos files work too.
-    #[arg(required = true, value_name = "FILE")]
-    pub files: Vec<PathBuf>,
+    #[arg(required_unless_present = "file", value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// The same files, as a flag. Can be repeated.
+    #[arg(short, long, value_name = "FILE", num_args = 1.., conflicts_with = "files")]
+    file: Vec<PathBuf>,
 }
 
 impl FileFlags {
     pub(crate) fn load(&self) -> Result<Vec<Definition>, Failure> {
-        definitions::load(&self.files, &self.variables, self.warnings())
+        definitions::load(&self.paths(), &self.variables, self.warnings())
+    }
+
+    fn paths(&self) -> Vec<PathBuf> {
+        self.files.iter().chain(&self.file).cloned().collect()
     }
 
     fn warnings(&self) -> Warnings {

@@ -50,7 +50,7 @@ pub(super) fn load(
     planned.request.docker_rules = flags.docker_rules;
     planned.request.pull = flags.pull;
     let all = definitions::load_with(
-        &input.files,
+        &input.paths(),
         &input.variables,
         input.warnings(),
         |others, trial| planned.ask(client, others, trial),
