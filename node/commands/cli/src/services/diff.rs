@@ -24,6 +24,9 @@ use crate::foreign::{self, plan::stored_apps};
 use crate::output::{Column, OutputForm, print_list, say, text_at};
 use crate::response::{found, parse, to_json};
 
+/// What `--hide-values` prints for a value.
+const HIDDEN: &str = "(hidden)";
+
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]
 pub struct DiffFlags {
@@ -36,6 +39,12 @@ pub struct DiffFlags {
     /// The new version [default: the current version].
     #[arg(value_name = "OTHER")]
     pub to: Option<String>,
+    /// Exit with 1 if a field differs.
+    #[arg(long)]
+    pub exit_code: bool,
+    /// Show which fields differ, without their values.
+    #[arg(long)]
+    pub hide_values: bool,
     /// The variables of the file.
     #[command(flatten)]
     pub variables: VariableFlags,
@@ -89,6 +98,17 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
     } else {
         rows = version_rows(client, form, flags)?;
     }
+    print(form, flags, rows)
+}
+
+fn print(form: OutputForm, flags: &DiffFlags, mut rows: Vec<Value>) -> Result<(), Failure> {
+    for row in &mut rows {
+        for side in ["old", "new"] {
+            if flags.hide_values && !row[side].is_null() {
+                row[side] = json!(HIDDEN);
+            }
+        }
+    }
     let columns = [
         Column {
             heading: "SERVICE",
@@ -107,7 +127,11 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             cell: |row| cell(row, "new"),
         },
     ];
-    print_list(form, &json!({ "diff": rows }), "diff", &columns)
+    print_list(form, &json!({ "diff": rows }), "diff", &columns)?;
+    match flags.exit_code && !rows.is_empty() {
+        true => Err(Failure::new(Exit::Failed, "the definitions differ", "")),
+        false => Ok(()),
+    }
 }
 
 /// The differences between two versions, by native key. Marathon's field names remain for a version that needs them,
@@ -277,7 +301,7 @@ fn cell(row: &Value, side: &str) -> String {
     let field = text_at(row, "/field");
     let is_file = field.contains("volumes.")
         && matches!(field.rsplit('.').next(), Some("content" | "base64"));
-    match row[side].as_str().filter(|_| is_file) {
+    match row[side].as_str().filter(|text| is_file && *text != HIDDEN) {
         Some(text) => format!("({} characters)", text.chars().count()),
         None => shown(&row[side]),
     }
