@@ -20,7 +20,7 @@ pub struct DashboardsFlags {
 /// `shoal tasks`, which is `shoal ps` too.
 #[derive(Args, Clone, Debug)]
 pub struct TasksFlags {
-    /// Only the tasks of this service, job, SERVICE:INDEX, or task id or unique prefix of one.
+    /// Only the tasks of this project, service, job, SERVICE:INDEX, or task id or unique prefix of one.
     pub name: Option<String>,
     /// Include tasks that have ended.
     #[arg(short, long)]
@@ -59,7 +59,7 @@ pub struct ExplainFlags {
 /// `shoal why`.
 #[derive(Args, Clone, Debug)]
 pub struct WhyFlags {
-    /// A service, a framework by id or name, or the id of a task that waits.
+    /// A service, a project, a framework by id or name, or the id of a task that waits.
     #[arg(value_name = "SERVICE|FRAMEWORK|TASK")]
     pub name: String,
 }

@@ -1,10 +1,12 @@
 //! `shoal tasks`.
 
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_v1::tasks::{TaskExit, TaskList, TaskSummary};
 
 use crate::flags::TasksFlags;
+use crate::group::Group;
 use crate::list::filtered;
 use crate::output::{ColumnOf, OutputForm, print_rows, sums};
 use crate::response::read;
@@ -15,23 +17,35 @@ use crate::response::read;
 /// Any error of the API.
 pub fn tasks(client: &Client, form: OutputForm, flags: &TasksFlags) -> Result<(), Failure> {
     // A master of release 0.1.0 would ignore the filter.
-    if let Some(name) = &flags.name {
-        crate::names::require(client, name)?;
-    }
+    let document = if let Some(name) = &flags.name
+        && let Err(failure) = crate::names::require(client, name)
+    {
+        let mut tasks = Vec::new();
+        for member in Group::instead(client, name, failure)?.members() {
+            let own = fetch(client, flags, Some(member.to_owned()))?;
+            tasks.extend(own["tasks"].as_array().into_iter().flatten().cloned());
+        }
+        json!({ "tasks": tasks, "total": tasks.len() })
+    } else {
+        fetch(client, flags, flags.name.clone())?
+    };
+    let TaskList { tasks, .. } = read(&document)?;
+    print_rows(form, &document, &tasks, &columns(&tasks))
+}
+
+fn fetch(client: &Client, flags: &TasksFlags, name: Option<String>) -> Result<Value, Failure> {
     let all = flags.all.then(|| "true".to_owned());
     let path = filtered(
         "/shoal/v1/tasks",
         &[
-            ("name", &flags.name),
+            ("name", &name),
             ("all", &all),
             ("framework", &flags.framework),
             ("agent", &flags.agent),
             ("state", &flags.state),
         ],
     );
-    let document = client.get(&path)?;
-    let TaskList { tasks, .. } = read(&document)?;
-    print_rows(form, &document, &tasks, &columns(&tasks))
+    client.get(&path)
 }
 
 fn columns(tasks: &[TaskSummary]) -> Vec<ColumnOf<TaskSummary>> {
@@ -72,8 +86,6 @@ fn index(task: &TaskSummary) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::output::table;
 

@@ -1,5 +1,6 @@
 //! `shoal history` and `shoal rollback`: the numbered versions of a service.
 
+use serde_json::{Map, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -9,7 +10,9 @@ use shoal_v1::services::RollBackService;
 
 use super::{Lines, RollbackFlags, ServiceFlags, actions, await_deployment, report};
 use crate::foreign::old_master;
-use crate::output::{ColumnOf, OutputForm, optional, print_rows, say};
+use crate::group::Group;
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say, table};
 use crate::response::{parse, to_json};
 
 /// `shoal history`.
@@ -18,7 +21,24 @@ pub(super) fn history(
     form: OutputForm,
     flags: &ServiceFlags,
 ) -> Result<(), Failure> {
-    let columns: [ColumnOf<Version>; 7] = [
+    let history = fetch(client, &flags.service)?;
+    print_rows(form, &to_json(&history), &history.history, &columns())
+}
+
+/// `shoal history` of each service of a group.
+pub(super) fn of_group(client: &Client, form: OutputForm, group: &Group) -> Result<(), Failure> {
+    let (mut services, mut tables) = (Map::new(), Vec::new());
+    for id in group.status.services.iter().map(|it| &it.service) {
+        let history = fetch(client, id)?;
+        let rows = table(&history.history, &columns());
+        tables.push(format!("{}\n{rows}", printable(id)));
+        services.insert(id.clone(), to_json(&history));
+    }
+    confirm(form, &json!({ "services": services }), &tables.join("\n"))
+}
+
+fn columns() -> [ColumnOf<Version>; 7] {
+    [
         ColumnOf {
             heading: "VERSION",
             cell: |row| row.number.to_string(),
@@ -43,9 +63,7 @@ pub(super) fn history(
         ColumnOf::new("OUTCOME", |row| optional(row.outcome.as_ref())),
         ColumnOf::new("AUTHOR", |row| optional(row.author.as_ref())),
         ColumnOf::new("IMAGE", short_image),
-    ];
-    let history = fetch(client, &flags.service)?;
-    print_rows(form, &to_json(&history), &history.history, &columns)
+    ]
 }
 
 fn short_image(version: &Version) -> String {

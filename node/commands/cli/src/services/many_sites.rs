@@ -93,6 +93,9 @@ fn of_group(
     if let ServicesCommand::Stop(flags) = command {
         return super::project::stop(client, form, &group, flags.change);
     }
+    if let ServicesCommand::History(_) = command {
+        return super::history::of_group(client, form, &group);
+    }
     group.rollouts.retain(|it| {
         matches!(
             it.state,

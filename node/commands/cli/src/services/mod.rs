@@ -195,7 +195,7 @@ impl FileFlags {
 /// `shoal services` and `shoal history`.
 #[derive(Args, Clone, Debug)]
 pub struct ServiceFlags {
-    /// The service, such as web or /shop/web.
+    /// A service, such as web or /shop/web, or a project.
     pub service: String,
 }
 

@@ -3,7 +3,7 @@
 mod framework;
 mod service;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -11,6 +11,7 @@ use shoal_v1::status::Detail;
 use shoal_v1::why::{Diagnosis, PATH, ServiceDiagnosis};
 
 use crate::flags::WhyFlags;
+use crate::group::Group;
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text, printable};
 use crate::response::parse;
@@ -22,11 +23,31 @@ use crate::style::Style;
 /// # Errors
 /// The name is unknown or ambiguous, its task is not pending, or a request fails.
 pub fn why(client: &Client, form: OutputForm, flags: &WhyFlags) -> Result<(), Failure> {
-    let document = find(client, &flags.name)?;
-    if form == OutputForm::Json {
-        return print_json(&document);
+    let document = match find(client, &flags.name) {
+        Ok(document) => document,
+        Err(failure) => {
+            return of_group(client, form, &Group::instead(client, &flags.name, failure)?);
+        }
+    };
+    match form {
+        OutputForm::Json => print_json(&document),
+        OutputForm::Table => print_text(&describe(client, document)?),
     }
-    print_text(&match parse(document)? {
+}
+
+fn of_group(client: &Client, form: OutputForm, group: &Group) -> Result<(), Failure> {
+    let members = group.members().map(|name| find(client, name));
+    let members = members.collect::<Result<Vec<_>, _>>()?;
+    if form == OutputForm::Json {
+        return print_json(&json!({ "members": members }));
+    }
+    let texts = members.into_iter().map(|it| describe(client, it));
+    print_text(&texts.collect::<Result<Vec<_>, _>>()?.join("\n"))?;
+    print_text(&crate::site_rollouts::summary(&group.rollouts))
+}
+
+fn describe(client: &Client, document: Value) -> Result<String, Failure> {
+    Ok(match parse(document)? {
         Diagnosis::Service(service) => {
             service::describe(&service) + &failing_checks(client, &service).unwrap_or_default()
         }
