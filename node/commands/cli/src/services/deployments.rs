@@ -28,7 +28,7 @@ pub struct DeploymentsFlags {
 /// `shoal pause` and `shoal resume`.
 #[derive(Args, Clone, Debug)]
 pub struct SteerFlags {
-    /// A service that is being deployed, such as /shop/web, or the id of a deployment.
+    /// A service, such as /shop/web, or the id of a deployment.
     #[arg(value_name = "SERVICE|DEPLOYMENT")]
     pub name: String,
 }
@@ -123,7 +123,7 @@ fn few(mut parts: Vec<String>, between: &str) -> String {
     parts.join(between)
 }
 
-/// `shoal pause` or `shoal resume`, depending on `verb`.
+/// `shoal pause` or `shoal resume`, depending on `verb`. Returns the id of the deployment.
 ///
 /// # Errors
 /// No deployment matches, or a request fails.
@@ -132,7 +132,7 @@ pub fn steer(
     form: OutputForm,
     verb: &str,
     flags: &SteerFlags,
-) -> Result<(), Failure> {
+) -> Result<String, Failure> {
     let name = &flags.name;
     let list: DeploymentList = parse(client.get(PATH)?)?;
     let path = format!("/{}", name.trim_matches('/'));
@@ -148,7 +148,7 @@ pub fn steer(
         "pause" => format!("deployment {id} is paused; `shoal resume` continues it\n"),
         _ => format!("deployment {id} is resumed\n"),
     };
-    confirm(form, &done, &line)
+    confirm(form, &done, &line).map(|()| id)
 }
 
 #[cfg(test)]

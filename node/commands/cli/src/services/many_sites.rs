@@ -81,6 +81,19 @@ pub(super) fn check(client: &Client, ordinary: &[Definition]) -> Result<(), Fail
     Ok(())
 }
 
+fn resume(
+    client: &Client,
+    form: OutputForm,
+    wanted: &MultiSite,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    if flags.wait {
+        let why = format!("cannot wait for {}, which has `sites`", wanted.name);
+        return Err(Failure::new(Exit::Usage, why, "omit --wait"));
+    }
+    site_rollouts::steer(client, form, wanted, "resume")
+}
+
 /// Stops a group, or resumes those of its definitions for many sites that are paused.
 fn of_group(
     client: &Client,
@@ -125,7 +138,8 @@ pub(super) fn retry(
         Restart(flags) | Suspend(flags) | Stop(flags) => &flags.service,
         History(flags) => &flags.service,
         Rollback(flags) => &flags.service,
-        Pause(flags) | Resume(flags) => &flags.name,
+        Pause(flags) => &flags.name,
+        Resume(flags) => &flags.target.name,
         Diff(flags) => &flags.name,
         Apply(_) | Plan(_) | Services | Deployments(_) => return Err(failure),
     };
@@ -136,7 +150,7 @@ pub(super) fn retry(
     match command {
         Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.change)),
         Pause(_) => site_rollouts::steer(client, form, wanted, "pause"),
-        Resume(_) => site_rollouts::steer(client, form, wanted, "resume"),
+        Resume(flags) => resume(client, form, wanted, flags.change),
         Rollback(flags) if flags.earlier.is_none() => {
             site_rollouts::rollback(client, form, wanted, wait(flags.change))
         }

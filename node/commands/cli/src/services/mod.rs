@@ -20,6 +20,7 @@ mod project;
 mod project_plan;
 mod refresh;
 mod removal;
+mod resume;
 pub mod scaling;
 mod wait;
 
@@ -66,9 +67,9 @@ pub enum ServicesCommand {
     Deployments(DeploymentsFlags),
     /// Pause a deployment.
     Pause(SteerFlags),
-    /// Resume a paused deployment, or promote its canaries. At an agent of a site, end a local suspension.
+    /// Resume a paused deployment, promote its canaries, or start a suspended service or project.
     #[command(visible_alias = "promote")]
-    Resume(SteerFlags),
+    Resume(ResumeFlags),
 }
 
 /// Runs a command.
@@ -102,8 +103,8 @@ fn run_ordinary(
         ServicesCommand::Rollback(flags) => history::rollback(client, form, flags),
         ServicesCommand::Diff(flags) => diff::diff(client, form, flags),
         ServicesCommand::Deployments(flags) => deployments::deployments(client, form, *flags),
-        ServicesCommand::Pause(flags) => deployments::steer(client, form, "pause", flags),
-        ServicesCommand::Resume(flags) => deployments::steer(client, form, "resume", flags),
+        ServicesCommand::Pause(flags) => deployments::steer(client, form, "pause", flags).map(drop),
+        ServicesCommand::Resume(flags) => resume::resume(client, form, flags),
     }
 }
 
@@ -219,6 +220,17 @@ pub struct AlterFlags {
     pub change: ChangeFlags,
     /// The service, such as web or /shop/web.
     pub service: String,
+}
+
+/// `shoal resume`.
+#[derive(Args, Clone, Debug)]
+pub struct ResumeFlags {
+    /// What to resume.
+    #[command(flatten)]
+    pub target: SteerFlags,
+    /// The options of the change.
+    #[command(flatten)]
+    pub change: ChangeFlags,
 }
 
 /// `shoal rollback`.
