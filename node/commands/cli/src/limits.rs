@@ -84,3 +84,5 @@ pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
 pub const FAILURE_LINES: u64 = 10;
 /// How long `shoal upgrade wait` waits for a change when only deferred agents remain.
 pub const UPGRADE_SETTLE: Duration = Duration::from_secs(60);
+/// The longest gap between two versions that `shoal rollback PROJECT` counts as one release.
+pub const RELEASE_GAP: Duration = Duration::from_millis(250);

@@ -43,19 +43,25 @@ pub(super) fn remove_group(client: &Client, id: &str, force: bool) -> Result<Val
 }
 
 pub(super) fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Failure> {
-    let (id, instances, force) = (
-        absolute("", &flags.service),
-        flags.instances,
-        flags.change.force,
-    );
+    let id = absolute("", &flags.service);
+    let (made, lines) = start_scale(client, &id, flags.instances, flags.change.force)?;
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, lines)
+}
+
+pub(super) fn start_scale(
+    client: &Client,
+    id: &str,
+    instances: u32,
+    force: bool,
+) -> Result<(Value, Lines), Failure> {
     let request = ScaleService { instances, force };
-    let made = start(client, &id, "scale", &request)
-        .or_else(|failure| old_master::scale(client, failure, &id, request))?;
+    let made = start(client, id, "scale", &request)
+        .or_else(|failure| old_master::scale(client, failure, id, request))?;
     let target = counted(instances, "instance", "instances");
     let started = format!("{id}: scaling to {target} started");
     let done = format!("{id} is scaled to {target}");
-    await_deployment(client, flags.change, &made, Some(&flags.service))?;
-    report(form, flags.change, &made, Lines { started, done })
+    Ok((made, Lines { started, done }))
 }
 
 pub(super) fn suspend(
@@ -77,15 +83,24 @@ pub(super) fn restart(
     flags: &AlterFlags,
 ) -> Result<(), Failure> {
     let (id, force) = (absolute("", &flags.service), flags.change.force);
-    let made = match super::refresh::update(client, &id, force)? {
+    let (made, lines) = start_restart(client, &id, force)?;
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, lines)
+}
+
+pub(super) fn start_restart(
+    client: &Client,
+    id: &str,
+    force: bool,
+) -> Result<(Value, Lines), Failure> {
+    let made = match super::refresh::update(client, id, force)? {
         Some(update) => update,
-        None => start(client, &id, "restart", &AlterService { force })
-            .or_else(|failure| old_master::restart(client, failure, &id, force))?,
+        None => start(client, id, "restart", &AlterService { force })
+            .or_else(|failure| old_master::restart(client, failure, id, force))?,
     };
     let started = format!("{id}: restart started");
     let done = format!("{id} is restarted");
-    await_deployment(client, flags.change, &made, Some(&flags.service))?;
-    report(form, flags.change, &made, Lines { started, done })
+    Ok((made, Lines { started, done }))
 }
 
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {

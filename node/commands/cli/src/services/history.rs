@@ -1,6 +1,6 @@
 //! `shoal history` and `shoal rollback`: the numbered versions of a service.
 
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -132,14 +132,25 @@ pub(super) fn rollback(
     form: OutputForm,
     flags: &RollbackFlags,
 ) -> Result<(), Failure> {
-    let service = &absolute("", &flags.service);
+    let (id, earlier) = (absolute("", &flags.service), flags.earlier.as_deref());
+    let (made, lines) = start_rollback(client, &id, earlier, flags.change.force)?;
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, lines)
+}
+
+pub(super) fn start_rollback(
+    client: &Client,
+    service: &str,
+    earlier: Option<&str>,
+    force: bool,
+) -> Result<(Value, Lines), Failure> {
     let history = fetch(client, service)?;
-    let target = select(&history, service, flags.earlier.as_deref())?;
+    let target = select(&history, service, earlier)?;
     let number = target.number;
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
-    let (force, version) = (flags.change.force, flags.earlier.as_ref().map(|_| number));
+    let version = earlier.map(|_| number);
     let made = actions::start(
         client,
         service,
@@ -155,8 +166,7 @@ pub(super) fn rollback(
         ),
         false => format!("{service} is rolled back to version {number}"),
     };
-    await_deployment(client, flags.change, &made, Some(&flags.service))?;
-    report(form, flags.change, &made, Lines { started, done })
+    Ok((made, Lines { started, done }))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_spec::read::{self, MultiSite};
 use shoal_spec::site_rollouts::RolloutState;
 
+use super::project_actions::ProjectChange;
 use super::{ApplyFlags, ChangeFlags, ServicesCommand};
 use crate::definitions::{Definition, Kind};
 use crate::output::OutputForm;
@@ -94,7 +95,7 @@ fn resume(
     site_rollouts::steer(client, form, wanted, "resume")
 }
 
-/// Stops a group, or resumes those of its definitions for many sites that are paused.
+/// Runs a command on a group.
 fn of_group(
     client: &Client,
     form: OutputForm,
@@ -102,27 +103,32 @@ fn of_group(
     name: &str,
     failure: Failure,
 ) -> Result<(), Failure> {
-    let mut group = crate::group::Group::instead(client, name, failure.clone())?;
-    if let ServicesCommand::Stop(flags) = command {
-        return super::project::stop(client, form, &group, flags.change);
-    }
-    if let ServicesCommand::History(_) = command {
-        return super::history::of_group(client, form, &group);
-    }
-    group.rollouts.retain(|it| {
+    use ServicesCommand::*;
+    let group = crate::group::Group::instead(client, name, failure.clone())?;
+    let change = |flags| ProjectChange::new(client, form, &group, flags);
+    let paused = Vec::from_iter(group.rollouts.iter().filter(|it| {
         matches!(
             it.state,
             RolloutState::AwaitingPromotion | RolloutState::Paused | RolloutState::Halted
         )
-    });
-    if group.rollouts.is_empty() || !matches!(command, ServicesCommand::Resume(_)) {
-        let hint = format!("name one of the services in `shoal status {name}`");
-        return Err(Failure { hint, ..failure });
+    }));
+    let has_sites = (group.rollouts.iter()).any(|it| it.wanted.kind == read::Kind::Service);
+    match command {
+        Stop(flags) => super::project::stop(client, form, &group, flags.change),
+        History(_) => super::history::of_group(client, form, &group),
+        Restart(flags) => change(flags.change)?.restart(),
+        Suspend(flags) => change(flags.change)?.suspend(),
+        Rollback(flags) => change(flags.change)?.rollback(flags),
+        Resume(flags) if !paused.is_empty() => paused
+            .iter()
+            .try_for_each(|it| resume(client, form, &it.wanted, flags.change)),
+        Resume(flags) if !has_sites => change(flags.change)?.resume(),
+        Resume(_) | Pause(_) | Scale(_) | Diff(_) | Apply(_) | Plan(_) | Services
+        | Deployments(_) => {
+            let hint = format!("name one of the services in `shoal status {name}`");
+            Err(Failure { hint, ..failure })
+        }
     }
-    group
-        .rollouts
-        .iter()
-        .try_for_each(|it| site_rollouts::steer(client, form, &it.wanted, "resume"))
 }
 
 /// Runs a command that found no service, if it names a group or a definition for many sites. Otherwise it returns `failure`.

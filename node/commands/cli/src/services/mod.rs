@@ -17,6 +17,7 @@ mod many_sites;
 mod native;
 mod plan;
 mod project;
+mod project_actions;
 mod project_plan;
 mod refresh;
 mod removal;
@@ -51,15 +52,15 @@ pub enum ServicesCommand {
     Services,
     /// Change the number of instances of a service.
     Scale(ScaleFlags),
-    /// Restart all instances of a service with a rolling update.
+    /// Restart a service or a project with a rolling update.
     Restart(AlterFlags),
-    /// Stop all instances of a service, and keep its definition.
+    /// Stop all instances of a service or a project, and keep its definition.
     Suspend(AlterFlags),
     /// Remove a service or a project. Sized volumes move to the trash; see `shoal trash`.
     Stop(AlterFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
-    /// Roll a service back to an earlier version.
+    /// Roll a service or a project back to an earlier version.
     Rollback(RollbackFlags),
     /// Compare two versions of a service, or a file with the deployed services.
     Diff(DiffFlags),
@@ -218,7 +219,7 @@ pub struct AlterFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// The service, such as web or /shop/web.
+    /// A service, such as web or /shop/web, or a project.
     pub service: String,
 }
 
@@ -239,7 +240,7 @@ pub struct RollbackFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
-    /// The service, such as web or /shop/web.
+    /// A service, such as web or /shop/web, or a project.
     pub service: String,
     /// A number or a timestamp from `shoal history` [default: the last different release that was healthy, at the current scale].
     #[arg(value_name = "VERSION")]

@@ -174,7 +174,7 @@ fn report_volumes(client: &Client, path: &str) -> Result<(), Failure> {
 }
 
 /// Whether a deployment in progress changes services both inside and outside a group.
-fn shares_deployment(client: &Client, path: &str) -> Result<bool, Failure> {
+pub(super) fn shares_deployment(client: &Client, path: &str) -> Result<bool, Failure> {
     let all = parse::<DeploymentList>(client.get(deployments::PATH)?)?.deployments;
     let is_inside = |id: &String| group::contains(path, id);
     Ok(all

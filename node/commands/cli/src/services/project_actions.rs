@@ -1,0 +1,234 @@
+//! `shoal restart`, `suspend`, `resume` and `rollback` of a project: one deployment for each service, in dependency order.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use shoal_api::Timestamp;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_spec::read::Kind;
+use shoal_v1::rollouts::Version;
+use shoal_v1::services::ServiceDetails;
+
+use super::{
+    ChangeFlags, Lines, RollbackFlags, actions, await_deployment, history, list, project, report,
+};
+use crate::group::{self, Group};
+use crate::limits::RELEASE_GAP;
+use crate::list::confirm;
+use crate::output::{OutputForm, say};
+
+/// The services of a project, and the options of a command that changes them.
+pub(super) struct ProjectChange<'a> {
+    client: &'a Client,
+    form: OutputForm,
+    group: &'a Group,
+    flags: ChangeFlags,
+    services: BTreeMap<String, ServiceDetails>,
+}
+
+impl<'a> ProjectChange<'a> {
+    /// Refuses a project that has a service with `sites`.
+    pub fn new(
+        client: &'a Client,
+        form: OutputForm,
+        group: &'a Group,
+        flags: ChangeFlags,
+    ) -> Result<Self, Failure> {
+        let path = &group.path;
+        let mut many = group.rollouts.iter().map(|it| &it.wanted);
+        if let Some(one) = many.find(|it| it.kind == Kind::Service) {
+            let why = format!("cannot change {path} as a whole: {} has `sites`", one.name);
+            let hint = format!("name one of the services in `shoal status {path}`");
+            return Err(Failure::new(Exit::Usage, why, hint));
+        }
+        let mut services = list::fetch(client)?;
+        services.retain(|id, _| group::contains(path, id));
+        Ok(ProjectChange {
+            client,
+            form,
+            group,
+            flags,
+            services,
+        })
+    }
+
+    /// Restarts the services that have instances. A finished one-shot has none.
+    pub fn restart(&self) -> Result<(), Failure> {
+        let stages = self.stages(|id| self.services[id].instances > 0);
+        self.run(&stages, |id| {
+            actions::start_restart(self.client, id, self.flags.force)
+        })
+    }
+
+    /// Scales the services to 0, dependents first.
+    pub fn suspend(&self) -> Result<(), Failure> {
+        for job in self.group.status.jobs.iter().map(|it| &it.job) {
+            say(format!(
+                "note: job {job} is unchanged; `shoal job disable {job}` stops its schedule"
+            ));
+        }
+        let mut stages = self.stages(|id| self.services[id].instances > 0);
+        stages.reverse();
+        self.run(&stages, |id| {
+            actions::start_scale(self.client, id, 0, self.flags.force)
+        })
+    }
+
+    /// Returns the suspended services to their former scale.
+    pub fn resume(&self) -> Result<(), Failure> {
+        let mut counts = BTreeMap::<&str, u32>::new();
+        for one in &self.group.status.services {
+            let count = super::resume::former_scale(self.client, one)?;
+            counts.extend(count.map(|it| (one.service.as_str(), it)));
+        }
+        if counts.is_empty() {
+            return Err(self.lacks("suspended service", "status"));
+        }
+        let stages = self.stages(|id| counts.contains_key(id));
+        self.run(&stages, |id| {
+            actions::start_scale(self.client, id, counts[id], self.flags.force)
+        })
+    }
+
+    /// Rolls back the services that the last release changed.
+    pub fn rollback(&self, flags: &RollbackFlags) -> Result<(), Failure> {
+        let path = &self.group.path;
+        if flags.earlier.is_some() {
+            let why = format!("{path} is a project, and only its services have versions");
+            return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
+        }
+        let mut histories = BTreeMap::new();
+        for id in self.services.keys() {
+            histories.insert(id.as_str(), history::fetch(self.client, id)?.history);
+        }
+        let mut changed = Vec::<&str>::new();
+        for (id, version) in last_release(&histories) {
+            if is_automatic(version) {
+                say(format!("note: {id} was already rolled back automatically"));
+                return self.report_unchanged();
+            }
+            match histories[id].iter().any(|it| it.rollback_target) {
+                true => changed.push(id),
+                false => say(format!("note: {id} has no earlier healthy release")),
+            }
+        }
+        if changed.is_empty() {
+            return Err(self.lacks("release to roll back to", "history"));
+        }
+        // The release may still be in progress, in one deployment for several services.
+        let force = self.flags.force || !project::shares_deployment(self.client, path)?;
+        let stages = self.stages(|id| changed.contains(&id));
+        self.run(&stages, |id| {
+            history::start_rollback(self.client, id, None, force)
+        })
+    }
+
+    /// The selected services. Each is in a later stage than its direct and indirect dependencies.
+    fn stages(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Vec<&str>> {
+        let mut open = Vec::from_iter(self.services.keys().map(String::as_str));
+        let mut stages = Vec::new();
+        while !open.is_empty() {
+            let needs = |id: &str, other: &str| {
+                let mut paths = self.services[id].depends_on.iter();
+                id != other && paths.any(|path| path == other || group::contains(path, other))
+            };
+            let (mut later, mut ready): (Vec<&str>, Vec<&str>) = open
+                .iter()
+                .copied()
+                .partition(|id| open.iter().any(|other| needs(id, other)));
+            // The master refuses cycles, but this loop must end with any response.
+            if ready.is_empty() {
+                ready.append(&mut later);
+            }
+            ready.retain(|id| is_selected(id));
+            stages.extend((!ready.is_empty()).then_some(ready));
+            open = later;
+        }
+        stages
+    }
+
+    /// Waits for each stage before it starts the next. Only the last wait depends on `--wait`.
+    fn run(
+        &self,
+        stages: &[Vec<&str>],
+        start: impl Fn(&str) -> Result<(Value, Lines), Failure>,
+    ) -> Result<(), Failure> {
+        if stages.is_empty() {
+            return self.report_unchanged();
+        }
+        let (began, mut left) = (Instant::now(), stages.concat());
+        let result = stages.iter().try_for_each(|stage| -> Result<(), Failure> {
+            let mut started = Vec::new();
+            for &id in stage {
+                started.push((id, start(id)?));
+                left.retain(|it| *it != id);
+            }
+            for (id, (made, lines)) in started {
+                let flags = ChangeFlags {
+                    wait: self.flags.wait || !left.is_empty(),
+                    timeout: self.flags.timeout.saturating_sub(began.elapsed()),
+                    ..self.flags
+                };
+                await_deployment(self.client, flags, &made, Some(id))?;
+                report(self.form, flags, &made, lines)?;
+            }
+            Ok(())
+        });
+        if !left.is_empty() {
+            say(format!("note: not changed: {}", left.join(", ")));
+        }
+        result
+    }
+
+    fn report_unchanged(&self) -> Result<(), Failure> {
+        let line = format!("{} is unchanged\n", self.group.path);
+        confirm(self.form, &json!({ "unchanged": true }), &line)
+    }
+
+    fn lacks(&self, what: &str, command: &str) -> Failure {
+        let path = &self.group.path;
+        let hint = format!("name one of the services in `shoal {command} {path}`");
+        Failure::new(Exit::NotFound, format!("{path} has no {what}"), hint)
+    }
+}
+
+fn is_automatic(version: &Version) -> bool {
+    version.author.as_deref() == Some("automatic rollback")
+}
+
+/// The newest release of any service, and those written with it. The deployments of one apply are milliseconds apart.
+fn last_release<'a>(histories: &'a BTreeMap<&str, Vec<Version>>) -> Vec<(&'a str, &'a Version)> {
+    let mut newest = Vec::from_iter(histories.iter().filter_map(|(id, all)| {
+        let version = all.iter().find(|it| it.new_release || is_automatic(it))?;
+        Some((version.version.parse::<Timestamp>().ok()?, *id, version))
+    }));
+    newest.sort_by_key(|it| Reverse(it.0));
+    let gap = RELEASE_GAP.as_secs_f64();
+    let mut releases = newest.chunk_by(|a, b| a.0.as_seconds() - b.0.as_seconds() <= gap);
+    let last = releases.next().unwrap_or_default();
+    last.iter().map(|it| (it.1, it.2)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_spans_milliseconds_and_ignores_scaling() {
+        let at = |seconds: &str, new_release| Version {
+            version: format!("2026-01-01T00:00:{seconds}Z"),
+            new_release,
+            ..Version::default()
+        };
+        let histories = BTreeMap::from([
+            ("a", vec![at("30.000", false), at("10.000", true)]),
+            ("b", vec![at("20.000", true)]),
+            ("c", vec![at("20.001", true)]),
+        ]);
+        let ids = Vec::from_iter(last_release(&histories).into_iter().map(|it| it.0));
+        assert_eq!(ids, ["c", "b"]);
+    }
+}
