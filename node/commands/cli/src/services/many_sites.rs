@@ -114,7 +114,10 @@ fn of_group(
     }));
     let has_sites = (group.rollouts.iter()).any(|it| it.wanted.kind == read::Kind::Service);
     match command {
-        Stop(flags) => super::project::stop(client, form, &group, flags.change),
+        Stop(flags) => {
+            super::project::stop(client, form, &group, flags.target.change)?;
+            super::project::report_volumes(client, &group.path)
+        }
         History(_) => super::history::of_group(client, form, &group),
         Restart(flags) => change(flags.change)?.restart(),
         Suspend(flags) => change(flags.change)?.suspend(),
@@ -141,7 +144,9 @@ pub(super) fn retry(
     use ServicesCommand::*;
     let name = match command {
         Scale(flags) => &flags.service,
-        Restart(flags) | Suspend(flags) | Stop(flags) => &flags.service,
+        Restart(flags) | Suspend(flags) => &flags.service,
+        Stop(flags) if flags.volumes => return Err(failure),
+        Stop(flags) => &flags.target.service,
         History(flags) => &flags.service,
         Rollback(flags) => &flags.service,
         Pause(flags) => &flags.name,
@@ -154,7 +159,7 @@ pub(super) fn retry(
     };
     let (wanted, name) = (&rollout.wanted, &rollout.wanted.name);
     match command {
-        Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.change)),
+        Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.target.change)),
         Pause(_) => site_rollouts::steer(client, form, wanted, "pause"),
         Resume(flags) => resume(client, form, wanted, flags.change),
         Rollback(flags) if flags.earlier.is_none() => {

@@ -57,7 +57,7 @@ pub enum ServicesCommand {
     /// Stop all instances of a service or a project, and keep its definition.
     Suspend(AlterFlags),
     /// Remove a service or a project. Sized volumes move to the trash; see `shoal trash`.
-    Stop(AlterFlags),
+    Stop(StopFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
     /// Roll a service or a project back to an earlier version.
@@ -99,7 +99,10 @@ fn run_ordinary(
         ServicesCommand::Scale(flags) => actions::scale(client, form, flags),
         ServicesCommand::Restart(flags) => actions::restart(client, form, flags),
         ServicesCommand::Suspend(flags) => actions::suspend(client, form, flags),
-        ServicesCommand::Stop(flags) => actions::stop(client, form, flags),
+        ServicesCommand::Stop(flags) if flags.volumes => {
+            project::stop_with_volumes(client, form, &flags.target)
+        }
+        ServicesCommand::Stop(flags) => actions::stop(client, form, &flags.target),
         ServicesCommand::History(flags) => history::history(client, form, flags),
         ServicesCommand::Rollback(flags) => history::rollback(client, form, flags),
         ServicesCommand::Diff(flags) => diff::diff(client, form, flags),
@@ -221,6 +224,17 @@ pub struct AlterFlags {
     pub change: ChangeFlags,
     /// A service, such as web or /shop/web, or a project.
     pub service: String,
+}
+
+/// `shoal stop`.
+#[derive(Args, Clone, Debug)]
+pub struct StopFlags {
+    /// What to remove.
+    #[command(flatten)]
+    pub target: AlterFlags,
+    /// Wait for a project to stop, then move its named volumes to the trash. Volumes that others use stay.
+    #[arg(short, long)]
+    pub volumes: bool,
 }
 
 /// `shoal resume`.

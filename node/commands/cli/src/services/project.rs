@@ -4,6 +4,7 @@ use serde_json::json;
 use shoal_client::client::Client;
 use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
+use shoal_spec::read::Kind;
 use shoal_v1::deployments::{self, DeploymentList};
 
 use super::local_data::{self, Upload};
@@ -157,10 +158,55 @@ pub(super) fn stop(
             report(form, flags, &made, Lines { started, done })?;
         }
     }
-    report_volumes(client, path)
+    Ok(())
 }
 
-fn report_volumes(client: &Client, path: &str) -> Result<(), Failure> {
+/// `shoal stop --volumes`. It also finds the volumes of a project that was stopped earlier.
+pub(super) fn stop_with_volumes(
+    client: &Client,
+    form: OutputForm,
+    flags: &AlterFlags,
+) -> Result<(), Failure> {
+    let path = format!("/{}", flags.service.trim_matches('/'));
+    if super::list::fetch(client)?.contains_key(&path)
+        || site_rollouts::find_exact(client, Kind::Service, &path)?.is_some()
+    {
+        let why = format!("--volumes applies to a project, and {path} is a service");
+        let hint = "omit --volumes, then run `shoal volumes remove NAME`";
+        return Err(Failure::new(Exit::Usage, why, hint));
+    }
+    let project = Group::find(client, &path)?;
+    if let Some(project) = &project {
+        let change = ChangeFlags {
+            wait: true,
+            ..flags.change
+        };
+        stop(client, form, project, change)?;
+    }
+    let mut volumes = named_volumes::list(client)?;
+    volumes.retain(|it| group::contains(&path, &it.name));
+    if project.is_none() && volumes.is_empty() {
+        let why = format!("project {path} has no services and no volumes");
+        return Err(Failure::new(
+            Exit::NotFound,
+            why,
+            "`shoal volumes` lists the volumes",
+        ));
+    }
+    let mut result = Ok(());
+    for volume in &volumes {
+        let name = &volume.name;
+        match volume.used_by.iter().find(|it| !group::contains(&path, it)) {
+            Some(user) => say(format!("the volume {name} stays, because {user} uses it")),
+            // A refusal does not keep the other volumes.
+            None => result = result.and(named_volumes::remove(client, form, name)),
+        }
+    }
+    result
+}
+
+/// Names the volumes that a stopped group leaves.
+pub(super) fn report_volumes(client: &Client, path: &str) -> Result<(), Failure> {
     for volume in named_volumes::list(client)?
         .iter()
         .map(|it| &it.name)
