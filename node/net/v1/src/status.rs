@@ -146,6 +146,9 @@ pub struct ServiceStatus {
     pub backoff_seconds: Option<f64>,
     /// Its recent failures, newest first.
     pub failures: Vec<TaskFailure>,
+    /// Its host names in the ingress, then one address of each published port. The scheme is `http`, `https`, `tcp` or `udp`.
+    #[serde(default)]
+    pub urls: Vec<String>,
 }
 
 /// A placed instance.

@@ -30,6 +30,7 @@ fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
         state += &format!(", {} pending", summary.pending);
     }
     page.field("State", &state);
+    status.urls.iter().for_each(|url| page.field("URL", url));
     for port in &published.ports {
         let mut addresses = match port.addresses.is_empty() {
             true => format!("no agent listens on port {}", port.port),

@@ -14,10 +14,11 @@ use shoal_v1::published::{self, Published, PublishedPort};
 use shoal_v1::status::{Detail, Overview, PATH, Problem};
 
 use crate::group::{self, Group};
+use crate::limits::STATUS_ROWS;
 use crate::names::{self, Kind};
 use crate::output::{OutputForm, print_json, print_text};
 pub use crate::page::Page;
-use crate::response::parse;
+use crate::response::{found, parse};
 use crate::site_rollouts;
 use crate::style::Style;
 pub use detail::job;
@@ -89,6 +90,16 @@ fn of_group(client: &Client, form: OutputForm, group: &Group) -> Result<(), Fail
         .ports
         .retain(|port| group::contains(&group.path, &port.service));
     overview::write(&mut page, &group.status, &published, &Lanes::default());
+    if form == OutputForm::Table {
+        let mut rows = Vec::new();
+        for one in group.status.services.iter().take(STATUS_ROWS) {
+            let path = format!("{PATH}/{}", encode(&one.service));
+            let detail = found(client.get(&path).and_then(parse::<Detail>))?;
+            let urls = detail.and_then(|it| it.service).unwrap_or_default().urls;
+            rows.extend(urls.into_iter().map(|url| [one.service.clone(), url]));
+        }
+        page.table(["SERVICE", "URL"], rows.into_iter());
+    }
     page.push(&site_rollouts::summary(&group.rollouts));
     print(form, &group.status, &published, &[], page)
 }

@@ -18,6 +18,7 @@ mod services;
 mod sites;
 mod summary;
 mod upgrade;
+mod urls;
 mod volumes;
 pub mod watch;
 
@@ -80,7 +81,7 @@ impl Call<'_> {
         let (view, sight) = (self.best_view().await?, self.sight());
         let inspector = Inspector::new(&view, &sight);
         let mut problems = Vec::from_iter(nodes::no_leader(&view));
-        let service = inspector.service(name, &mut problems);
+        let service = inspector.service(self.api, name, &mut problems);
         let job = inspector.job(name, &mut problems);
         if service.is_none() && job.is_none() {
             let error = format!("no service or job is named '{name:.200}'");

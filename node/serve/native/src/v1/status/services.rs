@@ -12,6 +12,7 @@ use shoal_controllers::health::{Deployment, Health, latest_deployments};
 use shoal_controllers::limits::STATUS_SLOW_ROLLOUT;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
+use shoal_serve_core::state::Api;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
     InstanceStatus, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity, TaskFailure,
@@ -47,7 +48,12 @@ impl<'a> Inspector<'a> {
     }
 
     /// Describes the service with this name, if it is visible, and adds its problems.
-    pub(super) fn service(&self, name: &str, problems: &mut Vec<Problem>) -> Option<ServiceStatus> {
+    pub(super) fn service(
+        &self,
+        api: &Api,
+        name: &str,
+        problems: &mut Vec<Problem>,
+    ) -> Option<ServiceStatus> {
         let (id, row) = self.find_service(name)?;
         let deployment = self.latest_deployments().remove(&row.number);
         let (summary, placement) = self.examine(&id, row, deployment, problems);
@@ -71,6 +77,7 @@ impl<'a> Inspector<'a> {
             placement,
             backoff_seconds: is_delayed.then_some(backoff.as_secs_f64()),
             failures: self.failures(row),
+            urls: super::urls::of(api, &self.view.state, &id, row),
         })
     }
 
