@@ -4,6 +4,7 @@ mod demo;
 mod events;
 mod maintenance;
 mod operators;
+mod projects;
 mod roles;
 
 use std::fs;

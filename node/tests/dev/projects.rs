@@ -1,0 +1,105 @@
+//! The commands that take a whole project, and the spellings that other tools have taught.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Cluster, text};
+
+const SERVICES: &str = r#"
+[service."shop/store"]
+command = "exec sleep 1000"
+memory = "16MiB"
+volumes = [{ path = "own", source = "shop/own" }, { path = "shared", source = "shop/shared" }]
+update = { watch = "0s" }
+
+[service."shop/migrate"]
+command = "true"
+memory = "16MiB"
+oneshot = true
+depends_on = ["shop/store"]
+
+[service."shop/front"]
+command = "exec sleep 1000"
+memory = "16MiB"
+instances = 2
+env = { RELEASE = "first" }
+depends_on = ["shop/migrate"]
+update = { watch = "1s" }
+
+[service."shop/idle"]
+command = "exec sleep 1000"
+instances = 0
+
+[service.reader]
+command = "exec sleep 1000"
+instances = 0
+volumes = [{ path = "shared", source = "shop/shared" }]
+"#;
+
+#[test]
+fn a_project_is_changed_as_a_whole() {
+    let dev = Cluster::with_flags(&[]);
+    let run = |line: &str| dev.run(&Vec::from_iter(line.split(' ')));
+    let path = dev.scratch("shop.toml");
+    let file = path.to_str().unwrap();
+    let apply = || dev.run(&["apply", "-f", file, "--wait", "--timeout", "1m"]);
+    fs::write(file, SERVICES).unwrap();
+    apply();
+    for line in ["job list", "nodes", "secrets --help"] {
+        run(line);
+    }
+    let tasks: Value = serde_json::from_str(&run("ps shop --state running --json")).unwrap();
+    assert_eq!(tasks["total"], 3, "{tasks}");
+    assert!(run("why shop").contains("/shop/front: 2 of 2"));
+
+    let changes = |verb: &str, expected: &[&str]| {
+        let printed = run(&format!("{verb} --wait --timeout 1m shop"));
+        assert_eq!(Vec::from_iter(printed.lines()), expected);
+    };
+    changes(
+        "restart",
+        &["/shop/store is restarted", "/shop/front is restarted"],
+    );
+    changes(
+        "suspend",
+        &[
+            "/shop/front is scaled to 0 instances",
+            "/shop/store is scaled to 0 instances",
+        ],
+    );
+    changes(
+        "resume",
+        &[
+            "/shop/store is scaled to 1 instance",
+            "/shop/front is scaled to 2 instances",
+        ],
+    );
+
+    fs::write(file, SERVICES.replace("first", "second")).unwrap();
+    let diff = dev.output(&["diff", "--exit-code", "--hide-values", file]);
+    let shown = text(&diff.stdout);
+    assert_eq!(diff.status.code(), Some(1));
+    assert!(
+        shown.contains("env.RELEASE") && !shown.contains("second"),
+        "{shown}"
+    );
+    apply();
+    changes("rollback", &["/shop/front is rolled back to version 4"]);
+    run("diff --exit-code shop/front 1");
+    let histories = dev.json(&["history", "shop"]);
+    assert_eq!(
+        histories["services"]["/shop/migrate"]["history"][0]["number"],
+        1
+    );
+
+    assert_eq!(dev.output(&["stop", "-v", "reader"]).status.code(), Some(2));
+    run("stop -v shop");
+    let volumes = dev.json(&["volumes", "list"]);
+    let left = volumes["named_volumes"].as_array().unwrap().iter();
+    assert_eq!(
+        Value::from_iter(left.map(|it| it["name"].clone())),
+        json!(["/shop/shared"])
+    );
+    dev.end();
+}
