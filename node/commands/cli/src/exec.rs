@@ -66,11 +66,15 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
         kind: std::env::var("TERM").unwrap_or_default(),
         size: size(),
     });
-    let command = flags.command.clone();
-    let wanted = to_json(&exec::Wanted { command, terminal });
+    let (command, user) = (flags.command.clone(), flags.user.clone());
+    let wanted = to_json(&exec::Wanted {
+        command,
+        terminal,
+        user,
+    });
     let stream = names::with_task(client, &flags.target, Need::Running, |task| {
         let path = task_path(task).replacen('?', "/exec?", 1);
-        client.upgrade(&path, &wanted, PROTOCOL)
+        client.upgrade(&path, &wanted, PROTOCOL).map_err(too_old)
     });
     let stream = stream.map_err(as_run)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -84,6 +88,15 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
         Outcome::Code(code) => Ok(code),
         Outcome::Signal(signal) => Ok(signal.saturating_add(128)),
         Outcome::Failed(why) => Err(Failure::new(Exit::RunFailed, why, "")),
+    }
+}
+
+/// Explains the refusal of an agent before release 0.4.
+fn too_old(failure: Failure) -> Failure {
+    let why = "the task's agent is too old for --user";
+    match failure.error.contains("unknown field `user`") {
+        true => Failure::new(Exit::Failed, why, "upgrade it"),
+        false => failure,
     }
 }
 

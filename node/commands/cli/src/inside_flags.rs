@@ -16,6 +16,9 @@ pub struct ExecFlags {
     /// Allocate a terminal for the command.
     #[arg(short, long)]
     pub tty: bool,
+    /// Run as this user of the task's image. Needs the permission to run the task as root.
+    #[arg(short, long, value_name = "USER[:GROUP]")]
+    pub user: Option<String>,
     /// The task.
     #[command(flatten)]
     pub target: TaskName,

@@ -167,6 +167,9 @@ pub struct Wanted {
     /// A terminal for it; pipes without.
     #[serde(default)]
     pub terminal: Option<Terminal>,
+    /// `USER[:GROUP]` in the task's image. It needs the permission to run the task as root. Default: the task's user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// A terminal as the client has it.

@@ -1,10 +1,13 @@
-//! Starts a command in a task of this node's agent. The caller of this module has authorized the request.
+//! Starts a command in a task of this node's agent, and authorizes its user. The caller authorizes access to the task.
 
 use http::StatusCode;
 use shoal_agent_shell::exec::attend;
 use shoal_agent_shell::exec::enter::Entry;
 use shoal_agent_shell::runtime::Window;
 use shoal_api::TaskKey;
+use shoal_api::task::Assignment;
+use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy};
+use shoal_auth::workload::Workload;
 use shoal_client::exec::{Size, Wanted};
 use shoal_http::reply::{self, Reply};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -29,8 +32,38 @@ fn refused(status: StatusCode, why: impl Into<String>) -> Box<Reply> {
     Box::new(reply::problem(status, why, "", ""))
 }
 
+/// The user that a request's `body` names, if the caller may choose one. An image can resolve a name to any id, so
+/// every user needs the permission to run the task as root, as the user of a `post_start` hook does.
+///
+/// # Errors
+/// [`Denied`].
+pub fn authorize_user(
+    policy: &Policy,
+    caller: &Caller,
+    task: &Assignment,
+    body: &[u8],
+) -> Result<Option<String>, Denied> {
+    let wanted = serde_json::from_slice::<Wanted>(body).ok();
+    let Some(user) = wanted.and_then(|it| it.user) else {
+        return Ok(None);
+    };
+    for list in [List::RunTasks, List::EnterTasksAs] {
+        for name in ["root", user.as_str()] {
+            policy.authorize(caller, Action::Ruled(list), Object::Named(name))?;
+        }
+    }
+    let mut workload = Workload::of_user("root");
+    // Root in a pod counts as root on the host: a task does not show whether the other containers are confined.
+    if task.spec.host().is_none() {
+        workload.demands = &task.spec.demands;
+    }
+    caller.may_run(&workload)?;
+    Ok(Some(user))
+}
+
 impl Session {
-    /// Checks the command in a request's `body`, and finds the task's process.
+    /// Checks the command in a request's `body`, and finds the task's process. `authorized_user` is the result of
+    /// [`authorize_user`].
     ///
     /// # Errors
     /// The response: the body is invalid, the task is not running, or too many sessions are open.
@@ -39,12 +72,18 @@ impl Session {
         window: &Window,
         key: &TaskKey,
         body: &[u8],
+        authorized_user: Option<&str>,
     ) -> Result<Session, Box<Reply>> {
         let wanted = match serde_json::from_slice::<Wanted>(body) {
             Ok(wanted) if !wanted.command.is_empty() => wanted,
             Ok(_) => return Err(refused(StatusCode::BAD_REQUEST, "a command is required")),
             Err(error) => return Err(refused(StatusCode::BAD_REQUEST, error.to_string())),
         };
+        // A master before release 0.4 relays the body without reading it.
+        if wanted.user.as_deref() != authorized_user {
+            let why = "the master is too old to authorize the command's user; upgrade it";
+            return Err(refused(StatusCode::CONFLICT, why));
+        }
         let unavailable = |why| refused(StatusCode::SERVICE_UNAVAILABLE, why);
         let seen = window.look().await;
         let seen = seen.ok_or_else(|| unavailable("the agent is stopping"))?;
@@ -63,7 +102,7 @@ impl Session {
             tokio::task::spawn_blocking(move || window.exec_entry(&task, pid, wanted)).await;
         let entry = entry.unwrap_or_else(|error| Err(error.to_string()));
         let entry = entry.map_err(|why| refused(StatusCode::CONFLICT, why))?;
-        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], "started an exec session");
+        tracing::info!(task = %key.task, framework = %key.framework, program = entry.command[0], user = authorized_user, "started an exec session");
         Ok(Session {
             entry,
             size,

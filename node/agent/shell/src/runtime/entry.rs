@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
-use shoal_api::task::Assignment;
+use shoal_api::container::Setting;
+use shoal_api::task::{Assignment, Demand};
 use shoal_client::exec::Wanted;
 use shoal_keeper::protocol::Place;
 
@@ -87,6 +89,39 @@ pub fn entry(
         .restrict(&mut entry.seclusion)?;
     }
     Ok(entry)
+}
+
+/// The task as it would run with another user of its image.
+pub(super) fn with_user(
+    task: &Assignment,
+    user: &str,
+    around: &Surroundings,
+) -> Result<Assignment, String> {
+    let (daemon, run_as) = (around.docker.as_ref(), &around.isolation.run_as);
+    let obstacles = [
+        (
+            user.split(':').any(str::is_empty),
+            "expected USER or USER:GROUP",
+        ),
+        (task.spec.image().is_none(), "the task has no image"),
+        (!run_as.switches(), "the agent does not switch users"),
+        (
+            daemon.is_some_and(|it| it.has(task.container())),
+            "the Docker daemon runs the task",
+        ),
+    ];
+    if let Some((_, why)) = obstacles.iter().find(|it| it.0) {
+        return Err(format!("cannot run the command as '{user:.100}': {why}"));
+    }
+    let mut changed = task.clone();
+    let spec = Arc::make_mut(&mut changed.spec);
+    if run_as.image_user(task).is_some() {
+        // The host cannot resolve the task's own user.
+        spec.user = Some(super::run_as::NOBODY.into());
+    }
+    spec.demands
+        .push(Demand::Container(vec![Setting::ImageUser(user.into())]));
+    Ok(changed)
 }
 
 /// Sets `TERM` to the kind of the caller's terminal.

@@ -342,6 +342,7 @@ impl Workshop {
         let wanted = Wanted {
             command: Vec::new(),
             terminal: None,
+            user: None,
         };
         let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.around, wanted)?;
         let goes = entry.seclusion != Seclusion::default() || entry::is_apart(pid);

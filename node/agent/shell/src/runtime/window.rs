@@ -296,6 +296,10 @@ impl Window {
     pub fn entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
         let sandbox = PathBuf::from(self.directory(task));
         let (sandboxes, around) = (&self.sandboxes, &self.around);
+        if let Some(user) = &wanted.user {
+            let changed = entry::with_user(&task.assignment, user, around)?;
+            return entry::entry(&changed, pid, &sandbox, sandboxes, around, wanted);
+        }
         entry::entry(&task.assignment, pid, &sandbox, sandboxes, around, wanted)
     }
 

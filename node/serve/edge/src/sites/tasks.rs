@@ -23,7 +23,7 @@ use shoal_host::clock;
 use shoal_http::body;
 use shoal_http::query::{encode, query};
 use shoal_http::reply::{self, Reply};
-use shoal_serve_core::exec::Session;
+use shoal_serve_core::exec::{Session, authorize_user};
 use shoal_serve_core::forward::PASSED_ON;
 use shoal_serve_core::lease::Lease;
 use shoal_serve_core::responses::switching_to;
@@ -293,7 +293,10 @@ impl Call<'_> {
         let workload = Workload::of_task(&assignment.spec, &assignment.framework_user);
         let allowed = self.caller.may_run(&workload);
         allowed.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
-        let session = Session::prepare(self.api, self.window, &assignment.key, &body).await?;
+        let user = authorize_user(&self.api.policy, self.caller, assignment, &body);
+        let user = user.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
+        let key = &assignment.key;
+        let session = Session::prepare(self.api, self.window, key, &body, user.as_deref()).await?;
         let (near, far) = tokio::io::duplex(limits::SITE_EXEC_BYTES);
         tokio::spawn(session.run(far));
         Ok(client.join(near))

@@ -285,7 +285,9 @@ impl Relayed {
                 "framework, task and launch are required",
             );
         };
-        let session = match Session::prepare(&self.api, &self.window, &key, &bytes).await {
+        let user = query(asked, "user");
+        let session = Session::prepare(&self.api, &self.window, &key, &bytes, user.as_deref());
+        let session = match session.await {
             Ok(session) => session,
             Err(refusal) => return *refusal,
         };

@@ -22,6 +22,7 @@ use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Unreached;
+use shoal_serve_core::exec::authorize_user;
 use shoal_serve_core::lease::Lease;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
@@ -306,7 +307,12 @@ impl Call<'_> {
             ("launch", &launch),
         ];
         let mut request = match session {
-            Session::Exec => question("/exec", &query).map(|_| Full::new(wanted)),
+            Session::Exec => {
+                let user = authorize_user(&self.api.policy, self.caller, &task, &wanted);
+                let user = user.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
+                query.extend(user.as_deref().map(|it| ("user", it)));
+                question("/exec", &query).map(|_| Full::new(wanted))
+            }
             Session::PortForward => {
                 let (network, port) = self.declared_port(&view, &task, id)?;
                 let port = port.to_string();

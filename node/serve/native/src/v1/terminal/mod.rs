@@ -175,6 +175,7 @@ fn wanted(parameters: Option<&str>) -> Result<Wanted, Box<Reply>> {
     Ok(Wanted {
         command,
         terminal: Some(terminal),
+        user: None,
     })
 }
 
