@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use bytes::Bytes;
+use rustix::fs::{FileType, fstat};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
@@ -62,6 +63,11 @@ fn size() -> Size {
 /// # Errors
 /// [`Exit::RunFailed`] if the command could not be run, or its end is not known.
 pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
+    let is_file = fstat(io::stdin())
+        .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::RegularFile);
+    if is_file && !flags.interactive {
+        crate::output::say("warning: the file on standard input is ignored; add -i to pass it on");
+    }
     let terminal = flags.tty.then(|| exec::Terminal {
         kind: std::env::var("TERM").unwrap_or_default(),
         size: size(),
