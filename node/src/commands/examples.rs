@@ -280,6 +280,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal exec -i FRAMEWORK/TASK -- tar -x < files.tar",
         ],
     ),
+    (&["cp"], &["shoal cp a.sql db:/tmp", "shoal cp db:1:/etc ."]),
     (&["fs", "ls"], &["shoal fs ls web", "shoal fs ls TASK logs"]),
     (&["fs", "cat"], &["shoal fs cat web:1 logs/app.log"]),
     (

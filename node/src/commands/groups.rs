@@ -29,7 +29,7 @@ const ALL: Groups = &[
     ("Jobs and lanes", "jobs job lanes lane"),
     (
         "Tasks",
-        "tasks port-forward fs stats top explain kill events",
+        "tasks port-forward cp fs stats top explain kill events",
     ),
     ("Resilience", "chaos"),
     ("Coordination", "kv lock"),

@@ -73,21 +73,48 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
         size: size(),
     });
     let (command, user) = (flags.command.clone(), flags.user.clone());
-    let wanted = to_json(&exec::Wanted {
+    let wanted = exec::Wanted {
         command,
         terminal,
         user,
-    });
+    };
     let stream = names::with_task(client, &flags.target, Need::Running, |task| {
-        let path = task_path(task).replacen('?', "/exec?", 1);
-        client.upgrade(&path, &wanted, PROTOCOL).map_err(too_old)
+        open(client, task, &wanted)
     });
     let stream = stream.map_err(as_run)?;
+    let _raw = match flags.tty && flags.interactive && io::stdin().is_terminal() {
+        true => Raw::set(),
+        false => None,
+    };
+    match flags.interactive {
+        true => relay(stream, io::stdin(), io::stdout()),
+        false => relay(stream, io::empty(), io::stdout()),
+    }
+}
+
+/// Starts a command in a task.
+pub(crate) fn open(
+    client: &Client,
+    task: &str,
+    wanted: &exec::Wanted,
+) -> Result<Upgraded, Failure> {
+    let path = task_path(task).replacen('?', "/exec?", 1);
+    client
+        .upgrade(&path, &to_json(wanted), PROTOCOL)
+        .map_err(too_old)
+}
+
+/// Connects a command to its standard input and output, and returns its exit code.
+pub(crate) fn relay(
+    stream: Upgraded,
+    input: impl io::Read + Send + 'static,
+    mut output: impl io::Write,
+) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| lost(&error))?;
-    let outcome = runtime.block_on(attend(stream, flags));
+    let outcome = runtime.block_on(attend(stream, keys(input), &mut output));
     // A key that is waited for must not hold up the end.
     runtime.shutdown_background();
     match outcome.map_err(|error| lost(&error))? {
@@ -141,21 +168,17 @@ impl Signals {
     }
 }
 
-async fn attend(stream: Upgraded, flags: &ExecFlags) -> io::Result<Outcome> {
+async fn attend(
+    stream: Upgraded,
+    keys: mpsc::Receiver<Bytes>,
+    output: &mut impl io::Write,
+) -> io::Result<Outcome> {
     let (reader, writer) = tokio::io::split(stream);
     let signals = Signals::listen()?;
-    let keys = match flags.interactive {
-        true => keys(io::stdin()),
-        false => keys(io::empty()),
-    };
-    let _raw = match flags.tty && flags.interactive && io::stdin().is_terminal() {
-        true => Raw::set(),
-        false => None,
-    };
     // Pieces of input that may be sent before the command has taken any.
     let room = Semaphore::new(limits::EXEC_AHEAD);
     let (orders, ordered) = mpsc::channel(limits::EXEC_PIECES);
-    let heard = hear(Frames::new(reader, &[]), signals, orders, &room);
+    let heard = hear(Frames::new(reader, &[]), signals, orders, &room, output);
     tokio::pin!(heard);
     tokio::select! {
         outcome = &mut heard => outcome,
@@ -170,13 +193,15 @@ async fn hear(
     mut signals: Signals,
     orders: mpsc::Sender<Frame>,
     room: &Semaphore,
+    output: &mut impl io::Write,
 ) -> io::Result<Outcome> {
     let mut asked = 0;
     loop {
         tokio::select! {
             frame = tokio::time::timeout(limits::EXEC_SILENCE, told.next()) => {
                 let frame = frame.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-                if let Some(outcome) = show(frame.ok_or(io::ErrorKind::UnexpectedEof)?, room)? {
+                let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
+                if let Some(outcome) = show(frame, room, output)? {
                     return Ok(outcome);
                 }
             }
@@ -245,12 +270,16 @@ async fn next(keys: &mut mpsc::Receiver<Bytes>, room: &Semaphore) -> Bytes {
 }
 
 /// Prints what the command wrote, makes room for input that it took, or gives back how it ended.
-fn show(frame: Frame, room: &Semaphore) -> io::Result<Option<Outcome>> {
+fn show(
+    frame: Frame,
+    room: &Semaphore,
+    output: &mut impl io::Write,
+) -> io::Result<Option<Outcome>> {
     fn print(mut to: impl io::Write, bytes: &Bytes) -> io::Result<()> {
         to.write_all(bytes).and_then(|()| to.flush())
     }
     match frame {
-        Frame::Output(bytes) => print(io::stdout().lock(), &bytes)?,
+        Frame::Output(bytes) => print(output, &bytes)?,
         Frame::Errors(bytes) => print(io::stderr().lock(), &bytes)?,
         Frame::Alive => {}
         Frame::Taken => room.add_permits(1),

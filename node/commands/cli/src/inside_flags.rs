@@ -32,6 +32,21 @@ pub struct ExecFlags {
     pub command: Vec<String>,
 }
 
+/// `shoal cp`.
+#[derive(Args, Clone, Debug)]
+pub struct CopyFlags {
+    /// Read or write as this user of the task's image. Needs the permission to run the task as root.
+    #[arg(short, long, value_name = "USER[:GROUP]")]
+    pub user: Option<String>,
+    /// The sidecar, or the container of a pod. Default: `main`, or else the first container.
+    #[arg(short, long)]
+    pub container: Option<String>,
+    /// A local path, NAME:PATH or SERVICE:INDEX:PATH. `DIRECTORY/.` copies a directory's contents.
+    pub source: String,
+    /// The path of the copy, or an existing directory that receives it, in the same forms.
+    pub destination: String,
+}
+
 /// `shoal port-forward`.
 #[derive(Args, Clone, Debug)]
 pub struct PortForwardFlags {

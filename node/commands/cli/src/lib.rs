@@ -9,6 +9,7 @@ pub mod ask;
 pub mod audit;
 pub mod backup;
 pub mod context;
+pub mod copy;
 pub mod dashboards;
 pub mod definitions;
 pub mod drain;

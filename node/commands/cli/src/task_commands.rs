@@ -7,9 +7,11 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 
 use crate::flags::{ExplainFlags, KillFlags, LogsFlags};
-use crate::inside_flags::{ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags};
+use crate::inside_flags::{
+    CopyFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
+};
 use crate::output::OutputForm;
-use crate::{exec, explain, fs, logs, port_forward, tasks, top};
+use crate::{copy, exec, explain, fs, logs, port_forward, tasks, top};
 
 /// A command for tasks.
 #[derive(Clone, Debug, Subcommand)]
@@ -18,6 +20,8 @@ pub enum TaskCommand {
     Logs(LogsFlags),
     /// Run a command inside a running service instance or task.
     Exec(ExecFlags),
+    /// Copy files into or out of a running service instance or task.
+    Cp(CopyFlags),
     /// Forward a local port to a port of a service or a task.
     PortForward(PortForwardFlags),
     /// List, print or download the files of a task.
@@ -44,6 +48,7 @@ impl TaskCommand {
     pub fn run(&self, client: &Client, form: OutputForm) -> Result<ExitCode, Failure> {
         match self {
             TaskCommand::Exec(flags) => return exec::exec(client, flags).map(ExitCode::from),
+            TaskCommand::Cp(flags) => copy::run(client, flags),
             TaskCommand::Logs(flags) => logs::run(client, flags),
             TaskCommand::PortForward(flags) => port_forward::run(client, flags),
             TaskCommand::Fs { command } => fs::run(client, form, command),
