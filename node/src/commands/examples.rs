@@ -254,6 +254,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal run -- echo hello",
             "shoal run --cpus 2 --mem 512 --count 10 --detach -- ./job --fast",
             "shoal run --image debian:12 -- cat /etc/os-release",
+            "shoal run --rm shop/web -- ./manage.py migrate",
             "shoal run --lane quick --count 100 -- ./thumbnail",
         ],
     ),

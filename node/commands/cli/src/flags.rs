@@ -179,8 +179,12 @@ pub struct RunFlags {
     /// With --lane, give up after waiting this long while no task runs. Default: 30.
     #[arg(long, value_name = "SECONDS", requires = "lane")]
     pub wait: Option<u32>,
-    /// The command and its arguments; optional with --image, or if the lane has a command.
-    #[arg(required_unless_present_any = ["image", "lane"], last = true, value_name = "CMD")]
+    /// Run a one-off command with this service's image, environment, secrets, volumes and private networks.
+    #[arg(long, num_args = 1.., value_name = "SERVICE [CMD]")]
+    #[arg(conflicts_with_all = ["cpus", "mem", "name", "secret_env", "secret_file", "count", "image", "priority", "constraint", "role", "detach", "lane"])]
+    pub rm: Vec<String>,
+    /// The command and its arguments; optional with --image or --rm, or if the lane has a command.
+    #[arg(required_unless_present_any = ["image", "lane", "rm"], last = true, value_name = "CMD")]
     pub command: Vec<String>,
 }
 

@@ -47,6 +47,7 @@ mod named_volumes;
 pub mod names;
 pub mod networks;
 pub mod offline;
+mod one_off;
 pub mod output;
 mod page;
 mod placement;

@@ -18,6 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::flags::RunFlags;
+use crate::job_run::{self, RunJobFlags};
 use crate::limits;
 use crate::output::{OutputForm, print_json, print_text, say};
 use crate::response::{parse, to_json};
@@ -74,7 +75,10 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Fa
         .enable_all()
         .build()
         .map_err(|error| Failure::new(Exit::RunFailed, format!("cannot start: {error}"), ""))?;
-    let outcome = runtime.block_on(attend(client, wanted));
+    let outcome = match flags.rm.is_empty() {
+        true => runtime.block_on(attend(client, wanted)),
+        false => runtime.block_on(attend_one_off(client, form, flags)),
+    };
     // A question that still waits for its answer must not hold up the end.
     runtime.shutdown_background();
     outcome.map_err(as_run)
@@ -264,6 +268,39 @@ async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
         let (client, path) = (client.clone(), path.clone());
         kills.spawn_blocking(move || end(&client, &path));
     }
+}
+
+/// Runs the temporary job of `--rm` until it ends or a signal arrives. Removing the job also stops its task.
+async fn attend_one_off(
+    client: &Client,
+    form: OutputForm,
+    flags: &RunFlags,
+) -> Result<u8, Failure> {
+    let mut signals = Signals::listen()?;
+    let (asked, flags) = (client.clone(), flags.clone());
+    let created = spawn_blocking(move || crate::one_off::create(&asked, &flags));
+    let job = created.await.expect("asking does not panic")?;
+    let hint = format!("`shoal job remove {job}` removes the temporary job");
+    let run = RunJobFlags {
+        job: job.clone(),
+        parameters: Vec::new(),
+        wait: true,
+        shell: false,
+        arguments: Vec::new(),
+    };
+    let asked = client.clone();
+    let ended = async move { spawn_blocking(move || job_run::run(&asked, form, &run)).await };
+    let outcome = tokio::select! {
+        biased;
+        wish = signals.wish() => Ok(wish.code()),
+        code = ended => code.expect("following does not panic"),
+    };
+    let asked = client.clone();
+    let removed = spawn_blocking(move || crate::jobs::remove(&asked, &job));
+    if let Err(failure) = removed.await.expect("asking does not panic") {
+        say(format!("warning: {}; {hint}", failure.error));
+    }
+    outcome
 }
 
 fn given_up(tasks: &[String]) -> Failure {
