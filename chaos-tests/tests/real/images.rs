@@ -88,8 +88,8 @@ fn no_task_writes_to_its_keeper(cluster: &Cluster) {
     }
 }
 
-/// Writes `app:latest` as `docker save` does. The image has only a shell, and the variable `VERSION`.
-fn save(directory: &Path, version: &str) -> String {
+/// Writes `app:latest` as `docker save` does. The image has a shell, `sleep`, `tar`, and the variable `VERSION`.
+pub fn save(directory: &Path, version: &str) -> String {
     fs::create_dir(directory).unwrap();
     let shell = |line| {
         Command::new("sh")
@@ -101,7 +101,9 @@ fn save(directory: &Path, version: &str) -> String {
     };
     let layer = add(
         directory,
-        &shell("tar -chf - -C / bin/sh bin/sleep $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-)"),
+        &shell(
+            "tar -chf - -C / bin/sh bin/sleep bin/tar $(ldd /bin/sh /bin/tar | grep -o '/[^ ]* ' | cut -c2- | sort -u)",
+        ),
     );
     let config = json!({
         "os": "linux",

@@ -6,6 +6,7 @@ mod clock;
 mod context;
 mod damage;
 mod hosts;
+mod inside;
 mod join;
 mod lifecycle;
 mod migrate;
