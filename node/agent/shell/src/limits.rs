@@ -121,7 +121,7 @@ pub const FORWARD_TIME: Duration = Duration::from_millis(500);
 /// How long forwarding waits for a log destination that is full. Longer: the output stays in its files until later.
 /// Ours.
 pub const FORWARD_WAIT: Duration = Duration::from_millis(100);
-/// Samples of a task log's size, which map times to offsets. More: every second sample is dropped. Ours.
+/// Samples of a task log's size, which map times to offsets. More: they are thinned by age. Ours.
 pub const LOG_MARKS: usize = 512;
 /// Ended tasks whose log size samples are kept. Ours.
 pub const LOGS_ENDED: usize = 256;

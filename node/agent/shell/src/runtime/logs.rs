@@ -99,7 +99,7 @@ impl Logs {
                 let Ok(found) = fs::symlink_metadata(&path) else {
                     continue;
                 };
-                marks.put(now, found.size());
+                marks.put(modified(&found).min(now), found.size());
                 let most = asked(task, variable).or(self.most);
                 let most = most.filter(|most| found.blocks() * 512 > *most && found.is_file());
                 let cut = most.map_or(Ok(()), |most| cut_at(&sandbox, &path, most));
@@ -138,6 +138,12 @@ impl Logs {
     }
 }
 
+/// When the file was last written.
+fn modified(file: &fs::Metadata) -> Timestamp {
+    let nanos = file.mtime().saturating_mul(1_000_000_000);
+    Timestamp::from_nanos(nanos.saturating_add(file.mtime_nsec()))
+}
+
 /// How much the task itself wants to be kept.
 fn asked(task: &Assignment, variable: &str) -> Option<u64> {
     let asked = size::parse(task.spec.environment.get(variable)?).ok()?;
@@ -154,11 +160,11 @@ impl Marks {
             Some(_) | None => {}
         }
         if self.sizes.len() >= limits::LOG_MARKS {
-            let mut keep = false;
-            self.sizes.retain(|_| {
-                keep = !keep;
-                keep
-            });
+            // Drops the sample that leaves the smallest gap for its age, so that old output keeps useful times.
+            let age = |at: usize| now.as_nanos().abs_diff(self.sizes[at].0.as_nanos()) as f64 + 1e9;
+            let gaps = (1..self.sizes.len() - 1).map(|at| (at, age(at - 1) / age(at + 1)));
+            let least = gaps.min_by(|one, other| one.1.total_cmp(&other.1));
+            self.sizes.remove(least.map_or(0, |(at, _)| at));
         }
         self.sizes.push((now, size));
     }
@@ -321,6 +327,7 @@ mod tests {
         assert!(marks.sizes.len() <= limits::LOG_MARKS);
         let told = marks.before(at(4000));
         assert!((300_000..=400_000).contains(&told), "{told}");
+        assert!(marks.before(at(1000)) >= 80_000, "old samples are kept");
         marks.put(at(6000), 5);
         assert_eq!(marks.before(at(5900)), 0);
     }
