@@ -2,8 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use shoal_api::Resources;
 use shoal_api::task::Exit;
+use shoal_api::{Resources, Timestamp};
 use shoal_client::exec::Size;
 
 use crate::responses::ErrorBody;
@@ -186,6 +186,42 @@ pub enum SandboxFileKind {
 pub struct LogOffset {
     /// The first byte of that output.
     pub offset: u64,
+}
+
+/// The response of `GET /shoal/v1/tasks/{task}/logs?times=true`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LogTimes {
+    /// Ordered by size. A line was written no later than the first sample that includes its last byte.
+    pub samples: Vec<LogSample>,
+}
+
+/// When a log reached a size.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LogSample {
+    /// The size in bytes.
+    pub size: u64,
+    /// Seconds since 1970, by the agent's clock.
+    pub time: f64,
+}
+
+impl LogTimes {
+    /// The samples that date the bytes from `offset` on.
+    pub fn after(offset: u64, sizes: &[(Timestamp, u64)]) -> LogTimes {
+        let later = sizes.iter().filter(|(_, size)| *size > offset);
+        let samples = later.map(|&(time, size)| LogSample {
+            size,
+            time: time.as_seconds(),
+        });
+        LogTimes {
+            samples: samples.collect(),
+        }
+    }
+
+    /// The time by which the log had `size` bytes, if it is known.
+    pub fn reached(&self, size: u64) -> Option<Timestamp> {
+        let at = self.samples.partition_point(|sample| sample.size < size);
+        Some(Timestamp::from_seconds(self.samples.get(at)?.time))
+    }
 }
 
 /// The response of `GET /shoal/v1/usage` and `GET /shoal/v1/tasks/{task}/usage`.

@@ -136,6 +136,24 @@ impl Logs {
         let marks = at.and_then(|at| Some(&self.known.get(&container)?[at]));
         marks.map_or(0, |marks| marks.before(then))
     }
+
+    /// When a log reached which size, in order of size. The last sample is the file's current size.
+    pub(super) fn times(
+        &self,
+        container: ContainerId,
+        sandbox: &Path,
+        file: &str,
+    ) -> Vec<(Timestamp, u64)> {
+        let Some(at) = FILES.iter().position(|(name, _)| *name == file) else {
+            return Vec::new();
+        };
+        let known = self.known.get(&container);
+        let mut marks = known.map(|both| both[at].clone()).unwrap_or_default();
+        if let Ok(found) = fs::symlink_metadata(sandbox.join(file)) {
+            marks.put(modified(&found), found.size());
+        }
+        marks.sizes
+    }
 }
 
 /// When the file was last written.

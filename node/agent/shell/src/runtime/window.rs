@@ -9,7 +9,7 @@ use shoal_agent::image::ImageName;
 use shoal_agent::{AgentView, TaskView};
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
-use shoal_api::{AgentInfo, TaskKey};
+use shoal_api::{AgentId, AgentInfo, ContainerId, TaskKey, Timestamp};
 use shoal_client::exec::Wanted;
 use shoal_mesos::agent::Usage;
 use tokio::net::TcpStream;
@@ -171,6 +171,14 @@ impl Window {
     pub fn read_log(&self, task: &TaskView, read: &FileRead) -> Result<FilePiece, FileError> {
         let agent = Some(task.assignment.agent);
         self.sandboxes.read(agent, read, task.state.is_terminal())
+    }
+
+    /// When a task's `stdout` or `stderr` reached which size. It blocks.
+    pub fn log_times(&self, agent: AgentId, task: &TaskKey, file: &str) -> Vec<(Timestamp, u64)> {
+        let container = ContainerId::of(agent, task.launch);
+        let sandbox = self.sandboxes.path(agent, task, container);
+        let logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        logs.times(container, &sandbox, file)
     }
 
     /// Whether a task is an executor of its framework, and this its token.

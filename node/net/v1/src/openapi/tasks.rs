@@ -6,7 +6,9 @@ use shoal_client::resolve::{Names, Resolved};
 
 use super::Operation;
 use crate::responses::Empty;
-use crate::tasks::{KillTask, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList};
+use crate::tasks::{
+    KillTask, LogTimes, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList,
+};
 
 const BYTES: &str = "application/octet-stream";
 const NAME: &str = "A service, `SERVICE:INDEX`, a job, a task id or a prefix of one.";
@@ -63,6 +65,8 @@ fn on_one_task() -> Vec<Operation> {
             .query::<u64>("offset", "The first byte.")
             .query::<u64>("length", "The maximum number of bytes, up to 512 KiB.")
             .query::<f64>("since", "Start with the output of this many seconds ago.")
+            .query::<bool>("times", "Return the times of the output from `offset` on.")
+            .returns::<LogTimes>()
             .responds_raw(200, BYTES),
         Operation::get("tasks/{task}/files", "List a directory of a task's sandbox")
             .query::<String>("path", PATH)

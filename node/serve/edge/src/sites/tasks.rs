@@ -317,6 +317,11 @@ pub(super) fn relay(response: Response<Bytes>) -> Reply {
 
 /// Reads a piece of a log. It blocks.
 fn read_log(window: &Window, task: &TaskView, wanted: &logs::Query) -> Outcome {
+    if wanted.times {
+        let sizes = window.log_times(task.assignment.agent, &task.assignment.key, &wanted.file);
+        let times = shoal_v1::tasks::LogTimes::after(wanted.offset, &sizes);
+        return Ok(reply::json(StatusCode::OK, &times));
+    }
     let offset = wanted.since.map_or(wanted.offset, |seconds| {
         let then = (clock::calendar().as_nanos() as f64 - seconds * 1e9).max(0.0);
         let logs = window.logs.lock().unwrap_or_else(PoisonError::into_inner);

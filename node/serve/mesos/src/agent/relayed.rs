@@ -26,7 +26,7 @@ use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
 use shoal_v1::tasks::{
-    AgentUsage, LogOffset, MeasuredUsage, SandboxFile, SandboxFileKind, SandboxListing,
+    AgentUsage, LogOffset, LogTimes, MeasuredUsage, SandboxFile, SandboxFileKind, SandboxListing,
 };
 use tokio::sync::{Semaphore, mpsc};
 
@@ -106,6 +106,7 @@ impl Relayed {
             "/prefetch" => self.prefetch(request).await,
             "/carry-over" => self.carry_over(request).await,
             "/since" => self.since(asked).await,
+            "/log-times" => self.log_times(asked).await,
             "/exec" => self.exec(asked, request).await,
             "/port-forward" => {
                 port_forward::forward(&self.window, &self.forwards, task_of(asked), request).await
@@ -267,6 +268,25 @@ impl Relayed {
         });
         match found.await {
             Ok(offset) => reply::json(StatusCode::OK, &LogOffset { offset }),
+            Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        }
+    }
+
+    /// When the output of a log was written, from an offset on.
+    async fn log_times(&self, asked: Option<&str>) -> Reply {
+        let offset = query(asked, "offset").and_then(|it| it.parse::<u64>().ok());
+        let file = query(asked, "file");
+        let (Some(task), Some(offset), Some(file)) = (task_of(asked), offset, file) else {
+            let why = "framework, task, launch, offset and file are required";
+            return refused(StatusCode::BAD_REQUEST, why);
+        };
+        let agent = self.window.status.borrow().agent;
+        let Some(agent) = agent else {
+            return reply::json(StatusCode::OK, &LogTimes::default());
+        };
+        let window = self.window.clone();
+        match tokio::task::spawn_blocking(move || window.log_times(agent, &task, &file)).await {
+            Ok(sizes) => reply::json(StatusCode::OK, &LogTimes::after(offset, &sizes)),
             Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     }

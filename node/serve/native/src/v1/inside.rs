@@ -28,7 +28,7 @@ use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::route::Door;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::Seen;
-use shoal_v1::tasks::{LogOffset, SandboxListing};
+use shoal_v1::tasks::{LogOffset, LogTimes, SandboxListing};
 use tokio::sync::mpsc;
 
 use super::task_ports::ports_of;
@@ -163,6 +163,24 @@ impl Call<'_> {
         let request = question("/file", &[("path", &path_in(&task, &path))]);
         let response = self.ask_agent(task.agent, request).await?;
         Ok(passed_on(response))
+    }
+
+    /// When the output of a log was written, from `offset` on.
+    pub(super) async fn log_times(&self, task: &str, file: &str, offset: u64) -> Outcome {
+        let (_, task) = self
+            .launched(task, Which::Any, List::AccessSandboxes)
+            .await?;
+        let key = task.process();
+        let query = [
+            ("framework", key.framework.as_str()),
+            ("task", key.task.as_str()),
+            ("launch", &key.launch.0.to_string()),
+            ("file", file),
+            ("offset", &offset.to_string()),
+        ];
+        let request = question("/log-times", &query);
+        let times: LogTimes = parsed(self.ask_agent(task.agent, request).await?).await?;
+        Ok(reply::json(StatusCode::OK, &times))
     }
 
     /// Where in what a task wrote begins what it wrote so many seconds ago.

@@ -18,6 +18,8 @@ pub struct Query {
     pub length: u32,
     /// In place of `offset`, the age of its first byte in seconds.
     pub since: Option<f64>,
+    /// Whether to return the times of the output from `offset` on, and no bytes.
+    pub times: bool,
 }
 
 impl Query {
@@ -50,6 +52,7 @@ impl Query {
             offset: number("offset", 0)?,
             length: u32::try_from(number("length", most)?.min(most)).unwrap_or(u32::MAX),
             since: since.transpose()?,
+            times: query(text, "times").is_some_and(|it| it == "true"),
         })
     }
 }

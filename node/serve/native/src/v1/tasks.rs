@@ -184,7 +184,11 @@ impl Call<'_> {
             mut offset,
             length,
             since,
+            times,
         } = logs::Query::parse(self.query)?;
+        if times {
+            return self.log_times(task, &file, offset).await;
+        }
         let meant = self.resolve(task, Which::Any).await?;
         self.may_touch(List::AccessSandboxes, &meant).await?;
         let (framework, id) = match meant {
