@@ -90,5 +90,14 @@ fn a_sidecar_restarts_and_a_failing_check_and_a_crash_are_explained() {
     // The task may end before the command does.
     cluster.output(&["exec", "app", "--", "touch", "crash"]);
     prints(&["logs", "--previous", "app"], "out\nerr");
+    prints(&["logs", "--previous", "-t", "app"], "Z out\n");
+    let lines = cluster.run(&["logs", "--previous", "--sort", "--json-lines", "app"]);
+    let parse = |line: &str| serde_json::from_str::<serde_json::Value>(line).unwrap();
+    let lines = Vec::from_iter(lines.lines().map(parse));
+    let times = lines.iter().map(|line| line["time"].as_str().unwrap());
+    assert!(times.is_sorted(), "{lines:?}");
+    let error = lines.iter().find(|line| line["message"] == "err").unwrap();
+    assert_eq!(error["stream"], "stderr");
+    assert_eq!(error["source"], "app:0");
     cluster.end();
 }

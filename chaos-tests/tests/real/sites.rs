@@ -169,6 +169,8 @@ fn inspect_in_the_dark(shop: &Shop, host: usize, job: &str, [deployer, limited]:
         .at(host, deployer, &["logs", "--stdout", "till"])
         .unwrap();
     assert!(logs.starts_with("till till.standby-"), "{logs}");
+    let timed = shop.at(host, deployer, &["logs", "-t", "till"]).unwrap();
+    assert!(timed.contains("Z till till.standby-"), "{timed}");
     let exec = ["exec", "till", "--", "cat", "index.html"];
     assert_eq!(shop.at(host, deployer, &exec).unwrap(), logs);
     shop.at(host, deployer, &["logs", job]).unwrap();

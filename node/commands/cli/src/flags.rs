@@ -220,6 +220,15 @@ pub struct LogsFlags {
     /// Select stderr. It is printed to standard output.
     #[arg(long)]
     pub stderr: bool,
+    /// Print the time of each line, in UTC. It can be a second late, and more for old output.
+    #[arg(short, long)]
+    pub timestamps: bool,
+    /// Order the lines of all instances and services by time.
+    #[arg(long)]
+    pub sort: bool,
+    /// Print each line as a JSON object with time, source, task, stream and message.
+    #[arg(long)]
+    pub json_lines: bool,
     /// The tasks.
     #[command(flatten)]
     pub target: TaskName,

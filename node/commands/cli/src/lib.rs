@@ -38,6 +38,7 @@ pub mod lifecycle;
 pub mod limits;
 pub mod list;
 mod local;
+mod log_order;
 mod log_position;
 pub mod logs;
 pub mod maintenance;

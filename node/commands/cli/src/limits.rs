@@ -30,6 +30,10 @@ pub const LOG_RESOLVE: Duration = Duration::from_secs(1);
 pub const LOG_PARTIAL_LINE: Duration = Duration::from_secs(2);
 /// Bytes of an incomplete line that merged logs hold back. More: the line is split.
 pub const LOG_LINE_BYTES: usize = 1024 * 1024;
+/// How long `shoal logs --sort -f` holds back a line while earlier lines may arrive.
+pub const LOG_SORT_WAIT: Duration = Duration::from_secs(2);
+/// Bytes that `shoal logs --sort` holds back. More: it warns, and sorts in batches of this size.
+pub const LOG_SORT_BYTES: usize = 256 * 1024 * 1024;
 /// Bytes that `shoal logs --tail` reads at a time while it counts lines from the end.
 pub const LOG_TAIL_BYTES: u64 = 64 * 1024;
 /// Open connections of one `shoal port-forward`. More: refused.

@@ -28,6 +28,11 @@ impl LogPosition {
         LogPosition { offset, tail }
     }
 
+    /// The offset of the first byte that has not been read.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
     /// The offset of the next request.
     pub fn request(&self) -> u64 {
         self.offset - self.tail.len() as u64

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
 use std::time::Instant;
 
+use shoal_api::Timestamp;
 use shoal_client::client::Client;
 use shoal_client::resolve::Phase;
+use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::tasks::LogTimes;
 
 use crate::flags::LogsFlags;
 use crate::group::Group;
 use crate::limits;
+use crate::log_order::LogOrder;
 use crate::names::{self, Kind, Need, Resolved, ResolvedTask};
 use crate::output::say;
 use crate::style::{Style, Tone};
@@ -34,13 +39,15 @@ pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
         Ok(()) => Ok(Ok(())),
         Err(Stop::Unwritable(error)) => Ok(Err(error)),
     };
+    let order = Mutex::new(LogOrder::default());
     let outcome = match group {
-        Some(group) => finish(of_group(client, flags, &group)),
+        Some(group) => finish(of_group(client, flags, &order, &group)),
         None => names::with(client, name, |resolved| {
-            finish(Merge::new(client, flags, resolved)?.run(resolved))
+            finish(Merge::new(client, flags, &order, resolved)?.run(resolved))
         }),
     };
-    match outcome? {
+    let released = lock(&order).release(None, &mut io::stdout());
+    match outcome?.and(released) {
         // A reader such as `head` has closed the pipe.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             let error = format!("cannot write the output: {error}");
@@ -50,8 +57,17 @@ pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
     }
 }
 
+fn lock(order: &Mutex<LogOrder>) -> MutexGuard<'_, LogOrder> {
+    order.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Prints the logs of all members of a group: one after the other, or with `--follow` at the same time.
-fn of_group(client: &Client, flags: &LogsFlags, group: &Group) -> Result<(), Stop> {
+fn of_group(
+    client: &Client,
+    flags: &LogsFlags,
+    order: &Mutex<LogOrder>,
+    group: &Group,
+) -> Result<(), Stop> {
     if flags.follow && group.members().count() > limits::LOG_GROUP_MEMBERS {
         let error = format!(
             "cannot follow more than {} services and jobs",
@@ -65,7 +81,7 @@ fn of_group(client: &Client, flags: &LogsFlags, group: &Group) -> Result<(), Sto
     }
     let print = &|name: &str| {
         let resolved = names::require(client, name).map_err(Stop::Failed)?;
-        match Merge::new(client, flags, &resolved) {
+        match Merge::new(client, flags, order, &resolved) {
             Ok(merge) => Merge {
                 is_prefixed: true,
                 ..merge
@@ -109,12 +125,47 @@ struct Source {
     last_output: Instant,
     /// Whether the current failure to read has been reported.
     has_warned: bool,
+    /// When the last byte that was read was written, if that is known.
+    time: Option<Timestamp>,
+    /// The sort key of the last line. It never decreases, so that a stream keeps its order.
+    sort_key: Timestamp,
+    /// Whether a failure to read the times has been reported.
+    has_warned_of_times: bool,
+}
+
+impl Source {
+    /// The lines of the piece that was read last, each with the time of its last byte. An incomplete line is empty.
+    fn timed_lines(&mut self, client: &Client, bytes: &[u8]) -> Vec<(Option<Timestamp>, Vec<u8>)> {
+        let mut lines = Vec::new();
+        if bytes.is_empty() {
+            return lines;
+        }
+        let mut offset = self.log.offset() - bytes.len() as u64;
+        let times = self.log.times(client, &self.task, offset);
+        let times = times.unwrap_or_else(|failure| {
+            if !std::mem::replace(&mut self.has_warned_of_times, true) {
+                let (file, label, error) = (self.log.file(), &self.label, &failure.error);
+                say(format_args!(
+                    "shoal: no timestamps for {file} of {label}: {error}"
+                ));
+            }
+            LogTimes::default()
+        });
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            offset += part.len() as u64;
+            self.time = times.reached(offset);
+            lines.push((self.time, self.lines.push("", part)));
+        }
+        lines
+    }
 }
 
 /// Reads its sources in turn, one piece at a time, so that a busy one does not hold up the others.
 struct Merge<'a> {
     client: &'a Client,
     flags: &'a LogsFlags,
+    /// Shared by the members of a group.
+    order: &'a Mutex<LogOrder>,
     kind: Kind,
     files: &'static [&'static str],
     sources: Vec<Source>,
@@ -128,7 +179,12 @@ struct Merge<'a> {
 }
 
 impl<'a> Merge<'a> {
-    fn new(client: &'a Client, flags: &'a LogsFlags, resolved: &Resolved) -> Result<Self, Failure> {
+    fn new(
+        client: &'a Client,
+        flags: &'a LogsFlags,
+        order: &'a Mutex<LogOrder>,
+        resolved: &Resolved,
+    ) -> Result<Self, Failure> {
         let files: &[&str] = match (flags.stdout, flags.stderr, resolved.kind) {
             (true, false, _) | (false, false, Kind::Task) => &["stdout"],
             (false, true, _) => &["stderr"],
@@ -137,6 +193,7 @@ impl<'a> Merge<'a> {
         let mut merge = Merge {
             client,
             flags,
+            order,
             kind: resolved.kind,
             files,
             sources: Vec::new(),
@@ -196,6 +253,9 @@ impl<'a> Merge<'a> {
             lines: Lines::default(),
             last_output: Instant::now(),
             has_warned: false,
+            time: None,
+            sort_key: Timestamp::from_nanos(0),
+            has_warned_of_times: false,
         }));
     }
 
@@ -279,6 +339,10 @@ impl<'a> Merge<'a> {
                 self.sources.push(source);
             }
         }
+        if self.flags.follow && self.flags.sort {
+            let released = lock(self.order).release(Some(Instant::now()), &mut io::stdout());
+            released.map_err(Stop::Unwritable)?;
+        }
         Ok(has_more)
     }
 
@@ -302,8 +366,9 @@ impl<'a> Merge<'a> {
     }
 
     fn print(&self, source: &mut Source, bytes: &[u8], is_done: bool) -> io::Result<()> {
-        let mut out = io::stdout().lock();
-        if self.kind == Kind::Task && self.files.len() == 1 {
+        let mut out = io::stdout();
+        let is_timed = self.flags.timestamps || self.flags.sort || self.flags.json_lines;
+        if self.kind == Kind::Task && self.files.len() == 1 && !is_timed {
             return out.write_all(bytes).and_then(|()| out.flush());
         }
         if !bytes.is_empty() {
@@ -313,11 +378,54 @@ impl<'a> Merge<'a> {
             true => (self.style).paint(source.tone, format_args!("{} | ", source.label)),
             false => String::new(),
         };
-        let mut text = source.lines.push(&prefix, bytes);
-        if is_done || source.last_output.elapsed() > limits::LOG_PARTIAL_LINE {
-            text.extend(source.lines.flush(&prefix));
+        let ends_line = is_done || source.last_output.elapsed() > limits::LOG_PARTIAL_LINE;
+        if !is_timed {
+            let mut text = source.lines.push(&prefix, bytes);
+            if ends_line {
+                text.extend(source.lines.flush(&prefix));
+            }
+            return out.write_all(&text).and_then(|()| out.flush());
         }
-        out.write_all(&text).and_then(|()| out.flush())
+        let mut lines = source.timed_lines(self.client, bytes);
+        if ends_line {
+            lines.push((source.time, source.lines.flush("")));
+        }
+        for (time, line) in lines.into_iter().filter(|(_, line)| !line.is_empty()) {
+            let text = self.render(source, &prefix, time, &line);
+            source.sort_key = source.sort_key.max(time.unwrap_or_else(clock::calendar));
+            match self.flags.sort {
+                true => lock(self.order).push(Instant::now(), source.sort_key, text, &mut out)?,
+                false => out.write_all(&text)?,
+            }
+        }
+        out.flush()
+    }
+
+    /// A line, which ends with a newline, in the form that the flags select.
+    fn render(
+        &self,
+        source: &Source,
+        prefix: &str,
+        time: Option<Timestamp>,
+        line: &[u8],
+    ) -> Vec<u8> {
+        let time = time.map(|time| time.to_string());
+        if self.flags.json_lines {
+            let message = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
+            let object = serde_json::json!({
+                "time": time,
+                "source": source.label,
+                "task": source.task,
+                "stream": source.log.file(),
+                "message": message,
+            });
+            return format!("{object}\n").into_bytes();
+        }
+        let time = match self.flags.timestamps {
+            true => format!("{} ", time.as_deref().unwrap_or("-")),
+            false => String::new(),
+        };
+        [prefix.as_bytes(), time.as_bytes(), line].concat()
     }
 }
 

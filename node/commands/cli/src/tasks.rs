@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use shoal_client::client::Client;
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::tasks::KillTask;
+use shoal_v1::tasks::{KillTask, LogTimes};
 
 use crate::flags::KillFlags;
 use crate::limits;
@@ -98,6 +98,25 @@ impl Log {
     /// Whether the last read reached what was then the end of the file.
     pub(super) fn is_at_end(&self) -> bool {
         self.is_at_end
+    }
+
+    /// The offset of the first byte that has not been copied.
+    pub(super) fn offset(&self) -> u64 {
+        self.position.offset()
+    }
+
+    /// When the output from `offset` on was written.
+    pub(super) fn times(
+        &self,
+        client: &Client,
+        task: &str,
+        offset: u64,
+    ) -> Result<LogTimes, Failure> {
+        // Up to release 0.3, a node ignores `times` and returns `length` bytes of the log.
+        let query = format!("times=true&offset={offset}&length=1");
+        let answer = client.get_raw(&logs_path(task, self.file, &query))?;
+        serde_json::from_slice(&answer.body)
+            .map_err(|_| Failure::new(Exit::Failed, "the node runs release 0.3 or older", ""))
     }
 
     /// Finds the offset of the first byte to copy.
