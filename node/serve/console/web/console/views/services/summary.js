@@ -26,7 +26,11 @@ export function Summary({ service, entry }) {
     ["Site", entry?.site && html`<a href=${link.site(entry.site)}>${entry.site}</a>`],
     ["Sidecars", entry?.sidecars.join(", ") || null],
   ];
+  const urls = (service.urls ?? []).map((url) => html`
+    <div class="mono">${/^https?:\/\//i.test(url) ? html`<a href=${url} target="_blank" rel="noreferrer">${url}</a>` : url}</div>
+  `);
   const details = [
+    ["URLs", urls.length > 0 && html`<div class="row">${urls}</div>`],
     ["Image", entry?.image && html`<span class="mono">${entry.image}</span>`],
     ["Command", entry?.command && html`<span class="mono prewrap">${entry.command}</span>`],
     ["Labels", labels.length > 0 && labels],
