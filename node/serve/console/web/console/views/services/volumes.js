@@ -1,8 +1,10 @@
-// The volumes of a service: their moves, restores and snapshots.
+// The volumes of a service: its named volumes, and moves, restores and snapshots.
 import { post, request } from "../../lib/api.js";
 import { bytes, duration, number } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
+import { link } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
 import { Action } from "../../ui/actions.js";
 import { Card, Empty, Loaded } from "../../ui/layout.js";
 import { Table } from "../../ui/table.js";
@@ -37,6 +39,28 @@ const SNAPSHOTS = [
   { title: "Age", class: "number", cell: (row) => duration(row.age_seconds) },
 ];
 
+/** @type {Column<Api<"NamedVolume">>[]} */
+const NAMED = [
+  { title: "Volume", cell: ({ name }) => name },
+  { title: "Agent", cell: ({ agent }) => agent },
+  { title: "Agent status", cell: (row) => html`<${Badge} state=${row.agent_status} />` },
+  {
+    title: "Used by",
+    class: "wide",
+    cell: (row) => html`
+      <div class="row">${row.used_by.map((user) => html`<a href=${user.startsWith("/") ? link.service(user) : link.job(user)}>${user}</a>`)}</div>
+    `,
+  },
+];
+
+/** @param {{selects: (volume: Api<"NamedVolume">) => boolean}} props */
+export function NamedVolumes({ selects }) {
+  /** @type {Resource<Api<"NamedVolumeList">>} */
+  const list = useResource(can("GET named-volumes") ? "named-volumes" : null);
+  const rows = list.data?.named_volumes.filter(selects) ?? [];
+  return rows.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${rows} /><//>`;
+}
+
 /** @param {{name: string}} props */
 export function Volumes({ name }) {
   /** @type {Resource<Api<"VolumeTransferList">>} */
@@ -62,6 +86,7 @@ export function Volumes({ name }) {
   const snapshotAction = html`<${Action} label="Take snapshot" small needs="POST volumes/snapshot" run=${snapshot} done="Snapshot of ${name} stored" />`;
   const rowKey = (/** @type {{id: string | number}} */ { id }) => id;
   return html`
+    <${NamedVolumes} selects=${(/** @type {Api<"NamedVolume">} */ volume) => volume.used_by.includes(name)} />
     <${Loaded} resource=${taken}>${(/** @type {Api<"VolumeSnapshotList">} */ { snapshots }) => html`
       <${Card} title="Snapshots" actions=${snapshotAction} flush>
         <${Table} label="Snapshots" columns=${SNAPSHOTS} rows=${[...snapshots].reverse()} rowKey=${rowKey}
