@@ -7,6 +7,7 @@
 //   CARGO_TARGET_DIR     the target directory, which has tools/console
 //   SHOAL_CONSOLE_TREE   if set, the console's files come from the source tree and not from the binary
 //   SHOAL_CONSOLE_PORTS  the API ports of the two clusters, separated by a comma
+//   SHOAL_CONSOLE_SHOTS  a directory, which gets a screenshot of each view that axe checks
 //   SHOAL_TEST_LONG      if 1, axe checks each view in both themes; otherwise the themes alternate
 //   SHOAL_TASK_PORTS     the `ports` resource of the agents
 //

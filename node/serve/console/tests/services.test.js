@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 
 import { browserTest } from "./harness/browser.js";
+import { MARKUP } from "./harness/workloads.js";
 
 const WORKING = "echo serving; exec sleep 3600";
 const spec = (command) => `[service."edited/web"]
@@ -84,4 +85,33 @@ browserTest("a volume gets a snapshot and moves", async ({ page, cluster, open, 
   await page.getByRole("table", { name: "Snapshots" }).getByText(snapshots[0].id).waitFor();
   await checkViews();
   await cluster.post("services/moved/stop", { force: true });
+});
+
+browserTest("a project shows its services, named volumes and merged logs", async ({ page, cluster, open, checkViews }) => {
+  const small = { cpus: 0.01, memory: "32MiB" };
+  const store = { ...small, command: WORKING, volumes: [{ path: "pages", source: "pages" }] };
+  const app = { ...small, command: 'echo "$TEXT" >&2; exec sleep 3600', env: { TEXT: MARKUP } };
+  const volume = page.getByRole("table", { name: "Named volumes" }).getByText("/wiki/pages");
+  const log = page.getByRole("log");
+
+  await cluster.post("apply", { service: { "wiki/store": store } });
+  await open("#/services/wiki%2Fstore?tab=volumes");
+  await volume.waitFor();
+  await open("#/projects/wiki?tab=logs");
+  await log.getByText("serving").waitFor();
+  // The later line comes from the service whose name sorts first.
+  await cluster.post("apply", { service: { "wiki/app": app } });
+  await log.getByText(MARKUP).waitFor();
+  assert.match(await log.textContent(), /:\d\d wiki\/store:0 \| serving\n.*:\d\d wiki\/app:0 \| <img/s);
+  await checkViews();
+  await page.getByRole("searchbox", { name: "Search the logs" }).fill("SERVING");
+  await log.locator("mark").waitFor();
+  assert.equal(await log.getByText(MARKUP).count(), 0);
+
+  await open("#/services?q=wiki");
+  await page.getByRole("link", { name: "wiki", exact: true }).first().click();
+  await volume.waitFor();
+  await page.getByRole("table", { name: "Services" }).getByRole("link", { name: "/wiki/app" }).waitFor();
+  await checkViews();
+  for (const name of ["app", "store"]) await cluster.post(`services/wiki%2F${name}/stop`, { force: true });
 });

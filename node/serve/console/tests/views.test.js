@@ -16,6 +16,7 @@ browserTest("every view is accessible", async ({ page, cluster, checkViews }) =>
   const { task } = await workloads();
   const samples = {
     services: "sample/broken",
+    projects: "sample",
     jobs: "sample-load",
     tasks: task,
     agents: "agent1",

@@ -144,6 +144,9 @@ async function checkAccessibility(page) {
       found.push(...nodes.slice(0, 3).map(({ target, failureSummary }) => `${colorScheme}: ${id} at ${target}: ${failureSummary}`));
     }
   }
+  const [shots, view] = [process.env.SHOAL_CONSOLE_SHOTS, new URL(page.url()).hash.replace(/\W+/g, "-")];
+  // Hiding the caret may inject a style, which the content security policy forbids.
+  if (shots) await page.screenshot({ path: `${shots}/${checks}${view}.png`, caret: "initial" });
   assert(found.length === 0, `axe found violations on ${page.url()}:\n${found.join("\n")}`);
   checkedViews.add(new URL(page.url()).hash);
 }

@@ -18,6 +18,8 @@ export const href = (route, query = {}) => `#/${route}${queryString(query)}`;
 
 /** The URLs of objects. */
 export const link = {
+  /** @type {(name: string) => string} */
+  project: (name) => href(path`projects/${name}`),
   /** @type {(id: string, query?: Query) => string} */
   service: (id, query) => href(path`services/${id.replace(/^\//, "")}`, query),
   /** @type {(name: string, query?: Query) => string} */

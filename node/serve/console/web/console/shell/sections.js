@@ -4,7 +4,7 @@ import { can } from "../lib/session.js";
 /** @type {{group: string, route: string, title: string, needs: string, aliases?: string[]}[]} */
 const SECTIONS = [
   { group: "", route: "", title: "Overview", needs: "GET overview" },
-  { group: "Workloads", route: "services", title: "Services", needs: "GET services", aliases: ["deploy"] },
+  { group: "Workloads", route: "services", title: "Services", needs: "GET services", aliases: ["deploy", "projects"] },
   { group: "Workloads", route: "jobs", title: "Jobs", needs: "GET jobs" },
   { group: "Workloads", route: "tasks", title: "Tasks", needs: "GET tasks" },
   { group: "Workloads", route: "lanes", title: "Lanes", needs: "GET lanes" },

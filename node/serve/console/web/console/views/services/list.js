@@ -10,6 +10,9 @@ import { Badge, Bar, None, Time, toneOf } from "../../ui/values.js";
 
 const STATES = ["healthy", "deploying", "degraded", "down", "suspended", "completed", "dark"];
 
+/** @param {string} service The project of `/shop/web` is `shop`, and `/web` has none. */
+export const projectOf = (service) => /^\/([^/]+)\//.exec(service)?.[1];
+
 /** @type {Column<Api<"ServiceEntry">>[]} */
 const COLUMNS = [
   {
@@ -19,6 +22,14 @@ const COLUMNS = [
       <a href=${link.service(service)}>${service}</a>${site && html` <span class="muted">in ${site}</span>`}
       <div class="service-runs mono muted" title=${image ?? command}>${image ?? command}</div>
     `,
+  },
+  {
+    title: "Project",
+    class: "optional",
+    cell: ({ service }) => {
+      const project = projectOf(service);
+      return project ? html`<a href=${link.project(project)}>${project}</a>` : html`<${None} />`;
+    },
   },
   { title: "State", cell: ({ state }) => html`<${Badge} state=${state} />` },
   { title: "Healthy", cell: (row) => html`<${Health} ...${row} />` },

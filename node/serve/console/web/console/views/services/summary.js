@@ -6,7 +6,7 @@ import { link } from "../../lib/router.js";
 import { Card } from "../../ui/layout.js";
 import { Table } from "../../ui/table.js";
 import { Facts, Time } from "../../ui/values.js";
-import { Health } from "./list.js";
+import { Health, projectOf } from "./list.js";
 
 const LISTED_ADDRESSES = 3;
 
@@ -17,12 +17,14 @@ export function Summary({ service, entry }) {
   const range = all.data?.services.find((one) => one.service === service.service);
   const scaling = range ? `Autoscaling, ${range.min} to ${range.max}` : entry?.scaling === "system" && "One instance on each agent";
   const labels = Object.entries(entry?.labels ?? {}).map(([name, value]) => html`<code>${name}=${value}</code> `);
+  const project = projectOf(service.service);
   const facts = [
     ["Healthy instances", html`<${Health} ...${service} />`],
     ["Scaling", scaling],
     ["Version", service.version],
     ["Changed", html`<${Time} at=${service.changed} />`],
     ["Per instance", entry && `${plural(entry.cpus, "CPU")} · ${mebibytes(entry.memory)}`],
+    ["Project", project && html`<a href=${link.project(project)}>${project}</a>`],
     ["Site", entry?.site && html`<a href=${link.site(entry.site)}>${entry.site}</a>`],
     ["Sidecars", entry?.sidecars.join(", ") || null],
   ];
