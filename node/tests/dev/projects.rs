@@ -10,7 +10,7 @@ const SERVICES: &str = r#"
 [service."shop/store"]
 command = "exec sleep 1000"
 memory = "16MiB"
-volumes = [{ path = "own", source = "shop/own" }, { path = "shared", source = "shop/shared" }]
+volumes = [{ path = "own", source = "shop/own" }, { path = "kept", source = "kept", external = true }, { path = "shared", source = "shop/shared" }]
 update = { watch = "0s" }
 
 [service."shop/migrate"]
@@ -99,7 +99,7 @@ fn a_project_is_changed_as_a_whole() {
     let left = volumes["named_volumes"].as_array().unwrap().iter();
     assert_eq!(
         Value::from_iter(left.map(|it| it["name"].clone())),
-        json!(["/shop/shared"])
+        json!(["/shop/kept", "/shop/shared"])
     );
     dev.end();
 }

@@ -32,6 +32,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("tmpfs.noexec", 4),
     ("volumes.anonymous", 4),
     ("volumes.bundle", 4),
+    ("volumes.external", 4),
     ("volumes.file.owner", 4),
     ("volumes.files.*.owner", 4),
     ("volumes.files_owner", 4),

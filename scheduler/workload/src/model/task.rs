@@ -218,6 +218,8 @@ table! {
         pub no_copy: bool,
         /// Whether the named volume belongs to one container. The service then cannot have several instances. Default: false.
         pub anonymous: bool,
+        /// Whether `shoal stop --volumes` keeps this named volume. A change restarts nothing. Default: false.
+        pub external: bool,
         /// Makes a persistent volume of this size, which pins the instance to its agent. Not for jobs.
         pub size: Option<Size>,
         /// Mounts this path of the agent. A relative path is in the sandbox.

@@ -4,6 +4,8 @@ use serde_json::json;
 use shoal_client::client::Client;
 use shoal_client::secrets::{NewValue, Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::export::{self, Specs};
 use shoal_spec::read::Kind;
 use shoal_v1::deployments::{self, DeploymentList};
 
@@ -161,7 +163,7 @@ pub(super) fn stop(
     Ok(())
 }
 
-/// `shoal stop --volumes`. It also finds the volumes of a project that was stopped earlier.
+/// `shoal stop --volumes`. Only the deployed definitions show which volumes are external.
 pub(super) fn stop_with_volumes(
     client: &Client,
     form: OutputForm,
@@ -175,34 +177,67 @@ pub(super) fn stop_with_volumes(
         let hint = "omit --volumes, then run `shoal volumes remove NAME`";
         return Err(Failure::new(Exit::Usage, why, hint));
     }
-    let project = Group::find(client, &path)?;
-    if let Some(project) = &project {
-        let change = ChangeFlags {
+    let project = Group::find(client, &path)?.ok_or_else(|| {
+        let hint = "`shoal volumes remove NAME` moves a volume to the trash";
+        Failure::new(
+            Exit::NotFound,
+            format!("project {path} has no services"),
+            hint,
+        )
+    })?;
+    let external = external_volumes(client, &project)?;
+    stop(
+        client,
+        form,
+        &project,
+        ChangeFlags {
             wait: true,
             ..flags.change
-        };
-        stop(client, form, project, change)?;
-    }
+        },
+    )?;
     let mut volumes = named_volumes::list(client)?;
     volumes.retain(|it| group::contains(&path, &it.name));
-    if project.is_none() && volumes.is_empty() {
-        let why = format!("project {path} has no services and no volumes");
-        return Err(Failure::new(
-            Exit::NotFound,
-            why,
-            "`shoal volumes` lists the volumes",
-        ));
-    }
     let mut result = Ok(());
     for volume in &volumes {
         let name = &volume.name;
         match volume.used_by.iter().find(|it| !group::contains(&path, it)) {
             Some(user) => say(format!("the volume {name} stays, because {user} uses it")),
+            None if name[path.len()..]
+                .split(['/', '@'])
+                .any(|part| external.iter().any(|it| it == part)) =>
+            {
+                say(format!(
+                    "the volume {name} stays, because it may be external"
+                ));
+            }
             // A refusal does not keep the other volumes.
             None => result = result.and(named_volumes::remove(client, form, name)),
         }
     }
     result
+}
+
+/// The last segments of their names. The earlier container rules do not record `external`, so all their volumes count.
+fn external_volumes(client: &Client, project: &Group) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    for member in project.members() {
+        let Specs { document, .. } =
+            parse(client.get(&format!("{}/{}", export::PATH, encode(member)))?)?;
+        let services = document
+            .service
+            .values()
+            .flat_map(|it| it.sidecars.values().cloned().chain([it.container()]));
+        for own in services.chain(document.job.values().map(|it| it.container())) {
+            let is_unknown = own
+                .image
+                .is_some_and(|it| it.0.docker_defaults && !it.0.docker_rules);
+            let kept = own.volumes.iter().filter(|it| it.external || is_unknown);
+            names.extend(
+                kept.filter_map(|it| Some(it.source.as_ref()?.rsplit('/').next()?.to_owned())),
+            );
+        }
+    }
+    Ok(names)
 }
 
 /// Names the volumes that a stopped group leaves.

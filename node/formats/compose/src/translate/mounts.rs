@@ -167,10 +167,14 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
             &format!("the subpath becomes the separate volume `{name}`"),
         );
     }
+    let is_external = service.rules == Rules::Docker
+        && project
+            .find("volumes", mount.str("source"))
+            .is_some_and(|it| it.is("external"));
     let is_anonymous =
         service.rules == Rules::Docker && !mount.has("source") && owner == service.name;
     Some(placed(
-        json!({ "source": name, "anonymous": is_anonymous.then_some(true), "no_copy": mount.is("volume.nocopy").then_some(true) }),
+        json!({ "source": name, "anonymous": is_anonymous.then_some(true), "external": is_external.then_some(true), "no_copy": mount.is("volume.nocopy").then_some(true) }),
         mount.position,
     ))
 }
