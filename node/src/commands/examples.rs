@@ -460,6 +460,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         ],
     ),
     (&["pause"], &["shoal pause /shop/web"]),
+    (&["promote"], &["shoal promote /shop/web"]),
     (&["resume"], &["shoal resume /shop/web"]),
     (
         &["teardown"],

@@ -24,7 +24,7 @@ const ALL: Groups = &[
     ("Spec files", "init validate get diff schema"),
     (
         "Services",
-        "services scale restart suspend stop history deployments pause resume ingress",
+        "services scale restart suspend stop history deployments pause resume promote ingress",
     ),
     ("Jobs and lanes", "jobs job lanes lane"),
     (

@@ -101,7 +101,7 @@ fn parse(words: &[String]) -> Option<(ArgMatches, Wanted)> {
         "status" | "get" | "logs" | "exec" | "fs" | "stats" | "explain" | "why" | "tasks"
         | "port-forward" => Wanted::Both,
         "scale" | "restart" | "suspend" | "stop" | "history" | "rollback" | "diff" | "pause"
-        | "resume" => Wanted::Services,
+        | "resume" | "promote" => Wanted::Services,
         "job" => Wanted::Jobs,
         _ => return None,
     };

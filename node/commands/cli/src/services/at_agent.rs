@@ -30,7 +30,9 @@ pub(super) fn run(
             Err(needs_master("a rollback to a named version"))
         }
         C::Rollback(flags) => change(Action::Rollback, &flags.service, flags.change),
-        C::Resume(flags) => change(Action::Resume, &flags.target.name, flags.change),
+        C::Resume(flags) | C::Promote(flags) => {
+            change(Action::Resume, &flags.target.name, flags.change)
+        }
         C::Apply(_)
         | C::Plan(_)
         | C::Services

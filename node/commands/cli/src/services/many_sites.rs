@@ -122,11 +122,11 @@ fn of_group(
         Restart(flags) => change(flags.change)?.restart(),
         Suspend(flags) => change(flags.change)?.suspend(),
         Rollback(flags) => change(flags.change)?.rollback(flags),
-        Resume(flags) if !paused.is_empty() => paused
+        Resume(flags) | Promote(flags) if !paused.is_empty() => paused
             .iter()
             .try_for_each(|it| resume(client, form, &it.wanted, flags.change)),
         Resume(flags) if !has_sites => change(flags.change)?.resume(),
-        Resume(_) | Pause(_) | Scale(_) | Diff(_) | Apply(_) | Plan(_) | Services
+        Resume(_) | Promote(_) | Pause(_) | Scale(_) | Diff(_) | Apply(_) | Plan(_) | Services
         | Deployments(_) => {
             let hint = format!("name one of the services in `shoal status {name}`");
             Err(Failure { hint, ..failure })
@@ -150,7 +150,7 @@ pub(super) fn retry(
         History(flags) => &flags.service,
         Rollback(flags) => &flags.service,
         Pause(flags) => &flags.name,
-        Resume(flags) => &flags.target.name,
+        Resume(flags) | Promote(flags) => &flags.target.name,
         Diff(flags) => &flags.name,
         Apply(_) | Plan(_) | Services | Deployments(_) => return Err(failure),
     };
@@ -161,7 +161,7 @@ pub(super) fn retry(
     match command {
         Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.target.change)),
         Pause(_) => site_rollouts::steer(client, form, wanted, "pause"),
-        Resume(flags) => resume(client, form, wanted, flags.change),
+        Resume(flags) | Promote(flags) => resume(client, form, wanted, flags.change),
         Rollback(flags) if flags.earlier.is_none() => {
             site_rollouts::rollback(client, form, wanted, wait(flags.change))
         }

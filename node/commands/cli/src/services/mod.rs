@@ -69,8 +69,9 @@ pub enum ServicesCommand {
     /// Pause a deployment.
     Pause(SteerFlags),
     /// Resume a paused deployment, promote its canaries, or start a suspended service or project.
-    #[command(visible_alias = "promote")]
     Resume(ResumeFlags),
+    /// Promote the canaries of a deployment, or resume a paused one.
+    Promote(ResumeFlags),
 }
 
 /// Runs a command.
@@ -108,6 +109,7 @@ fn run_ordinary(
         ServicesCommand::Diff(flags) => diff::diff(client, form, flags),
         ServicesCommand::Deployments(flags) => deployments::deployments(client, form, *flags),
         ServicesCommand::Pause(flags) => deployments::steer(client, form, "pause", flags).map(drop),
+        ServicesCommand::Promote(flags) => resume::promote(client, form, flags),
         ServicesCommand::Resume(flags) => resume::resume(client, form, flags),
     }
 }

@@ -32,6 +32,15 @@ pub(super) fn resume(
         };
         return actions::scale(client, form, &flags);
     }
+    promote(client, form, flags)
+}
+
+/// Continues a deployment. It never starts a suspended service.
+pub(super) fn promote(
+    client: &Client,
+    form: OutputForm,
+    flags: &ResumeFlags,
+) -> Result<(), Failure> {
     let id = deployments::steer(client, form, "resume", &flags.target)?;
     await_deployment(client, flags.change, &json!({ "deploymentId": id }), None)
 }
