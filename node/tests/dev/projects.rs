@@ -85,7 +85,10 @@ fn a_project_is_changed_as_a_whole() {
         "{shown}"
     );
     apply();
+    run("scale --wait shop/front 1");
     changes("rollback", &["/shop/front is rolled back to version 4"]);
+    assert!(run("why shop").contains("/shop/front: 1 of 1"));
+    run("scale --wait shop/front 2");
     run("diff --exit-code shop/front 1");
     let histories = dev.json(&["history", "shop"]);
     assert_eq!(
