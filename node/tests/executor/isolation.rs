@@ -431,7 +431,6 @@ pub async fn run_in(window: &runtime::Window, task: &TaskKey, line: &str) -> (St
     let wanted = Wanted {
         command: ["sh", "-c", line].map(str::to_owned).to_vec(),
         terminal: None,
-        user: None,
     };
     let entry = window.entry(view, seen.pids[task], wanted);
     let (near, far) = tokio::io::duplex(1024);

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
 use shoal_client::client::{Client, Upgraded};
-use shoal_client::exec::Wanted;
+use shoal_client::exec::ExecRequest;
 use shoal_host::failure::{Exit, Failure};
 use shoal_images::Gate;
 
@@ -34,7 +34,7 @@ pub fn run(client: &Client, flags: &CopyFlags) -> Result<(), Failure> {
     };
     names::with_task(client, &target, Need::Running, |task| {
         let start = |words: &[&str]| {
-            let wanted = Wanted {
+            let wanted = ExecRequest {
                 command: words.iter().map(|it| (*it).to_owned()).collect(),
                 terminal: None,
                 user: flags.user.clone(),

@@ -73,7 +73,7 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
         size: size(),
     });
     let (command, user) = (flags.command.clone(), flags.user.clone());
-    let wanted = exec::Wanted {
+    let wanted = exec::ExecRequest {
         command,
         terminal,
         user,
@@ -96,7 +96,7 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
 pub(crate) fn open(
     client: &Client,
     task: &str,
-    wanted: &exec::Wanted,
+    wanted: &exec::ExecRequest,
 ) -> Result<Upgraded, Failure> {
     let path = task_path(task).replacen('?', "/exec?", 1);
     client

@@ -158,10 +158,22 @@ pub async fn write(stream: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io:
     stream.flush().await
 }
 
+/// A command to run in a task. The type is frozen, and [`ExecRequest`] extends it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Wanted {
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// Its terminal.
+    #[serde(default)]
+    pub terminal: Option<Terminal>,
+}
+
 /// What a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Wanted {
+#[schemars(rename = "Wanted")]
+pub struct ExecRequest {
     /// The program, which is looked up in the task's PATH, and its arguments.
     pub command: Vec<String>,
     /// A terminal for it; pipes without.

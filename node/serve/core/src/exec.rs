@@ -8,7 +8,7 @@ use shoal_api::TaskKey;
 use shoal_api::task::Assignment;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy};
 use shoal_auth::workload::Workload;
-use shoal_client::exec::{Size, Wanted};
+use shoal_client::exec::{ExecRequest, Size};
 use shoal_http::reply::{self, Reply};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
@@ -43,7 +43,7 @@ pub fn authorize_user(
     task: &Assignment,
     body: &[u8],
 ) -> Result<Option<String>, Denied> {
-    let wanted = serde_json::from_slice::<Wanted>(body).ok();
+    let wanted = serde_json::from_slice::<ExecRequest>(body).ok();
     let Some(user) = wanted.and_then(|it| it.user) else {
         return Ok(None);
     };
@@ -74,7 +74,7 @@ impl Session {
         body: &[u8],
         authorized_user: Option<&str>,
     ) -> Result<Session, Box<Reply>> {
-        let wanted = match serde_json::from_slice::<Wanted>(body) {
+        let wanted = match serde_json::from_slice::<ExecRequest>(body) {
             Ok(wanted) if !wanted.command.is_empty() => wanted,
             Ok(_) => return Err(refused(StatusCode::BAD_REQUEST, "a command is required")),
             Err(error) => return Err(refused(StatusCode::BAD_REQUEST, error.to_string())),

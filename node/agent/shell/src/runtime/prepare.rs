@@ -342,7 +342,6 @@ impl Workshop {
         let wanted = Wanted {
             command: Vec::new(),
             terminal: None,
-            user: None,
         };
         let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.around, wanted)?;
         let goes = entry.seclusion != Seclusion::default() || entry::is_apart(pid);

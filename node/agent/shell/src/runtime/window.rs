@@ -10,7 +10,7 @@ use shoal_agent::{AgentView, TaskView};
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
 use shoal_api::{AgentId, AgentInfo, ContainerId, TaskKey, Timestamp};
-use shoal_client::exec::Wanted;
+use shoal_client::exec::{ExecRequest, Wanted};
 use shoal_mesos::agent::Usage;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -304,10 +304,6 @@ impl Window {
     pub fn entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
         let sandbox = PathBuf::from(self.directory(task));
         let (sandboxes, around) = (&self.sandboxes, &self.around);
-        if let Some(user) = &wanted.user {
-            let changed = entry::with_user(&task.assignment, user, around)?;
-            return entry::entry(&changed, pid, &sandbox, sandboxes, around, wanted);
-        }
         entry::entry(&task.assignment, pid, &sandbox, sandboxes, around, wanted)
     }
 
@@ -315,8 +311,22 @@ impl Window {
     ///
     /// # Errors
     /// As [`Self::entry`].
-    pub fn exec_entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
-        let mut entry = self.entry(task, pid, wanted)?;
+    pub fn exec_entry(
+        &self,
+        task: &TaskView,
+        pid: u32,
+        request: ExecRequest,
+    ) -> Result<Entry, String> {
+        let ExecRequest {
+            command,
+            terminal,
+            user,
+        } = request;
+        let mut entered = task.clone();
+        if let Some(user) = user {
+            entered.assignment = entry::with_user(&task.assignment, &user, &self.around)?.into();
+        }
+        let mut entry = self.entry(&entered, pid, Wanted { command, terminal })?;
         match self.around.given_secrets(&task.assignment) {
             Ok(given) => entry.environment.extend_from_slice(&given.variables),
             Err(error) => tracing::warn!(error, "exec runs without the task's secret variables"),

@@ -1,6 +1,6 @@
 //! The operations on tasks.
 
-use shoal_client::exec::Wanted;
+use shoal_client::exec::ExecRequest;
 use shoal_client::port_forward::PortForward;
 use shoal_client::resolve::{Names, Resolved};
 
@@ -77,7 +77,7 @@ fn on_one_task() -> Vec<Operation> {
         Operation::get("tasks/{task}/usage", "Measure a task's resource usage")
             .returns::<UsageList>(),
         Operation::post("tasks/{task}/exec", "Run a command in a task")
-            .takes::<Wanted>()
+            .takes::<ExecRequest>()
             .responds_raw(101, ""),
         Operation::get("tasks/{task}/terminal", "Run a command over a WebSocket")
             .query::<Vec<String>>("command", "The program and its arguments. `sh` by default.")

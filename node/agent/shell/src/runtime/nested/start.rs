@@ -321,7 +321,6 @@ fn command_of(launch: &Launch) -> Wanted {
     let words = [program].into_iter().chain(arguments.into_iter().skip(1));
     Wanted {
         command: words.collect(),
-        user: None,
         terminal: launch.terminal.map(|window| Terminal {
             kind: TERMINAL.to_owned(),
             size: Size {

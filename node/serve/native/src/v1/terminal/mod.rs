@@ -175,7 +175,6 @@ fn wanted(parameters: Option<&str>) -> Result<Wanted, Box<Reply>> {
     Ok(Wanted {
         command,
         terminal: Some(terminal),
-        user: None,
     })
 }
 
