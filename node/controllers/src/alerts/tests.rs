@@ -82,7 +82,7 @@ fn time_alone_reveals_an_outage_and_then_no_round_runs() {
     for services in [1, 50] {
         assert_eq!(
             run(Alerts::new(Blocked(false)), services),
-            (vec![310; services], 311)
+            (vec![40; services], 300)
         );
         assert_eq!(
             run(Alerts::new(Blocked(true)), services),
