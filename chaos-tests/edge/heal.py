@@ -87,6 +87,7 @@ class Scenario:
         holder, other, _ = self.boxes()
         holder.run("nft", "add table ip wall; add chain ip wall in { type filter hook input priority 0; }")
         holder.run("nft", f"add rule ip wall in ip saddr {other.address} tcp dport 31000-32000 drop")
+        self.site.run("sh", "-c", f"! curl -fs -m 3 http://{other.address}:8080/")
         self.expect(f"fails on {other.name}: cannot connect to the instance")
         holder.run("nft", "delete table ip wall")
         self.expect("Every service is covered")
