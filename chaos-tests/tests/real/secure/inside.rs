@@ -55,6 +55,12 @@ fn exec_cp_and_one_off_commands_keep_to_the_permissions_of_a_token() {
     expect("ci exec -u root shop/web -- true", 125, refusal);
     expect("ci cp -u root shop/web:/data stolen", 1, refusal);
     expect("ci run --user root --rm shop/web -- true", 125, refusal);
+    expect("ci run --user 00:0 --rm shop/web -- true", 125, "root");
+    expect(
+        &format!("ops run --user 0:0 --rm shop/web -- {IDS}"),
+        0,
+        "'0/0/'",
+    );
 
     let text = "copied\n".repeat(200_000);
     fs::create_dir_all(cluster.path("tree/deep")).unwrap();
