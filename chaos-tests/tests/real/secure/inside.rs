@@ -13,6 +13,12 @@ network = "none"
 env = { WORD = "hello", PATH = "/bin" }
 volumes = [{ path = "/data", source = "files" }]
 update.watch = "0s"
+
+[service."shop/tool"]
+image = { name = "app", docker_rules = true, confined = true }
+network = "none"
+env = { PATH = "/bin" }
+volumes = [{ path = "/data", source = "files" }]
 "#;
 const IDS: &str =
     "while read a b c; do case $a in [UG]id:) printf $b/;; esac; done </proc/self/status";
@@ -53,6 +59,7 @@ fn exec_cp_and_one_off_commands_keep_to_the_permissions_of_a_token() {
     expect(&format!("ops exec -u 7:8 shop/web -- {IDS}"), 0, "'7/8/'");
     let refusal = "may not run or manage";
     expect("ci exec -u root shop/web -- true", 125, refusal);
+    expect("ops exec -u 0:0 shop/web -- true", 125, "image.non_root");
     expect("ci cp -u root shop/web:/data stolen", 1, refusal);
     expect("ci run --user root --rm shop/web -- true", 125, refusal);
     expect("ci run --user 00:0 --rm shop/web -- true", 125, "root");
@@ -65,8 +72,8 @@ fn exec_cp_and_one_off_commands_keep_to_the_permissions_of_a_token() {
     let text = "copied\n".repeat(200_000);
     fs::create_dir_all(cluster.path("tree/deep")).unwrap();
     fs::write(cluster.path("tree/deep/file"), &text).unwrap();
-    expect("ops cp -u 0:0 tree shop/web:/data", 0, "");
-    expect("ops cp -u 0:0 tree/deep/file shop/web:/data/one", 0, "");
+    expect("ops cp -u 0:0 tree shop/tool:/data", 0, "");
+    expect("ops cp -u 0:0 tree/deep/file shop/tool:/data/one", 0, "");
     expect("ci cp shop/web:0:/data/tree back", 0, "");
     expect("ci cp shop/web:/data/one back", 0, "");
     for file in ["back/deep/file", "back/one"] {
