@@ -42,7 +42,7 @@ impl<'a> ProjectChange<'a> {
         if let Some(one) = many.find(|it| it.kind == Kind::Service) {
             let why = format!("cannot change {path} as a whole: {} has `sites`", one.name);
             let hint = format!("name one of the services in `shoal status {path}`");
-            return Err(Failure::new(Exit::Usage, why, hint));
+            return Err(Failure::new(Exit::NotFound, why, hint));
         }
         let mut services = list::fetch(client)?;
         services.retain(|id, _| group::contains(path, id));
