@@ -66,11 +66,14 @@ impl UpdatesAreOrderly {
         time: Instant,
     ) -> Result<(), String> {
         let (goal, (least, _)) = (&row.goal, services.update_bounds(row));
-        // An instance that returns after it was replaced stops at once: its index is served.
+        // An instance that returns after it was replaced stops at once: its index is served. So does a second instance
+        // of a system service on one agent, which a restore can leave.
+        let agent = |one: &InstanceRow| one.placed().map(|placed| placed.agent);
         let is_duplicate = |id: InstanceId, one: &InstanceRow| {
             let index = services.index_of(id).filter(|_| !services.is_migrating(id));
             is.iter().any(|(other, twin)| {
-                let is_twin = index.is_some() && services.index_of(*other) == index;
+                let is_twin = index.is_some() && services.index_of(*other) == index
+                    || goal.spec.kind == ServiceKind::Everywhere && agent(twin) == agent(one);
                 is_twin && twin.configured == one.configured && stays(twin)
             })
         };
