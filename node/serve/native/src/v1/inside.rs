@@ -50,6 +50,24 @@ pub(super) fn away(error: &Unreached) -> Box<Reply> {
     Box::new(reply::problem(status, error.to_string(), "", hint))
 }
 
+/// A request to an agent about a position in one of a task's logs.
+fn log_question(
+    path: &str,
+    task: &Assignment,
+    file: &str,
+    position: (&str, &str),
+) -> Request<Full<Bytes>> {
+    let key = task.process();
+    let query = [
+        ("framework", key.framework.as_str()),
+        ("task", key.task.as_str()),
+        ("launch", &key.launch.0.to_string()),
+        ("file", file),
+        position,
+    ];
+    question(path, &query)
+}
+
 /// A question to an agent.
 pub(super) fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes>> {
     let pairs = query.iter();
@@ -170,15 +188,7 @@ impl Call<'_> {
         let (_, task) = self
             .launched(task, Which::Any, List::AccessSandboxes)
             .await?;
-        let key = task.process();
-        let query = [
-            ("framework", key.framework.as_str()),
-            ("task", key.task.as_str()),
-            ("launch", &key.launch.0.to_string()),
-            ("file", file),
-            ("offset", &offset.to_string()),
-        ];
-        let request = question("/log-times", &query);
+        let request = log_question("/log-times", &task, file, ("offset", &offset.to_string()));
         let times: LogTimes = parsed(self.ask_agent(task.agent, request).await?).await?;
         Ok(reply::json(StatusCode::OK, &times))
     }
@@ -192,17 +202,8 @@ impl Call<'_> {
     ) -> Result<u64, Box<Reply>> {
         let then = clock::calendar().as_nanos() as f64 - seconds * 1e9;
         let then = Timestamp::from_nanos(then.max(0.0) as i64);
-        let key = task.process();
-        let query = [
-            ("framework", key.framework.as_str()),
-            ("task", key.task.as_str()),
-            ("launch", &key.launch.0.to_string()),
-            ("file", file),
-            ("then", &then.as_nanos().to_string()),
-        ];
-        let response = self
-            .ask_agent(task.agent, question("/since", &query))
-            .await?;
+        let request = log_question("/since", task, file, ("then", &then.as_nanos().to_string()));
+        let response = self.ask_agent(task.agent, request).await?;
         Ok(parsed::<LogOffset>(response).await?.offset)
     }
 }
