@@ -24,6 +24,7 @@ from application_images import ETCD, MARIADB, MOSQUITTO, wordpress
 from hosts import Cluster, isolate, run
 from images import library_path, save
 from testbed import CheckError, check, until
+from truth import Truth
 
 
 class Application(ABC):
@@ -171,7 +172,7 @@ class Store(Application):
         check("is unchanged" not in self.apply(), "the edit has not reached every member")
 
 
-def exercise(cluster: Cluster, applications: list[Application]) -> None:
+def exercise(cluster: Cluster, truth: Truth, applications: list[Application]) -> None:
     began = time.monotonic()
 
     def step(name: str, action: Callable[[Application], None] = lambda _: None) -> None:
@@ -181,6 +182,9 @@ def exercise(cluster: Cluster, applications: list[Application]) -> None:
         print(f"== {name}: all data is present after {time.monotonic() - began:.0f} s")
 
     step("deploy", lambda application: application.deploy())
+    for it in applications:
+        services = [name for name in cluster.shoal("services").split() if name.startswith(f"/{it.name}/")]
+        truth.client(it.read, *services, f"/{it.name}/{it.renamed[1]}", *(host.name for host in cluster.hosts))
     step("edit", lambda application: application.edit())
     step("rename", Application.rename)
     for host in cluster.hosts:
@@ -193,6 +197,7 @@ def exercise(cluster: Cluster, applications: list[Application]) -> None:
         host.power_on()
         host.start_node()
     step("reboot")
+    truth.repaired()
     step("reapply", Application.reapply)
     until("the cluster is healthy", lambda: "No problems" in cluster.shoal("status"), pause=1)
     print(f"{cluster.shoal('volumes')}passed")
@@ -205,8 +210,9 @@ def main() -> None:
         packages, binary, directory = (Path(path).resolve() for path in [*sys.argv, scratch][1:4])
         for image in (wordpress(packages), MARIADB, MOSQUITTO, ETCD):
             save(image, Path(registry, f"{image.tag}.tar"), packages)
-        with Cluster(binary, directory, masters=3, agents=0, settings={"docker_registry": registry}) as cluster:
-            exercise(cluster, [Blog(cluster, packages), Broker(cluster, packages), Store(cluster, packages)])
+        settings = {"docker_registry": registry}
+        with Cluster(binary, directory, masters=3, agents=0, settings=settings) as cluster, Truth(cluster) as truth:
+            exercise(cluster, truth, [Blog(cluster, packages), Broker(cluster, packages), Store(cluster, packages)])
 
 
 if __name__ == "__main__":

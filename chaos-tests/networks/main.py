@@ -16,6 +16,7 @@ import echo
 from hosts import LAN_ADDRESS, Cluster, Host, child_of, isolate, run
 from tasks import PATIENCE_SECONDS, Task, apply, ask, check_echo, exchange, expect, service
 from testbed import CheckError, check, spawn, until
+from truth import Truth
 
 LAN_MTU = 1300
 RANGE = "10.213.0.0/16"
@@ -322,6 +323,7 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory() as scratch,
         Cluster(options.shoal, options.keep or Path(scratch), master_roles="master", mtu=LAN_MTU) as cluster,
+        Truth(cluster) as truth,
     ):
         Path(shutil.copy(echo.__file__, cluster.directory)).chmod(0o644)
         threading.Thread(target=serve_names, daemon=True).start()
@@ -329,7 +331,13 @@ def main() -> None:
         try:
             for step in [deploy, *(step for step in STEPS if not options.only or step.__name__ in options.only)]:
                 began = time.monotonic()
+                # The last steps remove the client's service permanently.
+                if step in (eviction, dark_site, clean_up) and truth.witnesses:
+                    truth.repaired()
+                    truth.witnesses.clear()
                 step(cluster)
+                if step is deploy:
+                    truth.client(lambda: WEB.ask("db") == "db-0", "/shop/db", "/shop/web", "host2", "host3")
                 print(f"ok {step.__name__} ({time.monotonic() - began:.1f} s)")
         except Exception:
             print(status(cluster), run("tail", "-n", "20", *(host.log for host in cluster.hosts)))

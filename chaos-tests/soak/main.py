@@ -15,10 +15,11 @@ from findings import Findings, Periodic, lasting
 from hosts import DevCluster, isolate
 from load import LaneClient, Writer
 from locks import Contender, Referee
-from nodes import FLAGS, NODES, READ_PATIENCE
+from nodes import FLAGS, NODES, READ_PATIENCE, SITE, SITE_AGENTS
 from runner import Runner
 from scenarios import Generator
 from testbed import CheckError, workspace
+from truth import Truth, page
 
 FAULTS_PER_MINUTE = 5
 # How many seconds a process or a file may remain after an experiment. A standby stops after `takeover_after`.
@@ -146,7 +147,10 @@ def main() -> None:
             cluster.request_seconds = 3
             cluster.shoal("apply", "--wait", Path(__file__).with_name("workloads.toml"))
             soak = Soak(cluster, directory)
-            soak.run(flags.minutes, flags.seed)
+            with Truth(cluster) as truth:
+                truth.client(lambda: page("http://127.0.1.1:8080/"), "/till", SITE, *SITE_AGENTS)
+                soak.run(flags.minutes, flags.seed)
+                truth.repaired()
             soak.shut_down()
             soak.judge(flags.minutes)
         if soak.findings.failures:

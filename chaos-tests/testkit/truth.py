@@ -14,16 +14,21 @@ import re
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Self
 
-from hosts import BaseCluster
-from testbed import check, until
+from hosts import BaseCluster, run
+from testbed import CheckError, check, until
 
 LIMIT_SECONDS = 45
 POLL_SECONDS = 2
 # It describes an earlier deployment, so it neither explains an outage nor ends with one.
 HISTORY = "rollout_failed"
+
+
+def page(url: str) -> str:
+    return run("curl", "--fail", "--silent", "--max-time", "5", url)
 
 
 @dataclass
@@ -69,6 +74,19 @@ class Truth:
     def witness(self, *names: str) -> Witness:
         self.witnesses.append(Witness(names))
         return self.witnesses[-1]
+
+    def client(self, request: Callable[[], object], *names: str) -> None:
+        """Starts a client that repeats a request. It is served if the request returns a true value."""
+        witness = self.witness(*names)
+
+        def repeat() -> None:
+            while not self._done.wait(POLL_SECONDS):
+                try:
+                    witness.record(bool(request()))
+                except (CheckError, OSError):
+                    witness.record(False)
+
+        threading.Thread(target=repeat, daemon=True).start()
 
     def _status(self) -> list[dict[str, Any]]:
         try:

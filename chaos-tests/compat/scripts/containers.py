@@ -13,6 +13,7 @@ from typing import Any
 import images
 from hosts import Cluster, Host, isolate, run
 from testbed import CheckError, check, step, until, workspace
+from truth import Truth, page
 
 WAIT = ("--wait", "--timeout", "170")
 
@@ -149,22 +150,25 @@ def upgrade(cluster: Cluster, new: Path) -> None:
         after = observe()
         check(after == before, f"tasks restarted after {what}: {before} became {after}")
         for host in cluster.agents:
-            page = run("busybox", "wget", "-Y", "off", "-qO-", f"http://{host.address}:8080/")
-            check(page == "hello\n", f"{host.name} serves {page!r} after {what}")
+            served = page(f"http://{host.address}:8080/")
+            check(served == "hello\n", f"{host.name} serves {served!r} after {what}")
         step(f"{len(after[0])} tasks kept their processes after {what}")
 
     before, cluster.binary = observe(), new
     verify("upgrading the command line")
-    for host in cluster.hosts:
-        sessions = host.log.read_text().count("the session with a master is open")
-        host.binary = new
-        host.restart_node()
-        if host not in cluster.masters:
-            until_session(host, sessions + 1)
-        verify(f"upgrading {host.name}")
-        if host is cluster.agents[0]:
-            cluster.shoal("upgrade", "finalize", cwd=cluster.directory)
-            verify("finalizing")
+    with Truth(cluster) as truth:
+        truth.client(lambda: page(f"http://{cluster.agents[0].address}:8080/"), "/shop/web", "host2", "host3")
+        for host in cluster.hosts:
+            sessions = host.log.read_text().count("the session with a master is open")
+            host.binary = new
+            host.restart_node()
+            if host not in cluster.masters:
+                until_session(host, sessions + 1)
+            verify(f"upgrading {host.name}")
+            if host is cluster.agents[0]:
+                cluster.shoal("upgrade", "finalize", cwd=cluster.directory)
+                verify("finalizing")
+        truth.repaired()
 
 
 def until_session(host: Host, count: int) -> None:
