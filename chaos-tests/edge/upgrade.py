@@ -111,8 +111,8 @@ class Scenario:
     def good_binary(self) -> None:
         self.small.cut()
         before = self.large.received_bytes()
-        self.cluster.shoal("upgrade", "apply", self.good, "--healthy-for", "5s", "--health-timeout", "30s")
-        until("only the dark site remains", lambda: self.rollout()["state"] != "running", 600)
+        self.cluster.command_seconds = 660
+        self.fails("shop-2-1 is deferred", self.good, "--healthy-for", "5s", "--health-timeout", "30s")
         check("catching up" in self.cluster.shoal("upgrade", "wait"), "the dark site is not deferred")
         ratio = (self.large.received_bytes() - before) / self.good.stat().st_size
         print(f"the uplink carried {ratio:.2f} times the binary")
