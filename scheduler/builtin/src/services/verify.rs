@@ -138,7 +138,11 @@ impl Services {
             .filter_map(|(_, it)| it.placed())
             .filter(|it| it.serves() && !it.ports.is_empty());
         let mut agents = serving.filter_map(|it| now.fleet.agent(it.agent));
-        if row.goal.spec.ports.is_empty()
+        // The data of such a service can choose its ports, and a rollback of its restart would change nothing.
+        let (spec, former) = (&row.goal.spec, row.goal.former.as_ref());
+        let only_restarts = former.is_some_and(|it| it.spec.definition == spec.definition);
+        if spec.ports.is_empty()
+            || (only_restarts && spec.has_volumes())
             || !agents.any(|it| FormatLevel::of_agent(&it.version) >= FormatLevel(4))
         {
             return;
