@@ -109,6 +109,9 @@ fn step_progress(step: &StepProgress) -> String {
     }
     if step.stop_at.is_some() {
         text += ", waiting for `shoal promote`";
+    } else if step.action == "replace" && serving >= instances && instances > 0 && step.ending == 0
+    {
+        text += ", checking that it stays up and that its ports answer";
     }
     text
 }
@@ -176,6 +179,7 @@ mod tests {
         let expected = "/a: 1 of 4 updated, 3 old, waiting for `shoal promote`";
         assert_eq!(text("replace", [4, 1, 3, 0], Some(1)), expected);
         assert_eq!(text("scale", [4, 1, 0, 0], None), "/a: 1 of 4 ready");
+        assert!(text("replace", [1, 1, 0, 0], None).ends_with("its ports answer"));
         let expected = "/a: 1 of 1 ready, 3 stopping";
         assert_eq!(text("scale", [1, 1, 0, 3], None), expected);
         assert_eq!(text("stop", [0, 0, 2, 0], None), "/a: 2 left to stop");
