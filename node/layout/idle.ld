@@ -529,7 +529,7 @@ SECTIONS {
     .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeEB?_*
     .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_10shoal_node*
     .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_11shoal_trash4tree10if_present*
+    .text._RINvNtCs*_13shoal_volumes4tree10if_present*
     .text._RINvNtCs*_12shoal_images8resolved12downloads_of*
     .text._RINvNtCs*_12shoal_keeper8protocol5frameNtB?_7RequestECs*_17shoal_agent_shell*
     .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id11Framework*
@@ -1252,7 +1252,7 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8GreetingECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8Networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy9listeners6Config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_trash5store*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_volumes5store*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12clap_builder7mkeymap*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6access*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6client6ClientECs*_10shoal_node*
@@ -3092,10 +3092,10 @@ SECTIONS {
     .text._RNvMs0_NtCs*_10shoal_disk6writer*
     .text._RNvMs0_NtCs*_10shoal_disk9directory*
     .text._RNvMs0_NtCs*_11shoal_proxy5setupNtB?_8Settings2of*
-    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash3ids*
-    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash3new*
-    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash4list*
-    .text._RNvMs0_NtCs*_11shoal_trash5storeNtB?_5Trash5sweep*
+    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash3ids*
+    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash3new*
+    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash4list*
+    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash5sweep*
     .text._RNvMs0_NtCs*_12shoal_client9transport*
     .text._RNvMs0_NtCs*_12shoal_config4node*
     .text._RNvMs0_NtCs*_12shoal_config8settingsNtB?_8Settings2of*
@@ -3861,8 +3861,8 @@ SECTIONS {
     .text._RNvMs_NtCs*_11shoal_chaos6freezeNtB?_6Record4read*
     .text._RNvMs_NtCs*_11shoal_proxy4site*
     .text._RNvMs_NtCs*_11shoal_proxy5tableNtB?_7Deriver9endpoints*
-    .text._RNvMs_NtCs*_11shoal_trash4copyNtB?_6Copies5sweep*
-    .text._RNvMs_NtCs*_11shoal_trash5store*
+    .text._RNvMs_NtCs*_13shoal_volumes4copyNtB?_6Copies5sweep*
+    .text._RNvMs_NtCs*_13shoal_volumes5store*
     .text._RNvMs_NtCs*_12metrics_util*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client19unreachable_masters*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3get*
@@ -4255,7 +4255,7 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtB?_11collections*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtB?_4time*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_10shoal_peer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_11shoal_trash*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_13shoal_volumes*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5Mutexu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison6rwlock*
@@ -4378,7 +4378,7 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_proxy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_trash*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_volumes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_images*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
@@ -4454,7 +4454,7 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringjE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringmE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_11shoal_trash*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_13shoal_volumes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_13shoal_ingress*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_15shoal_dataplane*
@@ -4872,7 +4872,7 @@ SECTIONS {
     .text._RNvNtNtCs*_11shoal_mesos4json*
     .text._RNvNtNtCs*_11shoal_mesos8operator5roles4role*
     .text._RNvNtNtCs*_11shoal_proxy8networks6client*
-    .text._RNvNtNtCs*_11shoal_trash4copy9snapshots11directories*
+    .text._RNvNtNtCs*_13shoal_volumes4copy9snapshots11directories*
     .text._RNvNtNtCs*_12clap_builder6parser*
     .text._RNvNtNtCs*_12shoal_config8settings5flags*
     .text._RNvNtNtCs*_12shoal_config8settings6layers*
@@ -6212,7 +6212,7 @@ SECTIONS {
     .text._RNvXsk_NtCs*_7metrics*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterINtNtB?_4sync*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_11shoal_trash*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_13shoal_volumes*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_images*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringTNtNtCs*_12shoal_keeper*

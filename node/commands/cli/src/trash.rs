@@ -9,7 +9,7 @@ use shoal_client::client::Client;
 use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_trash::archive;
+use shoal_volumes::archive;
 
 use crate::ask;
 use crate::list::confirm;

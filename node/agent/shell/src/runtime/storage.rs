@@ -61,7 +61,7 @@ impl Default for Storage {
             kept: limits::SANDBOX_KEPT,
             headroom: 100,
             fetched_bytes: limits::KEPT_BYTES,
-            trash_retention: shoal_trash::limits::TRASH_RETENTION,
+            trash_retention: shoal_volumes::limits::TRASH_RETENTION,
         }
     }
 }
@@ -343,7 +343,7 @@ impl Caretaker {
             if let Err(error) = own.trash.store.sweep() {
                 tracing::warn!(%error, "cannot sweep the trash");
             }
-            if let Err(error) = own.trash.copies.sweep(shoal_trash::limits::STAGING_IDLE) {
+            if let Err(error) = own.trash.copies.sweep(shoal_volumes::limits::STAGING_IDLE) {
                 tracing::warn!(%error, "cannot delete abandoned copies of volumes");
             }
             drop(turn);

@@ -1,4 +1,4 @@
-//! Joins the agent's volumes to its trash and its copies. `shoal_trash` has their data.
+//! Joins the agent's volumes to its trash and its copies. `shoal_volumes` has their data.
 
 mod switch;
 
@@ -15,9 +15,9 @@ use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{TaskKey, TaskSpec};
 use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
-use shoal_trash::archive::Privileges;
-use shoal_trash::copy::{Copies, Location, Origin};
-use shoal_trash::{Claim, Trash, TrashError, archive};
+use shoal_volumes::archive::Privileges;
+use shoal_volumes::copy::{Copies, Location, Origin};
+use shoal_volumes::{Claim, Trash, TrashError, archive};
 
 pub use self::switch::is_at_rest;
 use super::sandbox::Sandboxes;
@@ -363,7 +363,7 @@ mod tests {
 
     struct Stopped;
 
-    impl shoal_trash::copy::Quiesce for Stopped {
+    impl shoal_volumes::copy::Quiesce for Stopped {
         fn limit(&self) -> Option<Duration> {
             None
         }

@@ -7,9 +7,9 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_trash::sync::{self, Scan};
 use shoal_v1::images::{self, ImageList};
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
+use shoal_volumes::sync::{self, Scan};
 
 use super::project_plan::Planned;
 use super::{ChangeFlags, local_data};

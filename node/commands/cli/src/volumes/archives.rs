@@ -9,8 +9,8 @@ use clap::Args;
 use serde::Serialize;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_trash::archive;
 use shoal_v1::volumes::VolumeImport;
+use shoal_volumes::archive;
 
 use super::{Selection, bytes, route};
 use crate::list::confirm;

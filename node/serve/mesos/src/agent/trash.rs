@@ -14,7 +14,7 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_serve_core::blocking::{Outgoing, Received, view};
 use shoal_serve_core::limits::TRASH_STALL;
-use shoal_trash::{TrashError, archive};
+use shoal_volumes::{TrashError, archive};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;

@@ -11,8 +11,8 @@ use std::sync::PoisonError;
 use shoal_agent::AgentView;
 use shoal_api::trash::OwnedVolume;
 use shoal_client::trash::Reason;
-use shoal_trash::TrashError;
-use shoal_trash::copy::Staged;
+use shoal_volumes::TrashError;
+use shoal_volumes::copy::Staged;
 
 use super::{VolumeTrash, entry, users};
 

@@ -53,6 +53,7 @@ const MERGED_CRATES: &[(&str, &str)] = &[
     ("shoal_serve_libprocess", "shoal_serve_mesos::libprocess"),
     ("shoal_site_shell", "shoal_edge_shell::site"),
     ("shoal_telemetry", "shoal_host::telemetry"),
+    ("shoal_trash", "shoal_volumes"),
 ];
 
 /// A filter, with the text that it was read from.

@@ -11,10 +11,10 @@ use shoal_auth::audit;
 use shoal_client::limits::COPY_STALL;
 use shoal_http::reply;
 use shoal_serve_core::blocking::{Received, view};
-use shoal_trash::copy::Staged;
 use shoal_v1::local::{LocalMount, LocalRestore, LocalSnapshot, LocalVolumes, RestoreLocally};
 use shoal_v1::sites::OWN_PATH;
 use shoal_v1::volumes::VolumeSnapshot;
+use shoal_volumes::copy::Staged;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 

@@ -282,7 +282,7 @@ impl Control {
                 .open(&id, &labels)
                 .and_then(|it| copies.send_whole(&it, &mut out));
             let _disconnected = sent
-                .or_else(|error| shoal_trash::copy::fail(&mut out, &error.into()))
+                .or_else(|error| shoal_volumes::copy::fail(&mut out, &error.into()))
                 .and_then(|()| out.flush());
             drop(slot);
         });

@@ -14,7 +14,7 @@ use shoal_chaos::Task;
 use shoal_chaos::freeze::Freezer;
 use shoal_client::copy::{Failure, Source};
 use shoal_host::cgroups;
-use shoal_trash::copy::Quiesce;
+use shoal_volumes::copy::Quiesce;
 use tokio::runtime::Handle;
 
 use crate::limits;
