@@ -14,7 +14,6 @@ mod check_target;
 mod consistency;
 mod containers;
 mod context;
-mod disks;
 mod docker_rules;
 mod eligible;
 mod events;
@@ -24,14 +23,12 @@ mod gates;
 mod groups;
 mod health;
 mod history;
-mod homes;
 mod index;
 mod layers;
 mod level1;
 pub mod level2;
 mod level3;
 mod migrate;
-mod named;
 mod networks;
 mod observe;
 mod order;
@@ -44,8 +41,6 @@ mod ports;
 mod preemption;
 mod rebalance;
 mod recovery;
-mod reserved;
-mod resize;
 mod rolling;
 mod rollout;
 mod row;
@@ -59,10 +54,10 @@ mod system;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod transfers;
-mod trash;
 mod trial;
 mod unknown;
 mod verify;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -120,6 +115,7 @@ pub use steady::Trigger;
 pub use trash::TrashMoves;
 pub use unknown::Unmanaged;
 pub use verify::{Defect, JudgedUpdate, Path, Verified};
+use volumes::{homes, named, reserved, resize, trash};
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

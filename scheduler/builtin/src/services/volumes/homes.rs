@@ -19,15 +19,15 @@ use shoal_api::{
 use shoal_ledger::Row;
 
 use super::disks::{self, Allocation};
-use super::eligible::supports_level;
-use super::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use super::resize::{Resize, in_use, undo};
-use super::row::Due;
-use super::transfers::Subject;
-use super::{Consequence, Context, Moment, ServiceRow, Services};
 use crate::fleet::Fleet;
 use crate::placement::{Candidate, FixedPorts, Search};
 use crate::plan::Plan;
+use crate::services::eligible::supports_level;
+use crate::services::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
+use crate::services::row::Due;
+use crate::services::transfers::Subject;
+use crate::services::{Consequence, Context, Moment, ServiceRow, Services};
 
 /// What reservations for a home are labelled with.
 const LABEL: &str = "shoal_home";
@@ -57,14 +57,16 @@ pub fn kept(resources: &Resources, home: InstanceId) -> Resources {
 }
 
 /// The home that some of these resources are reserved for.
-pub(super) fn held_by<'a>(all: impl IntoIterator<Item = &'a Resource>) -> Option<InstanceId> {
+pub(in crate::services) fn held_by<'a>(
+    all: impl IntoIterator<Item = &'a Resource>,
+) -> Option<InstanceId> {
     let mut labels = all.into_iter().filter_map(|one| one.terms.as_deref());
     let (service, number) = parse_uuid(labels.find_map(label_of)?)?;
     Some(InstanceId { service, number })
 }
 
 /// Whether something is kept for any.
-pub(super) fn is_home(terms: &Terms) -> bool {
+pub(in crate::services) fn is_home(terms: &Terms) -> bool {
     label_of(terms).is_some()
 }
 
@@ -85,7 +87,7 @@ pub fn volume_id(home: InstanceId, at: usize) -> String {
     format!("{}-{at}", name_of(home))
 }
 
-pub(super) fn is_volume(resource: &Resource) -> bool {
+pub(in crate::services) fn is_volume(resource: &Resource) -> bool {
     resource
         .terms
         .as_ref()
@@ -98,7 +100,7 @@ fn has_data(resources: &Resources, home: InstanceId) -> bool {
 }
 
 /// The terms of what is reserved for a home.
-pub(super) fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
+pub(in crate::services) fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
     let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
     Terms {
         reservations: vec![Reservation {
@@ -112,7 +114,7 @@ pub(super) fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
 }
 
 /// Whether `free` has room for an instance of a service in one of its homes on an agent. `None` if it has none there.
-pub(super) fn can_return(
+pub(in crate::services) fn can_return(
     agent: &AgentInfo,
     free: &Resources,
     service: u64,
@@ -129,7 +131,7 @@ pub(super) fn can_return(
 }
 
 /// The volumes of `holding` on disks of `free`, reserved on these terms.
-pub(super) fn new_volumes(
+pub(in crate::services) fn new_volumes(
     holding: &Holding,
     terms: &Terms,
     ids: impl Iterator<Item = String>,
@@ -155,19 +157,23 @@ pub(super) fn new_volumes(
 }
 
 /// What a new home is made of.
-pub(super) struct Plot {
+pub(in crate::services) struct Plot {
     /// What is reserved, as it is afterwards.
-    pub(super) reserved: Resources,
+    pub(in crate::services) reserved: Resources,
     /// Which part of it becomes volumes.
-    pub(super) volumes: Resources,
+    pub(in crate::services) volumes: Resources,
     /// The whole with its volumes.
     whole: Resources,
     /// The whole as it is before.
-    pub(super) plain: Resources,
+    pub(in crate::services) plain: Resources,
 }
 
 impl Plot {
-    pub(super) fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
+    pub(in crate::services) fn of(
+        home: InstanceId,
+        spec: &ServiceSpec,
+        free: &Resources,
+    ) -> Option<Plot> {
         let terms = terms_of(home, spec);
         let ids = (0..).map(|at| volume_id(home, at));
         let volumes = new_volumes(&spec.holding, &terms, ids, free)?;
@@ -196,7 +202,7 @@ pub(crate) fn needs(
 
 /// Places at most `most` pending instances of a service with volumes, and returns how many it placed. An instance
 /// returns to the home of its index, or waits for it. Only an index without a home gets a new one.
-pub(super) fn place(
+pub(in crate::services) fn place(
     services: &Services,
     (id, row, definition): (&ServiceId, &ServiceRow, Definition<'_>),
     (open, search, fixed): (&mut [Open<'_>], &mut Search, &FixedPorts<'_>),
@@ -269,7 +275,7 @@ pub(super) fn place(
 
 /// The homes that wait for somebody, as far as their agents still have them. An agent that is not known is down with its
 /// machine: nothing is left of the homes of those that never come back.
-pub(super) fn waiting_homes(
+pub(in crate::services) fn waiting_homes(
     services: &Services,
     row: &ServiceRow,
     fleet: &dyn Fleet,
@@ -282,7 +288,7 @@ pub(super) fn waiting_homes(
 }
 
 /// The vacant homes that a pending instance may return to, by agent.
-pub(super) fn pending_homes(
+pub(in crate::services) fn pending_homes(
     services: &Services,
     row: &ServiceRow,
     instance: InstanceId,
@@ -410,7 +416,7 @@ impl Services {
     }
 
     /// Whether the home that a claim names is there for it, or is to be made.
-    pub(super) fn can_move_in(&self, claim: &Claim) -> bool {
+    pub(in crate::services) fn can_move_in(&self, claim: &Claim) -> bool {
         let home = claim.home.and_then(|home| self.homes.get(&home));
         let index = claim.home.and_then(|home| self.index_of_home(home));
         let is_own = index.is_none() || index == self.index_of(claim.instance);
@@ -418,7 +424,7 @@ impl Services {
         is_own && !is_locked && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
     }
 
-    pub(super) fn move_in(&mut self, claim: &Claim, agent: AgentId) {
+    pub(in crate::services) fn move_in(&mut self, claim: &Claim, agent: AgentId) {
         if let Some(home) = claim.home {
             let row = HomeRow {
                 agent,
@@ -433,7 +439,11 @@ impl Services {
     }
 
     /// An instance is gone; its home waits for the next one.
-    pub(super) fn move_out(&mut self, instance: InstanceId, out: &mut Vec<Consequence>) {
+    pub(in crate::services) fn move_out(
+        &mut self,
+        instance: InstanceId,
+        out: &mut Vec<Consequence>,
+    ) {
         let Some(home) = self.home_of(instance) else {
             return;
         };
@@ -453,14 +463,14 @@ impl Services {
     }
 
     /// The home of an instance is taken apart when that is gone.
-    pub(super) fn doom_home_of(&mut self, instance: InstanceId) {
+    pub(in crate::services) fn doom_home_of(&mut self, instance: InstanceId) {
         if let Some(home) = self.home_of(instance) {
             self.homes.update(&home, |row| row.doomed = true);
         }
     }
 
     /// All homes of a service are taken apart, each when nobody is there.
-    pub(super) fn doom_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
+    pub(in crate::services) fn doom_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
         let all: Vec<InstanceId> = self.homes_of(service).map(|(home, _)| home).collect();
         for home in all {
             self.homes.update(&home, |row| row.doomed = true);
@@ -480,7 +490,7 @@ impl Services {
     }
 
     /// What is to be taken apart is, if nobody is there.
-    pub(super) fn wipe_home(&mut self, home: InstanceId, out: &mut Vec<Consequence>) {
+    pub(in crate::services) fn wipe_home(&mut self, home: InstanceId, out: &mut Vec<Consequence>) {
         let row = self.homes.get(&home);
         let empty = row.filter(|row| row.doomed && row.tenant.is_none());
         out.extend(empty.map(|row| Consequence::Wipe(home, row.agent)));
@@ -534,11 +544,11 @@ mod tests {
     };
     use shoal_ledger::Module as _;
 
-    use super::super::tests::{World, id, operate, spec};
-    use super::super::{Scale, ServicesCommand, plan};
     use super::*;
     use crate::placement::Cause;
     use crate::services::obstacles;
+    use crate::services::tests::{World, id, operate, spec};
+    use crate::services::{Scale, ServicesCommand, plan};
 
     fn database(config: u64) -> ServiceSpec {
         let mut spec = spec(1, config);

@@ -8,16 +8,19 @@ use shoal_api::{Amount, DiskKind, DiskSource, Resource, Resources, Value};
 
 /// Where one volume is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Allocation {
+pub(in crate::services) struct Allocation {
     /// `None` is the root disk.
-    pub(super) source: Option<DiskSource>,
+    pub(in crate::services) source: Option<DiskSource>,
     /// The requested size, or that of the whole disk for a MOUNT disk.
-    pub(super) size: Amount,
+    pub(in crate::services) size: Amount,
 }
 
 /// One allocation for each volume, or `None` if `free` has no matching disk for one of them. The caller checks the
 /// space on the root disk.
-pub(super) fn allocate(holding: &Holding, free: &Resources) -> Option<Vec<Allocation>> {
+pub(in crate::services) fn allocate(
+    holding: &Holding,
+    free: &Resources,
+) -> Option<Vec<Allocation>> {
     let volumes = holding.volumes.iter();
     let all = volumes.map(|volume| Allocation {
         source: None,
@@ -70,7 +73,7 @@ fn matches(selector: &DiskSelector, source: &DiskSource, size: Amount) -> bool {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(in crate::services) mod tests {
     use std::sync::Arc;
 
     use shoal_api::holding::{Accepts, KeptVolume, PathRule};

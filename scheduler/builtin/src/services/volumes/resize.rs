@@ -13,23 +13,23 @@ use shoal_api::{
 use std::collections::BTreeMap;
 
 use super::homes::{is_volume, kept, new_volumes, terms_of, volume_id};
-use super::{Consequence, Context, ServiceChange, ServiceRow, Services, level2};
 use crate::extension::WORKLOAD_PREFIX;
 use crate::fleet::Fleet;
 use crate::placement::{Filter, Needs, Target};
+use crate::services::{Consequence, Context, ServiceChange, ServiceRow, Services, level2};
 
 /// The operations that bring a home in line with a definition.
-pub(super) struct Resize {
-    pub(super) changes: Vec<Change>,
+pub(in crate::services) struct Resize {
+    pub(in crate::services) changes: Vec<Change>,
     /// The unreserved resources that the operations consume.
-    pub(super) growth: Resources,
+    pub(in crate::services) growth: Resources,
     /// What the instance uses. `None` if a volume changes its size, because it can be used only from the next offer.
-    pub(super) launch: Option<Resources>,
+    pub(in crate::services) launch: Option<Resources>,
 }
 
 impl Resize {
     /// Plans the change of a home among an agent's `total` resources. `None` if a volume has no disk that can hold it.
-    pub(super) fn of(
+    pub(in crate::services) fn of(
         home: InstanceId,
         spec: &ServiceSpec,
         total: &Resources,
@@ -106,13 +106,13 @@ fn volume_of(resource: &Resource) -> Option<&Volume> {
 }
 
 /// The resources as they were before an operation.
-pub(super) fn undo(all: &Resources, step: fn(&Terms) -> Terms) -> Option<Resources> {
+pub(in crate::services) fn undo(all: &Resources, step: fn(&Terms) -> Terms) -> Option<Resources> {
     all.on_terms(|one| one.terms.as_deref().map(step).unwrap_or_default())
         .ok()
 }
 
 /// The resources of a home, without the volumes that the definition lacks.
-pub(super) fn in_use(held: &Resources, spec: &ServiceSpec) -> Resources {
+pub(in crate::services) fn in_use(held: &Resources, spec: &ServiceSpec) -> Resources {
     let is_listed = |own: &Volume| {
         spec.holding
             .volumes
@@ -158,7 +158,11 @@ fn excess(one: &Resources, other: &Resources) -> Option<Resources> {
 }
 
 /// Whether this kind of update may change a home at all. Marathon's API keeps its rule that a home is fixed.
-pub(super) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> bool {
+pub(in crate::services) fn can_follow(
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+    level: FormatLevel,
+) -> bool {
     let is_native = |spec: &ServiceSpec| spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
     let has_same_volumes = old.holding == new.holding;
     let may_resize =
@@ -169,7 +173,7 @@ pub(super) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLeve
 
 impl Services {
     /// Refuses a user's change that would lose data, or stop an instance that could not start again.
-    pub(super) fn check_volumes(
+    pub(in crate::services) fn check_volumes(
         &self,
         changes: &[ServiceChange],
         now: Context<'_>,
@@ -325,7 +329,7 @@ impl Services {
     }
 
     /// Moves the homes of a service to the trash when the update that created them is rolled back.
-    pub(super) fn release_homes(
+    pub(in crate::services) fn release_homes(
         &mut self,
         change: &ServiceChange,
         level: FormatLevel,

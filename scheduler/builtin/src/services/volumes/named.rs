@@ -10,10 +10,10 @@ use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_api::{AgentId, ServiceRefusal, ServiceSpec};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
-use super::index::AgentRef;
-use super::{ServiceRow, Services, section};
 use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
+use crate::services::index::AgentRef;
+use crate::services::{ServiceRow, Services, section};
 use crate::spread::Spread;
 
 const TABLE: u16 = 36;
@@ -137,15 +137,17 @@ impl NamedVolumes {
             .update(&name.to_owned(), |row| row.0.is_locked = is_locked);
     }
 
-    pub(super) fn hash(&self) -> StateHash {
+    pub(in crate::services) fn hash(&self) -> StateHash {
         self.rows.hash()
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(in crate::services) fn write(&self, writer: &mut Writer) {
         self.rows.write_unless_empty(VERSION, writer);
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<NamedVolumes, SnapshotError> {
+    pub(in crate::services) fn read(
+        snapshot: &mut Snapshot,
+    ) -> Result<NamedVolumes, SnapshotError> {
         let rows = Table::read_or_empty(section(TABLE), VERSION, snapshot)?;
         Ok(NamedVolumes { rows })
     }
@@ -173,7 +175,7 @@ fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
 
 impl Services {
     /// Moves a volume to its agent's trash. The caller has checked that no service, job or task uses it.
-    pub(super) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
+    pub(in crate::services) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
         let refuse = |why| {
             Err(ServiceRefusal::Volume(
                 format!("volume {name} {why}").into(),
@@ -187,13 +189,13 @@ impl Services {
         }
         self.named.rows.remove(&name.to_owned());
         self.transfers
-            .forget(&super::transfers::Subject::Named(name.to_owned()));
+            .forget(&crate::services::transfers::Subject::Named(name.to_owned()));
         self.trash.discard(binding.agent, volume);
         Ok(())
     }
 
     /// Checks that one agent has all volumes of a definition with named volumes, and satisfies its constraints.
-    pub(super) fn check_named(
+    pub(in crate::services) fn check_named(
         &self,
         row: Option<&ServiceRow>,
         new: &ServiceSpec,

@@ -10,7 +10,7 @@ use super::homes;
 use crate::placement::Needs;
 
 /// The ports that an instance gets out of what is free, and all that it takes with them.
-pub(super) fn fit(
+pub(in crate::services) fn fit(
     free: &Resources,
     spec: &ServiceSpec,
     instance: InstanceId,
@@ -79,8 +79,8 @@ mod tests {
     use shoal_api::terms::Reservation;
     use shoal_api::{Role, Terms};
 
-    use super::super::tests::spec;
     use super::*;
+    use crate::services::tests::spec;
 
     #[test]
     fn what_is_reserved_goes_first_and_may_be_left_alone() {

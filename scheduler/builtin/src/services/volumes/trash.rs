@@ -11,7 +11,7 @@ use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{AgentId, FormatLevel, InstanceId, Resources, Terms};
 use shoal_ledger::{Proto, Row, Snapshot, SnapshotError, StateHash, Table, Writer};
 
-use super::{Services, VERSION, level1, section};
+use crate::services::{Services, VERSION, level1, section};
 
 const LABELS: u16 = 29;
 const MOVES: u16 = 30;
@@ -110,29 +110,29 @@ impl TrashMoves {
         from.take_while(move |((at, _), _)| *at == agent)
     }
 
-    pub(super) fn confirm(&mut self, agent: AgentId, volume: VolumeKey) {
+    pub(in crate::services) fn confirm(&mut self, agent: AgentId, volume: VolumeKey) {
         self.moves.remove(&(agent, volume));
     }
 
-    pub(super) fn unlabel(&mut self, home: InstanceId) {
+    pub(in crate::services) fn unlabel(&mut self, home: InstanceId) {
         self.labels.remove(&home);
     }
 
-    pub(super) fn hash(&self) -> StateHash {
+    pub(in crate::services) fn hash(&self) -> StateHash {
         self.labels.hash().with(self.moves.hash())
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(in crate::services) fn write(&self, writer: &mut Writer) {
         self.labels.write_unless_empty(VERSION, writer);
         self.moves.write_unless_empty(VERSION, writer);
     }
 
-    pub(super) fn write_even_if_empty(&self, writer: &mut Writer) {
+    pub(in crate::services) fn write_even_if_empty(&self, writer: &mut Writer) {
         self.labels.write(VERSION, writer);
         self.moves.write(VERSION, writer);
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
+    pub(in crate::services) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
         Ok(TrashMoves {
             labels: Table::read_or_empty(section(LABELS), VERSION, snapshot)?,
             moves: Table::read_or_empty(section(MOVES), VERSION, snapshot)?,
@@ -170,7 +170,7 @@ impl Services {
     }
 
     /// Labels the homes of a service that is about to be removed, except those that are already being wiped.
-    pub(super) fn label_for_trash(&mut self, service: u64, level: FormatLevel) {
+    pub(in crate::services) fn label_for_trash(&mut self, service: u64, level: FormatLevel) {
         if level1::deletes_volumes_on_removal(level) {
             return;
         }
@@ -192,9 +192,9 @@ mod tests {
     use shoal_api::{Amount, Disk, Origin, Reservation, Resource, Role, Value, Volume};
     use shoal_ledger::Module as _;
 
-    use super::super::tests::{World, id, spec};
-    use super::super::{HomeRow, Mark, Others, ServiceChange, ServicesCommand, Wanted, level2};
     use super::*;
+    use crate::services::tests::{World, id, spec};
+    use crate::services::{HomeRow, Mark, Others, ServiceChange, ServicesCommand, Wanted, level2};
 
     const AGENT: AgentId = AgentId {
         origin: Origin(1),
