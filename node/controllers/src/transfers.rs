@@ -108,7 +108,7 @@ impl Controller for Transfers {
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
         let (state, now) = (&*round.view.state, round.now);
-        let transfers = &state.services.transfers;
+        let transfers = &state.services.volumes.transfers;
         self.tracked.retain(|id, own| {
             let transfer = transfers.get(*id);
             if own.activity == Activity::Running

@@ -15,6 +15,7 @@ pub fn subjects(state: &State, name: &str) -> Vec<Subject> {
     let services = &state.services;
     let named = |name: &str| {
         services
+            .volumes
             .named
             .get(name)
             .map(|_| Subject::Named(name.to_owned()))
@@ -55,7 +56,7 @@ pub fn agent_name(state: &State, agent: AgentId) -> String {
 
 /// Whether a move or a restore of it is in progress.
 pub fn is_moving(state: &State, subject: &Subject) -> bool {
-    state.services.transfers.running(subject).is_some()
+    state.services.volumes.transfers.running(subject).is_some()
 }
 
 /// The agent of volumes whose data can be read or replaced now.

@@ -354,7 +354,7 @@ impl Master {
     /// stays, where no later volume shows it. The volume of a removed service moves to the trash instead.
     pub(crate) fn remove_volume(&mut self, agent: AgentId, terms: Arc<Terms>) {
         let (moves, key) = (
-            &self.state.services.trash,
+            &self.state.services.volumes.trash,
             terms.volume().map(VolumeKey::of),
         );
         if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {

@@ -100,7 +100,7 @@ impl State {
     pub fn fleet(&self) -> Agents<'_> {
         Agents {
             offers: &self.offers,
-            volumes: &self.services.named,
+            volumes: &self.services.volumes.named,
             home_region: self.charter.region(),
             level: self.level(),
         }
@@ -114,7 +114,7 @@ impl Join<'_> {
         change: impl FnOnce(&mut Services, Context<'_>, &mut Vec<Consequence>) -> R,
     ) -> R {
         let (now, mut consequences) = (self.moment(), Vec::new());
-        let volumes = &self.state.services.named.clone();
+        let volumes = &self.state.services.volumes.named.clone();
         let fleet = Agents {
             volumes,
             offers: &self.state.offers,
@@ -133,7 +133,7 @@ impl Join<'_> {
     /// Runs the jobs that deployments wait for. Returns whether a deployment has continued or failed.
     pub(crate) fn run_gate_jobs(&mut self) -> bool {
         let (now, mut consequences) = (self.moment(), Vec::new());
-        let volumes = &self.state.services.named.clone();
+        let volumes = &self.state.services.volumes.named.clone();
         let fleet = Agents {
             volumes,
             offers: &self.state.offers,

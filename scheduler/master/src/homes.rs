@@ -97,13 +97,13 @@ impl Join<'_> {
     pub(crate) fn follow_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
         // This is asked for each offer that is made.
-        if (!self.state.services.has_homes() && self.state.services.trash.is_idle())
+        if (!self.state.services.has_homes() && self.state.services.volumes.trash.is_idle())
             || offers.agent(agent).is_some()
             || offers.is_down(agent)
         {
             return;
         }
-        self.state.services.trash.forget_agent(agent);
+        self.state.services.volumes.trash.forget_agent(agent);
         let mut told = Vec::new();
         self.state.services.lose_homes_on(agent, &mut told);
         self.follow_up(told);
@@ -142,7 +142,11 @@ impl Join<'_> {
             if !self.change_agent(agent, volumes.clone(), Change::Destroy) {
                 return false;
             }
-            self.state.services.trash.destroyed(home, agent, &volumes);
+            self.state
+                .services
+                .volumes
+                .trash
+                .destroyed(home, agent, &volumes);
             self.change_agent(agent, reserved, Change::Unreserve)
         });
         let now = self.moment();

@@ -86,7 +86,7 @@ impl State {
 
     /// The tasks that mount a named volume, including stopping and unreachable ones.
     pub fn volume_tasks(&self, name: &str) -> Vec<TaskKey> {
-        let binding = self.services.named.get(name).into_iter();
+        let binding = self.services.volumes.named.get(name).into_iter();
         let tasks = binding.flat_map(|it| self.offers.held_on(it.agent));
         let users = tasks.filter(|it| {
             it.row.holds() && names(it.row.assignment.spec.named_volumes()).contains(name)
@@ -172,7 +172,7 @@ impl Join<'_> {
         let users = specs.iter_mut().filter(|it| !it.named_volumes().is_empty());
         let mut all = users.flat_map(|spec| mounts_mut(&mut Arc::make_mut(spec).demands));
         all.all(|mount| {
-            let binding = self.state.services.named.get(&mount.name);
+            let binding = self.state.services.volumes.named.get(&mount.name);
             mount.created = binding.map_or(self.volume_number(), |it| it.created);
             binding.is_none_or(|it| !it.is_locked && *agent == AgentName::Id(it.agent))
         })
@@ -180,7 +180,7 @@ impl Join<'_> {
 
     /// Binds the new volumes of these tasks to their agent.
     pub(crate) fn bind_volumes(&mut self, tasks: &[TaskKey]) {
-        let (named, mut has_new) = (&mut self.state.services.named, false);
+        let (named, mut has_new) = (&mut self.state.services.volumes.named, false);
         for row in tasks.iter().filter_map(|key| self.state.offers.task(key)) {
             let (agent, spec) = (row.assignment.agent, &row.assignment.spec);
             for mount in spec.named_volumes() {
@@ -196,7 +196,10 @@ impl Join<'_> {
     /// Binds each new volume that shares a user with an existing one to the same agent. Otherwise its first launch could
     /// create it elsewhere, and a job that backs up both could never run.
     pub(crate) fn link_volumes(&mut self) {
-        let (mut named, mut links) = (self.state.services.named.clone(), self.state.links());
+        let (mut named, mut links) = (
+            self.state.services.volumes.named.clone(),
+            self.state.links(),
+        );
         let mut has_new = true;
         while std::mem::take(&mut has_new) {
             links.retain(|link| {
@@ -212,7 +215,7 @@ impl Join<'_> {
                 false
             });
         }
-        self.state.services.named = named;
+        self.state.services.volumes.named = named;
     }
 
     /// Records the volumes that were created or moved after the backup, from the tasks that an agent reports.
@@ -224,8 +227,8 @@ impl Join<'_> {
             let spec = &task.row.assignment.spec;
             for mount @ NamedMount { name, created, .. } in spec.named_volumes() {
                 let user = spec.user.as_deref().unwrap_or_default();
-                if !services.named.bind(name, agent, *created, &[user]) && is_newer {
-                    services.named.rebind(name, agent, *created);
+                if !services.volumes.named.bind(name, agent, *created, &[user]) && is_newer {
+                    services.volumes.named.rebind(name, agent, *created);
                     let subject = Subject::Named(name.to_string());
                     services.reinstate_copy(&subject, agent, &mount.terms());
                 }
@@ -238,7 +241,7 @@ impl Join<'_> {
         &mut self,
         name: String,
     ) -> Result<Option<Deployed>, ServiceRefusal> {
-        let (offers, named) = (&self.state.offers, &self.state.services.named);
+        let (offers, named) = (&self.state.offers, &self.state.services.volumes.named);
         let (agent, volume) = (named.get(&name).map(|it| it.agent), named.owned(&name));
         let lost = agent.filter(|it| offers.agent(*it).is_none() && !offers.is_down(*it));
         let users = self.state.volume_users(&name);

@@ -137,7 +137,7 @@ impl State {
         start: &Start,
         subjects: &BTreeSet<Subject>,
     ) -> Result<AgentId, String> {
-        let (services, transfers) = (&self.services, &self.services.transfers);
+        let (services, transfers) = (&self.services, &self.services.volumes.transfers);
         let (name, _) = services.name_of(&start.subject);
         let from = services
             .agent_of(&start.subject)
@@ -253,7 +253,7 @@ impl Join<'_> {
             let started = self.start_transfer(start).map(|()| None);
             return Outcome::Deployed(started.map_err(|why| ServiceRefusal::Volume(why.into())));
         }
-        let transfers = &self.state.services.transfers;
+        let transfers = &self.state.services.volumes.transfers;
         let advancing = transfers
             .active()
             .find(|it| Some(it.id) == command.as_success());
@@ -266,7 +266,12 @@ impl Join<'_> {
 
     fn start_transfer(&mut self, start: Start) -> Result<(), String> {
         let snapshot = start.restore.as_ref().map(|it| &it.snapshot);
-        let running = self.state.services.transfers.running(&start.subject);
+        let running = self
+            .state
+            .services
+            .volumes
+            .transfers
+            .running(&start.subject);
         if running.is_some_and(|it| it.to() == start.to && it.snapshot.as_ref() == snapshot) {
             return Ok(());
         }
@@ -284,7 +289,7 @@ impl Join<'_> {
             if self.offers(command).is_err() {
                 let name = self.state.agent_label(agent);
                 let why = format!("agent {name} has no room for the volumes yet; try again");
-                let transfer = self.state.services.transfers.get(id).cloned();
+                let transfer = self.state.services.volumes.transfers.get(id).cloned();
                 self.fail_transfer(transfer.expect("it was opened"), &why);
                 return Err(why);
             }
@@ -298,10 +303,18 @@ impl Join<'_> {
 
     /// Advances the transfers as far as the tasks and agents allow. Repeating it changes nothing.
     pub(crate) fn follow_transfers(&mut self) {
-        if self.state.services.transfers.is_idle() && !any_active(&self.state.records) {
+        if self.state.services.volumes.transfers.is_idle() && !any_active(&self.state.records) {
             return;
         }
-        for transfer in self.state.services.transfers.clone().active().cloned() {
+        for transfer in self
+            .state
+            .services
+            .volumes
+            .transfers
+            .clone()
+            .active()
+            .cloned()
+        {
             if transfer.is_in_doubt && self.state.is_target_used(&transfer) {
                 self.change_services(|it, now, out| it.complete_transfer(transfer, now, out));
             } else if let Some(why) = self.state.transfer_obstacle(&transfer) {
@@ -310,7 +323,7 @@ impl Join<'_> {
                 self.stop_users(transfer);
             }
         }
-        for (agent, key, copy) in self.state.services.transfers.clone().superseded() {
+        for (agent, key, copy) in self.state.services.volumes.transfers.clone().superseded() {
             if self.state.has_session(agent) && self.state.services.hold().is_none() {
                 self.release_copy(agent, key, copy.volumes());
             }
@@ -357,7 +370,7 @@ impl Join<'_> {
         }
         for volume in volumes {
             match home {
-                Some(_) => self.state.services.trash.discard(agent, volume),
+                Some(_) => self.state.services.volumes.trash.discard(agent, volume),
                 None => self.send_to_trash(agent, volume),
             }
         }
@@ -377,7 +390,7 @@ impl Join<'_> {
 
     fn send_to_trash(&mut self, agent: AgentId, volume: OwnedVolume) {
         let terms = Arc::clone(&volume.terms);
-        self.state.services.trash.discard(agent, volume);
+        self.state.services.volumes.trash.discard(agent, volume);
         self.applied
             .effects
             .push(Effect::VolumeDestroyed { agent, terms });
@@ -392,11 +405,11 @@ impl Join<'_> {
 
     /// Sends the superseded copies of a machine that was marked gone to the trash, once it returns as a new agent.
     pub(crate) fn follow_returned_machine(&mut self, agent: AgentId) {
-        if self.state.services.transfers.is_idle() || !self.state.has_session(agent) {
+        if self.state.services.volumes.transfers.is_idle() || !self.state.has_session(agent) {
             return;
         }
         let name = self.state.agent_label(agent);
-        for (former, key, copy) in self.state.services.transfers.clone().superseded() {
+        for (former, key, copy) in self.state.services.volumes.transfers.clone().superseded() {
             if copy.agent_name == name && self.state.is_removed(former) {
                 for volume in copy.volumes() {
                     self.send_to_trash(agent, volume);
@@ -407,7 +420,7 @@ impl Join<'_> {
     }
 
     fn publish_attempts(&mut self) {
-        let active = self.state.services.transfers.active();
+        let active = self.state.services.volumes.transfers.active();
         let attempts = Attempts {
             by_transfer: active.map(|it| (it.id, it.attempt)).collect(),
         };

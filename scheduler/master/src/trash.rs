@@ -33,14 +33,14 @@ impl Master {
         let Some(Phase::Open { agent, .. }) = phase else {
             return;
         };
-        let pending: Vec<OwnedVolume> = self.state.services.trash.pending(agent).collect();
+        let pending: Vec<OwnedVolume> = self.state.services.volumes.trash.pending(agent).collect();
         for volume in pending {
             self.trash_volume(agent, volume);
         }
     }
 
     pub(crate) fn volume_trashed(&mut self, agent: AgentId, volume: VolumeKey) {
-        let moves = &self.state.services.trash;
+        let moves = &self.state.services.volumes.trash;
         if moves.pending_for(agent, volume.clone()).is_some() {
             let command = ServicesCommand::VolumeTrashed { agent, volume };
             self.submit_repeated(LedgerCommand::Services(command));

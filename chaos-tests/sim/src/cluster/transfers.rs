@@ -29,7 +29,11 @@ pub(super) fn next_command(
 ) -> Option<ServicesCommand> {
     let (services, path) = (&state.services, any(dice, DATABASES));
     // As the guide to recovery advises.
-    if let Some(transfer) = services.transfers.active().find(|it| it.is_in_doubt)
+    if let Some(transfer) = services
+        .volumes
+        .transfers
+        .active()
+        .find(|it| it.is_in_doubt)
         && phase != Phase::Operating
     {
         return Some(transfers::cancel(transfer.id));
@@ -64,7 +68,7 @@ pub(super) fn next_command(
     }
     Some(match dice.below(12) {
         _ if phase != Phase::Operating => return None,
-        0 => transfers::cancel(services.transfers.running(&subject)?.id),
+        0 => transfers::cancel(services.volumes.transfers.running(&subject)?.id),
         1 => change(&id, Some(row), Wanted::Restart),
         2 | 3 => transfers::set_snapshotted(&subject, true),
         4.. => transfers::start(start),

@@ -24,7 +24,7 @@ impl Invariant for NamedVolumesAreShared {
                 tasks.filter(|it| it.row.kill.is_none() && it.row.standing != Standing::Orphan)
             {
                 for mount in task.row.assignment.spec.named_volumes() {
-                    let binding = state.services.named.get(&mount.name);
+                    let binding = state.services.volumes.named.get(&mount.name);
                     if binding.map(|it| (it.agent, it.created)) != Some((agent, mount.created)) {
                         return Err(format!(
                             "{} on {agent} has {mount:?}, but the volume is {binding:?}",

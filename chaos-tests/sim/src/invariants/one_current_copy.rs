@@ -85,7 +85,7 @@ impl Invariant for OneCurrentCopy {
             self.time = state.charter.time();
         }
         if let Fact::Restored(state) = fact {
-            let is_moving = state.services.transfers.active().next().is_some();
+            let is_moving = state.services.volumes.transfers.active().next().is_some();
             for data in self.volumes.values_mut() {
                 data.is_forgotten |= is_moving || data.changed >= state.charter.time();
             }

@@ -40,7 +40,7 @@ impl Collector {
             writes.delete::<ImageRecord>(key);
         }
         for (name, mut record) in state.records.list::<Baseline>() {
-            let is_orphan = state.services.named.get(name).is_none();
+            let is_orphan = state.services.volumes.named.get(name).is_none();
             let since = is_orphan.then(|| record.orphaned.unwrap_or(calendar));
             if std::mem::replace(&mut record.orphaned, since) != since
                 && writes.encoded_len() < BASELINE_COMMIT_BYTES

@@ -70,7 +70,7 @@ fn contents(state: &State, group: &BTreeSet<Subject>) -> (Vec<Part>, Vec<OwnedVo
     let (mut parts, mut volumes) = (Vec::new(), Vec::new());
     for one in group {
         for volume in state.services.volumes_of(one, &state.fleet()) {
-            let origin = state.services.named.origin(&one.key());
+            let origin = state.services.volumes.named.origin(&one.key());
             parts.push(Part {
                 origin,
                 ..Part::of(one, &volume)

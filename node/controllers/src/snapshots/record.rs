@@ -128,7 +128,7 @@ impl SnapshotRecord {
 
     /// Whether a restore reads it.
     pub fn is_being_restored(&self, state: &State) -> bool {
-        let mut active = state.services.transfers.active();
+        let mut active = state.services.volumes.transfers.active();
         active.any(|it| it.snapshot.as_ref() == Some(&self.id))
     }
 }

@@ -152,7 +152,7 @@ impl Services {
             return None;
         }
         for gain in &mut volumes {
-            gain.created = match self.named.get(&gain.name) {
+            gain.created = match self.volumes.named.get(&gain.name) {
                 None => Some(version.as_nanos().unsigned_abs()),
                 Some(_) => earlier
                     .iter()
@@ -265,7 +265,8 @@ impl Services {
             let users = Vec::from_iter(users.iter().map(String::as_str));
             for gain in &volumes {
                 if let Some(created) = gain.created {
-                    self.named
+                    self.volumes
+                        .named
                         .bind(&gain.name, source.agent.into(), created, &users);
                 }
             }
@@ -305,7 +306,7 @@ impl Services {
 
     /// Whether a volume is still the copy that a carry-over created, on the agent of `source`.
     fn is_fillable(&self, gain: &Gain, source: Layer) -> bool {
-        let binding = self.named.get(&gain.name);
+        let binding = self.volumes.named.get(&gain.name);
         binding.is_some_and(|it| {
             Some(it.created) == gain.created && it.agent == AgentId::from(source.agent)
         })

@@ -49,9 +49,12 @@ impl Services {
         if let Some((id, _)) = health.find(|(id, _)| !self.instances.contains(id)) {
             return violation("health is of instances", format!("{id:?}"));
         }
-        let mut tenants = self.homes.iter().filter_map(|(_, row)| row.tenant);
+        let mut tenants = self.volumes.homes.iter().filter_map(|(_, row)| row.tenant);
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
+        }
+        if let Some((invariant, subject)) = self.volumes.violation() {
+            return violation(invariant, subject);
         }
         if let Some(deployment) = self.stray_gate() {
             return violation(

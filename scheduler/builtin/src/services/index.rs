@@ -252,7 +252,7 @@ impl Services {
             self.assign_system_indexes();
         }
         let instances = self.instances.iter().map(|(id, _)| id.service);
-        let homes = self.homes.iter().map(|(id, _)| id.service);
+        let homes = self.volumes.homes.iter().map(|(id, _)| id.service);
         let services: BTreeSet<u64> = instances.chain(homes).collect();
         for service in services {
             self.assign_home_indexes(service);
@@ -279,7 +279,7 @@ impl Services {
 
     /// Gives an index to those instances and homes of a service that have none.
     pub(super) fn assign_missing_indexes(&mut self, service: u64) {
-        if self.homes.len() != self.indexes.homes.len() {
+        if self.volumes.homes.count() != self.indexes.homes.len() {
             self.assign_home_indexes(service);
         }
         if self.instances.len() != self.indexes.identities.len() {
@@ -345,7 +345,7 @@ impl Services {
         let instances = tables.identities.iter().map(|(id, _)| id);
         let instances = instances.filter(|id| !self.instances.contains(id));
         let homes = tables.homes.iter().map(|(id, _)| id);
-        let homes = homes.filter(|id| !self.homes.contains(id));
+        let homes = homes.filter(|id| self.home(**id).is_none());
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));

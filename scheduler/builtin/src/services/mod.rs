@@ -87,7 +87,7 @@ pub use gates::{Download, Prefetch, Prefetched, Recipient, downloads, job_named}
 pub use groups::{GroupChange, GroupPast, GroupWanted};
 pub use history::{Attribution, Revision};
 pub(crate) use homes::needs as needs_with_volumes;
-pub use homes::{HomeRow, kept, volume_id};
+pub use homes::{kept, volume_id};
 use index::IndexTables;
 pub use layers::keeps_layers;
 pub use migrate::MigrationEvent;
@@ -115,6 +115,7 @@ pub use steady::Trigger;
 pub use trash::TrashMoves;
 pub use unknown::Unmanaged;
 pub use verify::{Defect, JudgedUpdate, Path, Verified};
+pub use volumes::{HomeRow, Volumes};
 use volumes::{homes, named, reserved, resize, trash};
 
 /// A command to this module.
@@ -342,14 +343,9 @@ pub struct Services {
     roots: Table<Timestamp, RootRow>,
     scales: Table<u64, ScaleRow>,
     health: Table<InstanceId, HealthRow>,
-    homes: Table<InstanceId, HomeRow>,
+    /// Their volumes.
+    pub volumes: Volumes,
     indexes: IndexTables,
-    /// The volumes of removed services that are on their way to a trash.
-    pub trash: TrashMoves,
-    /// The moves and restores of volumes.
-    pub transfers: transfers::Transfers,
-    /// The named volumes.
-    pub named: NamedVolumes,
     recovery: Recovery,
     /// The services that are paused because their site is dark.
     dark: Table<u64, Mark>,
@@ -380,11 +376,8 @@ impl Default for Services {
             roots: Table::new(section(10)),
             scales: Table::new(section(11)),
             health: Table::new(section(12)),
-            homes: Table::new(section(13)),
+            volumes: Volumes::default(),
             indexes: IndexTables::default(),
-            trash: TrashMoves::default(),
-            transfers: transfers::Transfers::default(),
-            named: NamedVolumes::default(),
             recovery: Recovery::default(),
             overrides: Table::new(section(53)),
             gates: Table::new(section(39)),
@@ -594,7 +587,9 @@ impl Services {
                     .update(&service, |row| row.delay = Delay::default());
                 ended.ok_or(ServiceRefusal::NotFound(service))?;
             }
-            ServicesCommand::VolumeTrashed { agent, volume } => self.trash.confirm(agent, volume),
+            ServicesCommand::VolumeTrashed { agent, volume } => {
+                self.volumes.trash.confirm(agent, volume)
+            }
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
             ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
@@ -660,11 +655,8 @@ impl Module for Services {
             .with(self.roots.hash())
             .with(self.scales.hash())
             .with(self.health.hash())
-            .with(self.homes.hash())
+            .with(self.volumes.hash())
             .with(self.indexes.hash())
-            .with(self.trash.hash())
-            .with(self.transfers.hash())
-            .with(self.named.hash())
             .with(self.recovery.hash())
             .with(self.dark.hash())
             .with(self.gates.hash())
@@ -690,19 +682,19 @@ impl Module for Services {
         self.roots.write(VERSION, writer);
         self.scales.write(VERSION, writer);
         self.health.write(VERSION, writer);
-        self.homes.write(VERSION, writer);
+        self.volumes.homes.write(writer);
         self.indexes.write(writer);
         self.version_records.write_unless_empty(1, writer);
         if level2::shares_section(writer.level()) && !self.dark.is_empty() {
             writer.alias(level2::DARK, level2::SHARED);
-            self.trash.write_even_if_empty(writer);
+            self.volumes.trash.write_even_if_empty(writer);
         } else {
-            self.trash.write(writer);
+            self.volumes.trash.write(writer);
         }
         self.recovery.write(writer);
         self.dark.write_unless_empty(VERSION, writer);
-        self.transfers.write(writer);
-        self.named.write(writer);
+        self.volumes.transfers.write(writer);
+        self.volumes.named.write(writer);
         self.gates.write_unless_empty(1, writer);
         self.gate_runs.write_unless_empty(1, writer);
         self.failures.write_unless_empty(1, writer);
@@ -740,11 +732,8 @@ impl Module for Services {
                 Err(SnapshotError::Missing { .. }) => Table::new(section(12)),
                 read => read?,
             },
-            homes: Table::read(section(13), VERSION, snapshot)?,
+            volumes: Volumes::read(snapshot)?,
             indexes: IndexTables::read(snapshot)?,
-            trash: TrashMoves::read(snapshot)?,
-            transfers: transfers::Transfers::read(snapshot)?,
-            named: NamedVolumes::read(snapshot)?,
             recovery: Recovery::read(snapshot)?,
             overrides: Table::read_or_empty(section(53), 1, snapshot)?,
             gates: Table::read_or_empty(section(39), 1, snapshot)?,

@@ -179,7 +179,7 @@ impl Services {
             None => {}
             // The index got the orphan's volumes because it lost these, after the backup.
             Some((older, tenant)) if older < home && self.hold().is_some() => {
-                self.homes.update(&older, |row| row.doomed = true);
+                self.volumes.homes.retire(older);
                 match tenant {
                     Some(tenant) => self.end(tenant, out),
                     None => self.wipe_home(older, out),
@@ -193,7 +193,7 @@ impl Services {
             tenant: Some(orphan.instance),
             doomed: self.home(home).is_some_and(|row| row.doomed),
         };
-        self.homes.insert(home, row);
+        self.volumes.homes.insert(home, row);
     }
 
     /// Marks an instance that ended between the backup and the restore, so that its end does not count as a failure.

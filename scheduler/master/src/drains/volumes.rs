@@ -25,6 +25,7 @@ pub fn volumes_on(state: &State, agent: AgentId) -> impl Iterator<Item = Subject
         .services()
         .flat_map(|(_, row)| services.homes_of(row.number));
     let named = services
+        .volumes
         .named
         .iter()
         .map(|(name, _)| Subject::Named(name.to_owned()));
@@ -35,7 +36,7 @@ pub fn volumes_on(state: &State, agent: AgentId) -> impl Iterator<Item = Subject
 /// The step of volumes on an agent that is draining, or is about to.
 pub fn volume_step(state: &State, agent: AgentId, subject: &Subject) -> VolumeStep {
     let since = state.drains.get(agent).map(DrainRow::since);
-    if let Some(last) = state.services.transfers.latest(subject) {
+    if let Some(last) = state.services.volumes.transfers.latest(subject) {
         let (to, phase) = (state.agent_label(last.to()), last.phase());
         if phase.is_active() {
             return VolumeStep::Waiting(format!("moving to {to}: {}", phase.as_str()));
@@ -77,12 +78,19 @@ fn can_stop(state: &State, subject: &Subject) -> bool {
     let is_needed = serving.len() <= row.goal.bounds().0 as usize
         && users.iter().any(|it| serving.contains(it));
     let mut homes = services.homes_of(row.number);
-    !is_needed && homes.all(|(home, _)| services.transfers.running(&Subject::Home(home)).is_none())
+    !is_needed
+        && homes.all(|(home, _)| {
+            services
+                .volumes
+                .transfers
+                .running(&Subject::Home(home))
+                .is_none()
+        })
 }
 
 /// The next move of any drain. Moves start one by one, so that each sees the others.
 pub(super) fn next_move(state: &State) -> Option<Start> {
-    let transfers = &state.services.transfers;
+    let transfers = &state.services.volumes.transfers;
     let drains = state.drains.rows.iter().filter(|(_, it)| it.0.move_volumes);
     let idle = drains.filter(|(agent, _)| transfers.active().all(|it| it.from() != **agent));
     let mut steps = idle.flat_map(|(&agent, _)| {

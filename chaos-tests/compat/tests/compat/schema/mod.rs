@@ -32,6 +32,9 @@ const MARKERS: [&str; 8] = [
     "pub type",
 ];
 
+/// Tables that another struct holds now. Their rows and section numbers must still match.
+const MOVED_TABLES: [(&str, &str); 1] = [("table Services.homes", "table Homes.rows")];
+
 /// The files whose `u8` constants are tags in a hand-written encoding.
 const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
 
@@ -131,6 +134,9 @@ fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<S
             file = path;
             continue;
         }
+        let line = &*MOVED_TABLES
+            .iter()
+            .fold(line.to_owned(), |it, (old, new)| it.replace(old, new));
         let is_text = TEXT_CRATES.iter().any(|it| file.starts_with(it));
         let same = unmatched.iter().position(|other| *other == line);
         let extended = || {

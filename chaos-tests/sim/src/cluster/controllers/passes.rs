@@ -151,10 +151,11 @@ impl Cluster {
     /// A transfer that has not ended, an old copy that is not in the trash, or a database that does not run.
     pub(super) fn unfinished_transfer(&self) -> Option<String> {
         let (state, services) = (&self.newest.1, &self.newest.1.services);
-        if let Some(transfer) = services.transfers.active().next() {
+        if let Some(transfer) = services.volumes.transfers.active().next() {
             return Some(format!("a transfer does not end: {transfer:?}"));
         }
         if let Some((agent, key, _)) = services
+            .volumes
             .transfers
             .superseded()
             .find(|it| state.has_session(it.0))

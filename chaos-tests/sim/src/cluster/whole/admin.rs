@@ -122,7 +122,15 @@ impl Cluster {
 
     /// Superseded copies of volumes are too short-lived for the random snapshots.
     fn snapshot_superseded_copies(&mut self) {
-        let has_copy = self.newest.1.services.transfers.superseded().count() > 0;
+        let has_copy = self
+            .newest
+            .1
+            .services
+            .volumes
+            .transfers
+            .superseded()
+            .count()
+            > 0;
         let is_due = self.newest.0.0.is_multiple_of(5);
         if has_copy && is_due && self.whole.iter().any(|it| it.phase == Phase::Operating) {
             self.check_snapshot();

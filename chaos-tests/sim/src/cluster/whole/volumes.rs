@@ -54,7 +54,7 @@ pub(in crate::cluster) fn resize(dice: &mut Dice, spec: &mut ServiceSpec) {
 impl Cluster {
     /// Tries to remove some named volumes. The ledger must refuse that for those in use.
     pub(super) fn remove_volumes(&mut self) -> Vec<Request> {
-        let all = self.newest.1.services.named.iter();
+        let all = self.newest.1.services.volumes.named.iter();
         let some = all.filter(|_| self.whole.as_mut().is_some_and(|it| it.dice.chance(100)));
         some.map(|(name, _)| {
             Request::ChangeServices(ServicesCommand::RemoveVolume(name.to_owned()))

@@ -128,7 +128,17 @@ fn a_carry_over_survives_a_refusal_and_a_rollback() {
     for old in [old_rules(1, 1), docker(1, 1)] {
         let (mut world, tasks) = running(old.clone());
         world.set(&[("/web", with_volume(2))]).unwrap();
-        assert_eq!(world.services.named.get("/site").unwrap().agent.number, 2);
+        assert_eq!(
+            world
+                .services
+                .volumes
+                .named
+                .get("/site")
+                .unwrap()
+                .agent
+                .number,
+            2
+        );
         let first = pass_gate(&mut world, Some("the disk is full"));
         assert!(world.services.instance(first.source).is_some());
 

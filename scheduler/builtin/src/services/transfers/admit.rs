@@ -32,7 +32,7 @@ impl Services {
             return Err("its version is too old; upgrade it first".to_owned());
         }
         let mut keys = subjects.iter().map(|it| (start.to, it.key()));
-        if keys.any(|key| self.transfers.superseded.contains(&key)) {
+        if keys.any(|key| self.volumes.transfers.superseded.contains(&key)) {
             return Err("an older copy has yet to move to its trash; try again".to_owned());
         }
         let mut changes = Vec::new();
@@ -69,7 +69,7 @@ impl Services {
     pub fn destinations(&self, service: u64) -> impl Iterator<Item = (InstanceId, AgentId)> {
         let homes = self.homes_of(service).filter(|(_, row)| !row.doomed);
         homes.map(|(home, row)| {
-            let transfer = self.transfers.running(&Subject::Home(home));
+            let transfer = self.volumes.transfers.running(&Subject::Home(home));
             (home, transfer.map_or(row.agent, Transfer::to))
         })
     }
@@ -100,7 +100,7 @@ impl Services {
             let Some(info) = now.fleet.agent(at.agent) else {
                 continue;
             };
-            let moving = self.transfers.running(&Subject::Home(home));
+            let moving = self.volumes.transfers.running(&Subject::Home(home));
             let target = moving.and_then(|it| now.fleet.agent(it.to()));
             let mut agents = [info].into_iter().chain(target);
             if let Some(agent) = agents.find(|it| spread.obstacles(it, true).any(is_new)) {

@@ -31,7 +31,7 @@ impl Services {
     pub fn agent_of(&self, subject: &Subject) -> Option<AgentId> {
         match subject {
             Subject::Home(home) => self.home(*home).filter(|it| !it.doomed).map(|it| it.agent),
-            Subject::Named(name) => self.named.get(name).map(|it| it.agent),
+            Subject::Named(name) => self.volumes.named.get(name).map(|it| it.agent),
         }
     }
 
@@ -40,7 +40,7 @@ impl Services {
         match (subject, self.agent_of(subject)) {
             (Subject::Home(home), Some(agent)) => self.home_volumes(*home, agent, fleet),
             (Subject::Home(_), None) => Vec::new(),
-            (Subject::Named(name), _) => Vec::from_iter(self.named.owned(name)),
+            (Subject::Named(name), _) => Vec::from_iter(self.volumes.named.owned(name)),
         }
     }
 
@@ -74,7 +74,7 @@ impl Services {
     }
 
     fn former_owner(&self, subject: &Subject) -> VolumeOwner {
-        let last = self.transfers.latest(subject);
+        let last = self.volumes.transfers.latest(subject);
         VolumeOwner {
             service: last.map_or_else(|| subject.key(), |it| it.name.clone()),
             index: last.and_then(|it| it.index),
@@ -94,6 +94,7 @@ impl Services {
             Subject::Named(name) => vec![OwnedVolume {
                 terms: Arc::new(named::terms(name, transfer.created())),
                 owner: self
+                    .volumes
                     .named
                     .owned(name)
                     .map_or_else(|| self.former_owner(subject), |it| it.owner),
@@ -132,7 +133,7 @@ impl Services {
         agent: AgentId,
         fleet: &dyn Fleet,
     ) -> VolumeCopy {
-        match self.transfers.snapshotted.get(&subject.key()) {
+        match self.volumes.transfers.snapshotted.get(&subject.key()) {
             Some(row) if fleet.agent(agent).is_none() => row.0.clone(),
             Some(_) | None => VolumeCopy::new(agent, &self.volumes_of(subject, fleet), fleet),
         }
@@ -145,7 +146,7 @@ impl Services {
         copy: VolumeCopy,
         fleet: &dyn Fleet,
     ) {
-        let all = &mut self.transfers.superseded;
+        let all = &mut self.volumes.transfers.superseded;
         let gone = all.iter().find(|(key, _)| fleet.agent(key.0).is_none());
         if all.len() >= SUPERSEDED_COPIES
             && let Some(key) = gone.map(|(key, _)| key.clone())
@@ -157,13 +158,19 @@ impl Services {
 
     /// Forgets a superseded copy, whose volumes are on their way to a trash.
     pub fn release_copy(&mut self, agent: AgentId, key: &str) {
-        self.transfers.superseded.remove(&(agent, key.to_owned()));
+        self.volumes
+            .transfers
+            .superseded
+            .remove(&(agent, key.to_owned()));
     }
 
     /// Keeps a superseded copy out of the trash if it has this volume, which has become authoritative again. That
     /// happens when a move is cancelled after a restore, and its target then reports a task.
     pub fn reinstate_copy(&mut self, subject: &Subject, agent: AgentId, volume: &Terms) {
-        let (all, key) = (&mut self.transfers.superseded, (agent, subject.key()));
+        let (all, key) = (
+            &mut self.volumes.transfers.superseded,
+            (agent, subject.key()),
+        );
         let listed = all.get(&key).map(|row| row.0.volumes()).unwrap_or_default();
         if listed.iter().any(|it| *it.terms == *volume) {
             all.remove(&key);
@@ -173,7 +180,8 @@ impl Services {
     pub(super) fn note_snapshots(&mut self, subject: &Subject, fleet: &dyn Fleet) {
         if let Some(agent) = self.agent_of(subject) {
             let copy = self.current_copy(subject, agent, fleet);
-            self.transfers
+            self.volumes
+                .transfers
                 .snapshotted
                 .insert(subject.key(), Proto(copy));
         }
@@ -181,11 +189,11 @@ impl Services {
 
     /// Without snapshots, an instance whose agent is gone starts with empty volumes.
     pub(super) fn forget_snapshots(&mut self, subject: &Subject, out: &mut Vec<Consequence>) {
-        let row = self.transfers.snapshotted.remove(&subject.key());
+        let row = self.volumes.transfers.snapshotted.remove(&subject.key());
         if let Some(home) = subject.home()
             && row.is_some_and(|it| it.0.is_lost)
         {
-            self.homes.update(&home, |row| row.doomed = true);
+            self.volumes.homes.retire(home);
             self.wipe_home(home, out);
         }
     }
@@ -193,13 +201,15 @@ impl Services {
     /// Records that the volumes with snapshots on an agent wait for a restore.
     pub fn mark_lost(&mut self, agent: AgentId) {
         let keys = self
+            .volumes
             .transfers
             .snapshotted
             .iter()
             .map(|(key, _)| key.clone());
         let keys = keys.filter(|key| self.agent_of(&Subject::parse(key)) == Some(agent));
         for key in keys.collect::<Vec<_>>() {
-            self.transfers
+            self.volumes
+                .transfers
                 .snapshotted
                 .update(&key, |row| row.0.is_lost = true);
         }
@@ -246,8 +256,8 @@ impl Services {
         }
         let copy = VolumeCopy::new(row.agent, &others, fleet);
         self.supersede(&subject, row.agent, copy, fleet);
-        self.homes.update(&home, |row| row.agent = orphan.agent);
-        if self.transfers.can_restore(home) {
+        self.volumes.homes.relocate(home, orphan.agent);
+        if self.volumes.transfers.can_restore(home) {
             self.note_snapshots(&subject, fleet);
         }
         if let Some(tenant) = row.tenant {

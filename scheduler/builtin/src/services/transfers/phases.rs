@@ -59,7 +59,12 @@ impl Services {
     ) -> Result<(), ServiceRefusal> {
         let TransferCommand { id, attempt, kind } = command;
         let refusal = |why: &str| ServiceRefusal::Volume(format!("transfer {id} {why}").into());
-        let active = self.transfers.active.get(&id).map(|row| row.0.clone());
+        let active = self
+            .volumes
+            .transfers
+            .active
+            .get(&id)
+            .map(|row| row.0.clone());
         let current = active
             .clone()
             .filter(|it| it.attempt == attempt && !it.is_in_doubt);
@@ -81,7 +86,7 @@ impl Services {
                 let mut transfer = current?;
                 transfer.copied_bytes = body.copied_bytes;
                 transfer.total_bytes = body.total_bytes;
-                self.transfers.active.insert(id, Proto(transfer));
+                self.volumes.transfers.active.insert(id, Proto(transfer));
             }
             Some(Kind::PassSucceeded(())) => self.pass_succeeded(current?, now, out),
             Some(Kind::PassFailed(error)) => self.pass_failed(current?, error, now, out),
@@ -154,10 +159,10 @@ impl Services {
             let copy = self.current_copy(&subject, from, now.fleet);
             self.supersede(&subject, from, copy, now.fleet);
             match &subject {
-                Subject::Home(home) => _ = self.homes.update(home, |row| row.agent = to),
-                Subject::Named(name) => self.named.rebind(name, to, transfer.created()),
+                Subject::Home(home) => self.volumes.homes.relocate(*home, to),
+                Subject::Named(name) => self.volumes.named.rebind(name, to, transfer.created()),
             }
-            if self.transfers.snapshotted.contains(&subject.key()) {
+            if self.volumes.transfers.snapshotted.contains(&subject.key()) {
                 self.note_snapshots(&subject, now.fleet);
             }
             // These are unreachable, and are killed if their agent returns.
@@ -230,10 +235,10 @@ impl Services {
         transfer.attempt += 1;
         for subject in transfer.subjects() {
             if let Subject::Named(name) = subject {
-                self.named.set_locked(&name, transfer.locks());
+                self.volumes.named.set_locked(&name, transfer.locks());
             }
         }
-        let tables = &mut self.transfers;
+        let tables = &mut self.volumes.transfers;
         if phase.is_active() {
             tables.active.insert(transfer.id, Proto(transfer));
             return;
@@ -249,7 +254,7 @@ impl Services {
 
     /// Suspends the transfers of a restored backup until running tasks show which copy is authoritative.
     pub(in crate::services) fn doubt_transfers(&mut self) {
-        for mut transfer in self.transfers.active().cloned().collect::<Vec<_>>() {
+        for mut transfer in self.volumes.transfers.active().cloned().collect::<Vec<_>>() {
             (transfer.is_in_doubt, transfer.error) = (true, Some(IN_DOUBT.to_owned()));
             self.enter(transfer.phase(), transfer);
         }

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use shoal_api::holding::Holding;
 use shoal_api::operation::Change;
 use shoal_api::service::{ServiceKind, parse_uuid, uuid};
@@ -16,8 +15,8 @@ use shoal_api::{
     AgentId, AgentInfo, Disk, InstanceId, Reservation, ReservationKind, Resource, Resources,
     ServiceId, ServiceSpec, Terms, Value, Volume,
 };
-use shoal_ledger::Row;
 
+use super::HomeRow;
 use super::disks::{self, Allocation};
 use super::resize::{Resize, in_use, undo};
 use crate::fleet::Fleet;
@@ -26,26 +25,12 @@ use crate::plan::Plan;
 use crate::services::eligible::supports_level;
 use crate::services::plan::{Claim, Definition, Open, choose_ports, launch, with_ports};
 use crate::services::row::Due;
-use crate::services::transfers::Subject;
 use crate::services::{Consequence, Context, Moment, ServiceRow, Services};
 
 /// What reservations for a home are labelled with.
 const LABEL: &str = "shoal_home";
 /// How long nothing is tried after volumes could not be removed, as their agent is away. Ours.
 const WIPE_AGAIN: Duration = Duration::from_secs(30);
-
-/// What is kept on an agent for the instances of a service, one after the other. It has the id of the first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HomeRow {
-    /// Where.
-    pub agent: AgentId,
-    /// Who is there.
-    pub tenant: Option<InstanceId>,
-    /// Whether it is taken apart, with all data, once nobody is there.
-    pub doomed: bool,
-}
-
-impl Row for HomeRow {}
 
 /// What of these resources is kept for a home.
 pub fn kept(resources: &Resources, home: InstanceId) -> Resources {
@@ -251,7 +236,7 @@ pub(in crate::services) fn place(
             break;
         }
         let is_placed = match home {
-            Some(home) if services.transfers.locks(home) => false,
+            Some(home) if services.volumes.transfers.locks(home) => false,
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
                 let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
@@ -388,9 +373,7 @@ fn settle_in<'a>(
 impl Services {
     /// The homes of the service of that number.
     pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
-        let id = |number| InstanceId { service, number };
-        let rows = self.homes.range(id(0)..=id(u64::MAX));
-        rows.map(|(id, row)| (*id, row))
+        self.volumes.homes.of_service(service)
     }
 
     /// Those that nobody is in.
@@ -417,10 +400,12 @@ impl Services {
 
     /// Whether the home that a claim names is there for it, or is to be made.
     pub(in crate::services) fn can_move_in(&self, claim: &Claim) -> bool {
-        let home = claim.home.and_then(|home| self.homes.get(&home));
+        let home = claim.home.and_then(|home| self.volumes.homes.get(&home));
         let index = claim.home.and_then(|home| self.index_of_home(home));
         let is_own = index.is_none() || index == self.index_of(claim.instance);
-        let is_locked = claim.home.is_some_and(|home| self.transfers.locks(home));
+        let is_locked = claim
+            .home
+            .is_some_and(|home| self.volumes.transfers.locks(home));
         is_own && !is_locked && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
     }
 
@@ -431,7 +416,7 @@ impl Services {
                 tenant: Some(claim.instance),
                 doomed: false,
             };
-            self.homes.insert(home, row);
+            self.volumes.homes.insert(home, row);
             if let Some(index) = self.index_of(claim.instance) {
                 self.set_home_index(home, index);
             }
@@ -447,10 +432,7 @@ impl Services {
         let Some(home) = self.home_of(instance) else {
             return;
         };
-        let left = self.homes.update(&home, |row| {
-            row.tenant = None;
-            *row
-        });
+        let left = self.volumes.homes.vacate(home);
         let left = left.filter(|row| row.doomed);
         out.extend(left.map(|row| Consequence::Wipe(home, row.agent)));
     }
@@ -465,7 +447,7 @@ impl Services {
     /// The home of an instance is taken apart when that is gone.
     pub(in crate::services) fn doom_home_of(&mut self, instance: InstanceId) {
         if let Some(home) = self.home_of(instance) {
-            self.homes.update(&home, |row| row.doomed = true);
+            self.volumes.homes.retire(home);
         }
     }
 
@@ -473,25 +455,30 @@ impl Services {
     pub(in crate::services) fn doom_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
         let all: Vec<InstanceId> = self.homes_of(service).map(|(home, _)| home).collect();
         for home in all {
-            self.homes.update(&home, |row| row.doomed = true);
+            self.volumes.homes.retire(home);
             self.wipe_home(home, out);
         }
     }
 
     /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
     pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
-        let there = self.homes.iter().filter(|(_, row)| row.agent == agent);
-        let there = there.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
+        let there = self
+            .volumes
+            .homes
+            .iter()
+            .filter(|(_, row)| row.agent == agent);
+        let there =
+            there.filter(|(home, row)| row.doomed || !self.volumes.transfers.can_restore(**home));
         let there: Vec<InstanceId> = there.map(|(home, _)| *home).collect();
         for home in there {
-            self.homes.update(&home, |row| row.doomed = true);
+            self.volumes.homes.retire(home);
             self.wipe_home(home, out);
         }
     }
 
     /// What is to be taken apart is, if nobody is there.
     pub(in crate::services) fn wipe_home(&mut self, home: InstanceId, out: &mut Vec<Consequence>) {
-        let row = self.homes.get(&home);
+        let row = self.volumes.homes.get(&home);
         let empty = row.filter(|row| row.doomed && row.tenant.is_none());
         out.extend(empty.map(|row| Consequence::Wipe(home, row.agent)));
     }
@@ -503,25 +490,23 @@ impl Services {
             tenant: None,
             doomed: true,
         };
-        self.homes.insert(home, row);
+        self.volumes.homes.insert(home, row);
     }
 
     /// Whether anything is kept for any instance.
     pub fn has_homes(&self) -> bool {
-        !self.homes.is_empty()
+        self.volumes.homes.count() > 0
     }
 
     /// One home.
     pub fn home(&self, home: InstanceId) -> Option<&HomeRow> {
-        self.homes.get(&home)
+        self.volumes.homes.get(&home)
     }
 
     /// Nothing is left of a home.
     pub fn wiped(&mut self, home: InstanceId) {
-        self.homes.remove(&home);
+        self.volumes.forget_home(home);
         self.indexes.homes.remove(&home);
-        self.trash.unlabel(home);
-        self.transfers.forget(&Subject::Home(home));
     }
 
     /// A home could not be taken apart; it is tried again.

@@ -1,8 +1,76 @@
 //! The volumes of services: where they are, how they are placed and resized, and how they reach a trash.
 
 mod disks;
+mod home_table;
 pub(super) mod homes;
 pub(super) mod named;
 pub(super) mod reserved;
 pub(super) mod resize;
 pub(super) mod trash;
+
+use std::collections::BTreeSet;
+
+use shoal_api::InstanceId;
+use shoal_ledger::{Snapshot, SnapshotError, StateHash};
+
+pub use self::home_table::HomeRow;
+use self::home_table::Homes;
+use self::named::NamedVolumes;
+use self::trash::TrashMoves;
+use super::transfers::{Subject, Transfers};
+
+/// All tables about volumes. `Services` writes them, because snapshots interleave them with its other tables.
+///
+/// # Invariants
+/// - a subject is in at most one active transfer;
+/// - a named volume is locked only by an active transfer.
+#[derive(Clone, Debug, Default)]
+pub struct Volumes {
+    pub(super) homes: Homes,
+    /// The named volumes.
+    pub named: NamedVolumes,
+    /// Moves and restores.
+    pub transfers: Transfers,
+    /// The volumes that are on their way to a trash.
+    pub trash: TrashMoves,
+}
+
+impl Volumes {
+    /// Drops the rows of a home that has been dismantled.
+    fn forget_home(&mut self, home: InstanceId) {
+        self.homes.remove(home);
+        self.trash.unlabel(home);
+        self.transfers.forget(&Subject::Home(home));
+    }
+
+    /// The first invariant that does not hold, and the subject that breaks it.
+    pub(super) fn violation(&self) -> Option<(&'static str, String)> {
+        let mut moving = BTreeSet::new();
+        let mut subjects = self.transfers.active().flat_map(|it| it.subjects());
+        if let Some(twice) = subjects.find(|it| !moving.insert(it.key())) {
+            return Some(("a volume is in one transfer", twice.key()));
+        }
+        let (name, _) = self
+            .named
+            .iter()
+            .find(|(name, it)| it.is_locked && !moving.contains(*name))?;
+        Some(("only a transfer locks a volume", name.to_owned()))
+    }
+
+    pub(super) fn hash(&self) -> StateHash {
+        self.homes
+            .hash()
+            .with(self.trash.hash())
+            .with(self.transfers.hash())
+            .with(self.named.hash())
+    }
+
+    pub(super) fn read(snapshot: &mut Snapshot) -> Result<Volumes, SnapshotError> {
+        Ok(Volumes {
+            homes: Homes::read(snapshot)?,
+            named: NamedVolumes::read(snapshot)?,
+            transfers: Transfers::read(snapshot)?,
+            trash: TrashMoves::read(snapshot)?,
+        })
+    }
+}

@@ -181,16 +181,22 @@ impl Services {
                 format!("volume {name} {why}").into(),
             ))
         };
-        let Some((binding, volume)) = self.named.get(name).zip(self.named.owned(name)) else {
+        let Some((binding, volume)) = self
+            .volumes
+            .named
+            .get(name)
+            .zip(self.volumes.named.owned(name))
+        else {
             return refuse("does not exist");
         };
         if binding.is_locked {
             return refuse("is being moved or restored; wait until that has finished");
         }
-        self.named.rows.remove(&name.to_owned());
-        self.transfers
+        self.volumes.named.rows.remove(&name.to_owned());
+        self.volumes
+            .transfers
             .forget(&crate::services::transfers::Subject::Named(name.to_owned()));
-        self.trash.discard(binding.agent, volume);
+        self.volumes.trash.discard(binding.agent, volume);
         Ok(())
     }
 
@@ -212,7 +218,7 @@ impl Services {
         let mut agents: BTreeSet<AgentId> = homes.map(|(_, home)| home.agent).collect();
         let spread = Spread::new(&new.task.constraints).in_fleet(fleet);
         for name in new.named_volumes().map(|it| &it.name) {
-            let agent = self.named.get(name).map(|it| it.agent);
+            let agent = self.volumes.named.get(name).map(|it| it.agent);
             agents.extend(agent);
             if let Some(info) = agent
                 .and_then(|it| fleet.agent(it))

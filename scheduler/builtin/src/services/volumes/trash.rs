@@ -182,7 +182,7 @@ impl Services {
                 index: owner.index,
                 users: owner.users,
             };
-            self.trash.labels.insert(home, Proto(label));
+            self.volumes.trash.labels.insert(home, Proto(label));
         }
     }
 }
@@ -228,7 +228,7 @@ mod tests {
             tenant: None,
             doomed,
         };
-        world.services.homes.insert(home, row);
+        world.services.volumes.homes.insert(home, row);
         let command = ServicesCommand::Change {
             changes: vec![change],
             groups: Vec::new(),
@@ -248,9 +248,13 @@ mod tests {
         };
         let disk = Resource::on(Arc::from("disk"), Value::Scalar(Amount(1_000)), terms);
         let volumes = Resources::from_list([disk]).unwrap();
-        world.services.trash.destroyed(home, AGENT, &volumes);
+        world
+            .services
+            .volumes
+            .trash
+            .destroyed(home, AGENT, &volumes);
         world.services.wiped(home);
-        let pending = world.services.trash.pending(AGENT);
+        let pending = world.services.volumes.trash.pending(AGENT);
         pending.map(|volume| volume.owner.service).collect()
     }
 
@@ -267,9 +271,9 @@ mod tests {
             let volume = VolumeKey::of(&volume());
             let confirmed = ServicesCommand::VolumeTrashed { agent, volume };
             world.apply(confirmed).unwrap();
-            assert_eq!(world.services.trash.pending(AGENT).count(), left);
+            assert_eq!(world.services.volumes.trash.pending(AGENT).count(), left);
         }
-        assert_eq!(world.services.trash.hash(), StateHash::EMPTY);
+        assert_eq!(world.services.volumes.trash.hash(), StateHash::EMPTY);
     }
 
     /// Every combination of the three tables, as release 0.2 writes it and as this build does.
@@ -282,11 +286,11 @@ mod tests {
             for has_moves in [false, true] {
                 let mut services = world.services.clone();
                 if !has_moves {
-                    services.trash.forget_agent(AGENT);
+                    services.volumes.trash.forget_agent(AGENT);
                 }
                 for number in 0..labels {
                     let home = InstanceId { service: 1, number };
-                    services.trash.labels.insert(home, Proto::default());
+                    services.volumes.trash.labels.insert(home, Proto::default());
                 }
                 for service in 0..dark {
                     services.dark.insert(service, Mark);

@@ -32,7 +32,13 @@ impl World {
     }
 
     fn trashed(&self) -> [usize; 2] {
-        [0, 1].map(|at| self.services().trash.pending(self.id_of(at)).count())
+        [0, 1].map(|at| {
+            self.services()
+                .volumes
+                .trash
+                .pending(self.id_of(at))
+                .count()
+        })
     }
 
     fn is_unreserved(&self, at: usize) -> bool {
@@ -64,7 +70,13 @@ impl World {
     }
 
     fn transfer(&self) -> Transfer {
-        self.services().transfers.all().last().unwrap().clone()
+        self.services()
+            .volumes
+            .transfers
+            .all()
+            .last()
+            .unwrap()
+            .clone()
     }
 
     fn succeed(&mut self, passes: usize) {
@@ -113,7 +125,7 @@ fn a_move_stops_the_instance_only_for_the_final_pass() {
     assert_eq!((world.running(), world.trashed()), ([0, 0], [0, 0]));
     world.succeed(1);
     assert_eq!((world.running(), world.trashed()), ([0, 1], [1, 0]));
-    assert!(world.is_unreserved(0) && world.services().transfers.is_idle());
+    assert!(world.is_unreserved(0) && world.services().volumes.transfers.is_idle());
 }
 
 #[test]
@@ -188,11 +200,11 @@ fn after_gone_an_instance_with_snapshots_waits_for_the_restore() {
     let volumes = world.volumes();
     world.lose_source();
     assert_eq!(world.running(), [0, 0]);
-    assert_eq!(world.services().transfers.lost().count(), 1);
+    assert_eq!(world.services().volumes.transfers.lost().count(), 1);
     world.command(world.restore_command(false));
     world.succeed(1);
     assert_eq!((world.running(), world.volumes()), ([0, 1], volumes));
-    assert_eq!(world.services().transfers.lost().count(), 0);
+    assert_eq!(world.services().volumes.transfers.lost().count(), 0);
     world.agents[0].id = None;
     world.connect(0);
     world.pass(1);
@@ -222,7 +234,10 @@ fn a_ledger_from_before_the_switch_follows_the_running_task() {
         }
         world.restore_and_converge(backups.remove(stage));
         assert_eq!((world.running(), world.trashed()), ([0, 1], [1, 0]));
-        assert!(world.services().transfers.is_idle(), "stage {stage}");
+        assert!(
+            world.services().volumes.transfers.is_idle(),
+            "stage {stage}"
+        );
     }
 }
 
@@ -270,7 +285,7 @@ fn a_target_that_returns_with_a_task_keeps_its_copy_after_a_cancellation() {
         world.pass(30);
         assert_eq!(world.trashed()[to], 0, "named: {is_named}");
         assert_eq!((world.running()[to], volumes(&world)), (1, moved));
-        assert!(world.services().transfers.is_idle());
+        assert!(world.services().volumes.transfers.is_idle());
     }
 }
 

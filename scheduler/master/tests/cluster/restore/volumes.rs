@@ -136,9 +136,9 @@ fn a_named_volume_outlives_updates_its_service_and_a_restore() {
         assert_eq!(copies(&world), first);
         world.change(Wanted::Nothing);
     }
-    assert!(world.services().trash.is_idle());
+    assert!(world.services().volumes.trash.is_idle());
     world.command(remove());
-    assert!(!world.services().trash.is_idle());
+    assert!(!world.services().volumes.trash.is_idle());
     world.apply(sharing(&["/x"], 6));
     assert_eq!(copies(&world).difference(&first).count(), 1);
 }
@@ -157,7 +157,7 @@ fn the_users_of_a_lost_volume_wait_until_it_is_removed() {
     assert_eq!((world.tasks().len(), world.services().queued()), (0, 1));
     world.command(remove());
     assert_eq!(world.serving().len(), 1);
-    assert!(world.services().trash.is_idle());
+    assert!(world.services().volumes.trash.is_idle());
 }
 
 #[test]
@@ -240,5 +240,5 @@ fn reverting_the_first_volume_moves_it_to_the_trash() {
         how: Cancel::Revert,
     });
     assert_eq!((world.serving().len(), disk(&world)), (1, (0, 0)));
-    assert!(!world.services().trash.is_idle());
+    assert!(!world.services().volumes.trash.is_idle());
 }

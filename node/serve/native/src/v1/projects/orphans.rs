@@ -102,7 +102,7 @@ pub(super) fn plan(
             .filter(|it| !used.contains(it))
         {
             if let Storage::Named(name) = own
-                && (old.sites.is_some() || state.services.named.get(&name).is_some())
+                && (old.sites.is_some() || state.services.volumes.named.get(&name).is_some())
             {
                 plan.notes.push(format!(
                     "the volume {name} of {id} is unused by the project {fate}, and keeps its data; to use the data, mount the volume `{}`", split(&name).1

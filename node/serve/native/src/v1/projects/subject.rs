@@ -198,6 +198,7 @@ fn candidates(
         let has_instance = placed.any(|it| it.agent == agent && it.started.is_some());
         let has_volume = spec.named_volumes().any(|it| {
             services
+                .volumes
                 .named
                 .get(&it.name)
                 .is_some_and(|it| it.agent == agent)

@@ -14,7 +14,7 @@ impl Inspector<'_> {
     pub(super) fn volume_problems(&self, service: Option<&str>) -> Vec<Problem> {
         let state = &self.view.state;
         let (transfers, own) = (
-            &state.services.transfers,
+            &state.services.volumes.transfers,
             service.map(|it| select::subjects(state, it)),
         );
         if own.as_ref().is_some_and(Vec::is_empty) {

@@ -41,7 +41,7 @@ fn describe(view: &View, name: &str, agent: AgentId, used_by: Vec<String>) -> Na
 impl Call<'_> {
     pub(super) fn named_volumes(&self, view: &View) -> NamedVolumeList {
         let (state, sight) = (&view.state, self.sight());
-        let (named, mut users) = (&state.services.named, state.all_volume_users());
+        let (named, mut users) = (&state.services.volumes.named, state.all_volume_users());
         let sees =
             |volume: OwnedVolume| volume.owner.users.iter().all(|it| sight.built_in(Some(it)));
         let visible = named
@@ -73,7 +73,7 @@ impl Call<'_> {
     /// A volume that the caller may remove or replace, and its agent.
     fn own_named(&self, view: &View, name: &str) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
         allowed(self.caller.may_change(name))?;
-        let named = &view.state.services.named;
+        let named = &view.state.services.volumes.named;
         let Some((binding, volume)) = named.get(name).zip(named.owned(name)) else {
             let hint =
                 "a named volume is created when its first user starts; `shoal volumes` lists them";
@@ -107,6 +107,7 @@ impl Call<'_> {
         if !state.volume_tasks(&name).is_empty()
             || state
                 .services
+                .volumes
                 .named
                 .get(&name)
                 .is_some_and(|it| it.is_locked)

@@ -126,7 +126,9 @@ fn is_only_copy(state: &State, record: &SnapshotRecord) -> bool {
             !others
                 .map(SnapshotRecord::agent)
                 .chain(
-                    original.filter(|_| state.services.named.origin(&part.subject) == part.origin),
+                    original.filter(|_| {
+                        state.services.volumes.named.origin(&part.subject) == part.origin
+                    }),
                 )
                 .any(|it| state.has_session(it))
         })

@@ -81,7 +81,7 @@ impl Call<'_> {
     /// A comparison reveals contents, so it needs the permissions of an export too.
     fn may_edit(&self, state: &State, name: &str) -> Result<(), Box<Reply>> {
         allowed(self.caller.may_change(name))?;
-        let Some(volume) = state.services.named.owned(name) else {
+        let Some(volume) = state.services.volumes.named.owned(name) else {
             return Ok(());
         };
         self.may_manage_volumes(state, &Subject::Named(name.to_owned()))?;
@@ -101,6 +101,7 @@ fn changed(name: &str) -> Box<Reply> {
 fn locate(state: &State, name: &str) -> Result<(AgentId, OwnedVolume), String> {
     let volume = state
         .services
+        .volumes
         .named
         .owned(name)
         .ok_or("the volume does not exist")?;

@@ -19,7 +19,7 @@ impl Call<'_> {
     pub(super) async fn list_transfers(&self) -> Outcome {
         let (view, sight) = (self.view().await?, self.sight());
         let state = &view.state;
-        let mut all = Vec::from_iter(state.services.transfers.all());
+        let mut all = Vec::from_iter(state.services.volumes.transfers.all());
         all.retain(|it| select::is_visible(state, &sight, &it.name));
         if let Some(name) = self.parameter("name").as_deref().map(full_name) {
             let subjects = select::subjects(state, &name);
@@ -48,7 +48,7 @@ impl Call<'_> {
         let VolumeSelector { name, index } = self.json()?;
         let state = self.volume_view().await?.state;
         let subject = self.select_group(&state, &name, index)?;
-        let Some(active) = state.services.transfers.running(&subject) else {
+        let Some(active) = state.services.volumes.transfers.running(&subject) else {
             let why = format!("no move or restore of {} is in progress", full_name(&name));
             return Err(conflict(why, "`shoal volumes moves` lists them"));
         };
@@ -73,7 +73,7 @@ impl Call<'_> {
             return Err(conflict(why, hint));
         }
         let snapshot = choose_snapshot(&state, &subject, &wanted)?;
-        let active = state.services.transfers.running(&subject);
+        let active = state.services.volumes.transfers.running(&subject);
         let to = match (&wanted.to, active) {
             (Some(name), _) => agent_named(&state, name)?,
             (None, Some(active)) => active.to(),
@@ -109,7 +109,7 @@ impl Call<'_> {
     ) -> Result<VolumeTransfer, Box<Reply>> {
         done(&self.master.ask(Request::ChangeServices(command)).await)?;
         let state = self.volume_view().await?.state;
-        let latest = state.services.transfers.latest(subject);
+        let latest = state.services.volumes.transfers.latest(subject);
         Ok(describe(&state, latest.ok_or_else(unexpected)?))
     }
 }
