@@ -87,6 +87,7 @@ pub mod service;
 pub mod session;
 pub mod signal;
 pub mod site;
+pub mod site_volumes;
 pub mod size;
 mod source;
 pub mod standing;

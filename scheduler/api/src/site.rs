@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{AgentInfo, AttributeValue};
+use crate::id::NodeId;
 use crate::maintenance::Machine;
 use crate::service::{ServiceId, ServiceSpec};
 use crate::task::{Demand, TaskSpec};
@@ -30,6 +31,28 @@ pub const LEASE_WAIT: &str = "waiting for the exclusive lease";
 
 /// The built-in framework whose tasks are standbys and the pins of lanes.
 pub const PINS_FRAMEWORK: &str = "shoal-pins";
+
+/// A node id in protobuf.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Node {
+    #[prost(fixed64, tag = "1")]
+    high: u64,
+    #[prost(fixed64, tag = "2")]
+    low: u64,
+}
+
+impl From<NodeId> for Node {
+    fn from(NodeId(id): NodeId) -> Node {
+        let (high, low) = ((id >> 64) as u64, id as u64);
+        Node { high, low }
+    }
+}
+
+impl From<Node> for NodeId {
+    fn from(node: Node) -> NodeId {
+        NodeId(u128::from(node.high) << 64 | u128::from(node.low))
+    }
+}
 
 /// The site of a service or a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

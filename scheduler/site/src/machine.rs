@@ -541,6 +541,7 @@ impl Site {
             services: (services.map(|one| self.describe_service(&plan, &one.id))).collect(),
             jobs: jobs.collect(),
             takeovers: self.started,
+            volumes: plan.volumes.clone(),
             plan: Arc::clone(&plan),
         }
     }

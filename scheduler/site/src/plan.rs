@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use shoal_api::site::Node;
+use shoal_api::site_volumes::VolumeGroup;
 use shoal_api::{FormatLevel, Index, NodeId};
 
 use crate::network::Task;
@@ -48,6 +50,9 @@ pub struct Plan {
     /// Absent if all settings have their defaults.
     #[prost(message, optional, tag = "16")]
     pub settings: Option<crate::Settings>,
+    /// The volumes of its services. Empty below format level 4.
+    #[prost(message, repeated, tag = "70")]
+    pub volumes: Vec<VolumeGroup>,
 }
 
 impl Plan {
@@ -107,28 +112,6 @@ impl Plan {
     /// Orders plans: a greater version is newer.
     pub fn version(&self) -> (u64, u64) {
         (self.incarnation, self.index)
-    }
-}
-
-/// A node id in protobuf.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Node {
-    #[prost(fixed64, tag = "1")]
-    high: u64,
-    #[prost(fixed64, tag = "2")]
-    low: u64,
-}
-
-impl From<NodeId> for Node {
-    fn from(NodeId(id): NodeId) -> Node {
-        let (high, low) = ((id >> 64) as u64, id as u64);
-        Node { high, low }
-    }
-}
-
-impl From<Node> for NodeId {
-    fn from(node: Node) -> NodeId {
-        NodeId(u128::from(node.high) << 64 | u128::from(node.low))
     }
 }
 

@@ -25,6 +25,8 @@ pub struct View {
     pub jobs: Vec<JobView>,
     /// The takeovers that the member has begun since its agent started.
     pub takeovers: u64,
+    /// The volumes of the plan, with the newest generations that the member has stored.
+    pub volumes: Vec<shoal_api::site_volumes::VolumeGroup>,
 }
 
 /// One member.

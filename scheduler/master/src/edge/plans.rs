@@ -89,6 +89,7 @@ impl State {
             jobs: self.plan_jobs(site),
             drained: self.drained_nodes(site.members.iter().copied()),
             images: self.plan_images(site),
+            volumes: Vec::new(),
             network: self.site_network(name, site),
             settings: crate::site_settings::stored(&self.records, name),
             masters: self
