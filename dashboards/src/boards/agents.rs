@@ -331,11 +331,18 @@ fn trash() -> Row {
     let [entries, bytes] = [&catalogue::TRASH_ENTRIES, &catalogue::TRASH_BYTES];
     let [entries, bytes] = [entries, bytes].map(|metric| of_agents(&shown(metric, &[])));
     let purged = of_agents(&rate(&catalogue::TRASH_PURGED, &[]));
+    let missing = of_agents(&rate(&catalogue::MISSING_VOLUME_REFUSALS, &[]));
     row(
         "Volume trash",
         vec![
             areas("Entries in the trash", Unit::Count, "{{instance}}", entries),
             areas("Size of the trash", Unit::Bytes, "{{instance}}", bytes),
+            areas(
+                "Refused uses of missing volumes",
+                Unit::PerSecond,
+                "{{instance}}",
+                missing,
+            ),
             lines(
                 "Purges and restores",
                 Unit::PerSecond,

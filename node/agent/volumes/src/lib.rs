@@ -3,9 +3,11 @@
 mod ages;
 pub mod archive;
 pub mod copy;
+mod known;
 pub mod limits;
 mod store;
 pub mod sync;
 mod tree;
 
+pub use known::KnownVolumes;
 pub use store::{Claim, Trash, TrashError};

@@ -22,7 +22,7 @@ use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
 
 use crate::ages::Ages;
-use crate::{archive, limits};
+use crate::{KnownVolumes, archive, limits};
 
 const RECORD: &str = "entry.json";
 const DATA: &str = "data";
@@ -87,6 +87,8 @@ pub struct Trash {
     root: PathBuf,
     /// Where new entries keep their contents, if not in `root`.
     disk: Option<PathBuf>,
+    /// Records the volumes that [`Trash::replace`] fills.
+    known: Option<KnownVolumes>,
     retention: Duration,
     /// The ids that have a [`Claim`].
     claimed: Arc<Mutex<BTreeSet<String>>>,
@@ -114,11 +116,22 @@ impl Trash {
         Trash {
             root,
             disk: None,
+            known: None,
             retention,
             claimed: Arc::default(),
             sizes: Arc::default(),
             ages: Arc::default(),
             adding: Arc::default(),
+        }
+    }
+
+    /// The same trash, which records each volume that it fills.
+    #[must_use]
+    pub fn recording(self, known: KnownVolumes) -> Trash {
+        counter(&catalogue::MISSING_VOLUME_REFUSALS, &[]).increment(0);
+        Trash {
+            known: Some(known),
+            ..self
         }
     }
 
@@ -162,6 +175,10 @@ impl Trash {
         data: &Path,
         previous: Entry,
     ) -> io::Result<Option<String>> {
+        // This comes first, so that a crash between the renames leaves a missing volume and not a new one.
+        if let Some(known) = &self.known {
+            known.record(volume)?;
+        }
         let is_empty = match fs::read_dir(volume) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
             names => names?.next().is_none(),

@@ -261,7 +261,7 @@ impl Workshop {
     fn copy_back(&self, target: &KeptRoot, mount: &NamedMount, cancel: &Cancel) -> io::Result<()> {
         let volume = self.sandboxes.named(mount);
         if !volume.exists() {
-            return Ok(());
+            return self.sandboxes.known().check(&volume);
         }
         let lock = named::create(&self.sandboxes, &volume, None)?;
         let found = match fs::read_link(marker(&volume)) {

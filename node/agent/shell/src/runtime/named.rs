@@ -91,7 +91,7 @@ impl Workshop {
                 (None, None) => Ok(()),
             };
             provide(&self.sandboxes, &self.sandboxes.named(mount), first, copy)
-                .map_err(|error| format!("cannot create the volume {}: {error}", mount.name))?;
+                .map_err(|error| format!("cannot set up the volume {}: {error}", mount.name))?;
         }
         Ok(())
     }

@@ -564,7 +564,7 @@ impl Workshop {
         let mut volumes = self.sandboxes.volumes(&spawn.assignment.spec.resources);
         for volume in &volumes {
             let made = self.sandboxes.make_volume(volume, identity);
-            made.map_err(|error| format!("cannot create {}: {error}", volume.display()))?;
+            made.map_err(|error| format!("cannot set up {}: {error}", volume.display()))?;
         }
         volumes.extend(shared);
         let named = spawn.assignment.spec.named_volumes().iter();

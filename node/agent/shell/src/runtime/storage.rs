@@ -122,6 +122,7 @@ pub struct Caretaker {
 impl Caretaker {
     /// One that tells the agent machine who has to go.
     pub fn new(rules: Storage, info: &AgentInfo, workshop: &Workshop) -> Caretaker {
+        workshop.sandboxes.record_volumes(&info.resources);
         let isolators = workshop.around.isolation.isolators();
         let watches = isolators.contains(&Isolator::Ports);
         let log = rules.machine_log.clone();

@@ -10,18 +10,19 @@ use std::path::{Path, PathBuf};
 use crate::limits::VOLUME_TOMBSTONES;
 
 /// One empty file for each volume, relative to the agent's data directory.
-const DIRECTORY: &str = "volumes/discarded";
+const DIRECTORY: &str = "discarded-volumes";
+/// Where release 0.3 wrote them. It can be on a disk that is not mounted.
+const LEGACY: &str = "volumes/discarded";
 
 /// The tombstone of the volume in `…/ID/NUMBER`. An id can be as long as a file name, so it is hashed.
-fn path(data: &Path, volume: &Path) -> PathBuf {
+fn path(directory: &Path, volume: &Path) -> PathBuf {
     let mut parts = volume.iter().rev();
     let (number, id) = (
         parts.next().unwrap_or_default(),
         parts.next().unwrap_or_default(),
     );
     let hash = crc32fast::hash(id.as_encoded_bytes());
-    data.join(DIRECTORY)
-        .join(format!("{:.20}-{hash:08x}", number.to_string_lossy()))
+    directory.join(format!("{:.20}-{hash:08x}", number.to_string_lossy()))
 }
 
 /// Records durably that a volume goes to the trash.
@@ -36,13 +37,14 @@ pub(super) fn record(data: &Path, volume: &Path) -> io::Result<()> {
     {
         fs::remove_file(oldest.path())?;
     }
-    File::create(path(data, volume))?;
+    File::create(path(&directory, volume))?;
     shoal_disk::sync_path(&directory)
 }
 
 /// Fails if a volume that has no directory went to the trash.
 pub(super) fn check(data: &Path, volume: &Path) -> io::Result<()> {
-    match path(data, volume).try_exists()? {
+    let is_in = |directory: &str| path(&data.join(directory), volume).try_exists();
+    match is_in(DIRECTORY)? || is_in(LEGACY)? {
         false => Ok(()),
         true => Err(io::Error::other(
             "the volume was moved or removed after the backup that the cluster was restored from; scale the service \

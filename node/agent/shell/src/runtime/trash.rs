@@ -51,7 +51,7 @@ impl VolumeTrash {
         // Beside the volumes, so that a rename also works if `volumes` is a mount point.
         let root = sandboxes.root.join(TRASH);
         VolumeTrash {
-            store: Trash::new(root, retention),
+            store: Trash::new(root, retention).recording(sandboxes.known()),
             copies: Copies::new(&sandboxes.root),
             sandboxes: sandboxes.clone(),
         }
@@ -75,7 +75,15 @@ impl VolumeTrash {
                 .store_for(volume)
                 .put(&directory, entry(volume, Reason::Removed))?;
             tracing::info!(id, service, "moved a volume to the trash");
+        } else if self.sandboxes.known().is_missing(&directory) {
+            super::tombstones::record(&self.sandboxes.root, &directory)?;
+            tracing::warn!(
+                service,
+                ?directory,
+                "a removed volume is missing; its data stays on its disk"
+            );
         }
+        self.sandboxes.known().forget(&directory)?;
         let _absent = fs::remove_file(super::carry::marker(&directory));
         if let Some(parent) = directory.parent() {
             // It stays if it holds another volume with the same id.
@@ -116,6 +124,8 @@ impl VolumeTrash {
     /// Replaces the contents of a volume, and returns the entry that holds its previous contents.
     /// `view` returns the agent's tasks at the time of the call.
     ///
+    /// Importing an empty archive into a missing volume makes it new, so that its next task sets its owner.
+    ///
     /// # Errors
     /// [`TrashError`]; no data was lost.
     pub fn restore(
@@ -126,6 +136,7 @@ impl VolumeTrash {
     ) -> Result<Option<String>, TrashError> {
         let directory = self.directory(target)?;
         let existed = directory.exists();
+        let is_import = matches!(source, Source::Import(_));
         let claim = self.claim(source, target)?;
         let (claim, original) = match claim.is_on_disk() {
             true => (claim, None),
@@ -138,6 +149,15 @@ impl VolumeTrash {
         let is_free = view().is_some_and(|view| !is_used(&view, target));
         if !is_free || (existed && !directory.exists()) {
             return Err(TrashError::TargetInUse);
+        }
+        if is_import
+            && self.sandboxes.known().is_missing(&directory)
+            && super::tombstones::check(&self.sandboxes.root, &directory).is_ok()
+            && fs::read_dir(claim.scratch())?.next().is_none()
+        {
+            self.sandboxes.known().forget(&directory)?;
+            tracing::warn!(?directory, "a missing volume starts empty on request");
+            return Ok(None);
         }
         let replaced = claim.install(&directory, entry(target, Reason::Replaced))?;
         drop(held);
@@ -185,6 +205,10 @@ impl VolumeTrash {
             copy::Source::Snapshot { id, paths } => return self.copies.snapshots.open(id, paths),
             copy::Source::Volumes(volumes) => self.locate_all(volumes)?,
         };
+        for Location { directory, .. } in volumes.iter().filter(|it| !it.directory.is_dir()) {
+            self.sandboxes.known().check(directory)?;
+            super::tombstones::check(&self.sandboxes.root, directory)?;
+        }
         // A volume has no directory before its first use. But neither has one whose disk is not mounted.
         let is_mounted = |disk: &Option<PathBuf>| {
             volumes
@@ -487,5 +511,50 @@ mod tests {
         assert!(matches!(refused, Err(TrashError::TargetInUse)));
         assert_eq!(restore(TaskState::Killed).unwrap(), None);
         assert_eq!(fs::read(file(&new)).unwrap(), b"rows");
+    }
+
+    fn named(name: &str) -> OwnedVolume {
+        OwnedVolume {
+            terms: shoal_api::named::terms(name, 1).into(),
+            owner: VolumeOwner::default(),
+        }
+    }
+
+    #[test]
+    fn a_missing_volume_is_neither_started_nor_copied_until_it_returns_or_is_imported() {
+        let (home, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::from_secs(60));
+        let (db, wal) = (named("/db"), named("/wal"));
+        let directory = trash.directory(&db).unwrap();
+        let launch = || trash.sandboxes.make_volume(&directory, None);
+        let import = |target: &OwnedVolume| {
+            let mut tar = Vec::new();
+            archive::pack(files.path(), &mut tar).unwrap();
+            let idle = || view(Resources::new(), TaskState::Killed);
+            trash
+                .restore(Source::Import(&tar[..]), target, idle)
+                .unwrap();
+        };
+        import(&db);
+        import(&wal);
+        let away = home.path().join("away");
+        fs::rename(&directory, &away).unwrap();
+        assert!(launch().unwrap_err().to_string().contains("mount its disk"));
+        assert!(
+            trash
+                .origin(&copy::Source::Volumes(vec![db.clone(), wal]))
+                .is_err()
+        );
+        fs::rename(&away, &directory).unwrap();
+        launch().unwrap();
+
+        for count in [0, 1] {
+            fs::remove_dir_all(home.path().join("volumes")).unwrap();
+            assert!(launch().is_err());
+            import(&db);
+            launch().unwrap();
+            assert_eq!(fs::read_dir(&directory).unwrap().count(), count);
+            fs::write(files.path().join("rows"), "").unwrap();
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! role has.
 //!
 //! A folder is made with the first task that uses the volume, and removed when the ledger says that the
-//! volume was destroyed, never because it is missing from a list.
+//! volume was destroyed, never because it is missing from a list. A folder that has disappeared is not made again.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -14,9 +14,13 @@ use std::sync::{Arc, PoisonError};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Resources, Terms};
 use shoal_keeper::protocol::Identity;
+use shoal_volumes::KnownVolumes;
 
 use super::private;
 use super::sandbox::{Sandboxes, component};
+
+/// Where sized volumes are, below the agent's data or the root of a disk.
+const ROLES: &str = "volumes/roles";
 
 /// A folder that a task has in common with others.
 #[derive(Debug)]
@@ -38,7 +42,7 @@ impl Sandboxes {
         };
         let group = match role.as_str() {
             "*" => base.join(super::named::DIRECTORY),
-            role => base.join("volumes/roles").join(role.replace('/', " ")),
+            role => base.join(ROLES).join(role.replace('/', " ")),
         };
         let id = group.join(component(&volume.id));
         Some(id.join(volume.created.to_string()))
@@ -193,23 +197,50 @@ impl Sandboxes {
         self.root.join(down)
     }
 
+    /// The volumes that this agent has created or received.
+    pub(super) fn known(&self) -> KnownVolumes {
+        KnownVolumes::new(&self.root)
+    }
+
+    /// Records the volumes on the root disk and on the disks among `resources`. Releases before 0.4 recorded none.
+    pub(super) fn record_volumes(&self, resources: &Resources) {
+        let disks = resources.iter().filter_map(|it| {
+            let source = it.terms.as_ref()?.disk.as_ref()?.source.as_ref()?;
+            source.root.as_deref().map(Path::new)
+        });
+        let roles = disks
+            .chain([self.root.as_path()])
+            .flat_map(|it| subdirectories(it.join(ROLES)));
+        let groups = roles.chain([self.root.join(super::named::DIRECTORY)]);
+        let all = groups.flat_map(subdirectories).flat_map(subdirectories);
+        for volume in all.filter(|it| it.extension().is_none()) {
+            if let Err(error) = self.known().record(&volume) {
+                tracing::warn!(volume = %volume.display(), %error, "cannot record a volume");
+            }
+        }
+    }
+
+    /// Creates a volume at its first use. Every start of a process calls it.
+    ///
+    /// # Errors
+    /// The volume is missing or went to the trash, or the disk's.
     pub(super) fn make_volume(&self, folder: &Path, owner: Option<&Identity>) -> io::Result<()> {
         let held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        if folder.is_dir() {
-            return Ok(());
-        }
-        super::tombstones::check(&self.root, folder)?;
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o755);
-        builder.create(folder)?;
-        if let Some(owner) = owner {
-            chown(folder, Some(owner.uid), Some(owner.gid))?;
+        if !folder.is_dir() {
+            self.known().check(folder)?;
+            super::tombstones::check(&self.root, folder)?;
+            let mut builder = DirBuilder::new();
+            builder.recursive(true).mode(0o755);
+            builder.create(folder)?;
+            if let Some(owner) = owner {
+                chown(folder, Some(owner.uid), Some(owner.gid))?;
+            }
         }
         drop(held);
-        // A task syncs its files, but not the directories above them. The scratch directory of a pod is not persistent.
+        // The scratch directory of a pod is not persistent.
         match folder.starts_with(self.root.join("slaves")) {
             true => Ok(()),
-            false => shoal_disk::sync_path(folder),
+            false => self.known().record(folder),
         }
     }
 
@@ -230,8 +261,14 @@ impl Sandboxes {
             // Another volume of that id may have its own in there.
             let _kept = fs::remove_dir(id);
         }
-        Ok(())
+        self.known().forget(&folder)
     }
+}
+
+/// None if the directory cannot be read.
+fn subdirectories(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|it| it.path()).filter(|it| it.is_dir())
 }
 
 /// Whether a path is below another one.
@@ -485,6 +522,23 @@ pub(super) mod tests {
         for bad in ["/etc", "../x", "a/../../x", ".", ""] {
             let linked = sandboxes.link_volumes(folder.path(), &volume(bad, 1), &[], None);
             assert!(linked.is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn volumes_of_an_earlier_release_are_recorded() {
+        let data = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(data.path());
+        let all =
+            ["volumes/roles/a b/v/1", "volumes/named/shop+db/2"].map(|it| data.path().join(it));
+        for volume in &all {
+            fs::create_dir_all(volume).unwrap();
+        }
+        sandboxes.record_volumes(&Resources::new());
+        fs::remove_dir_all(data.path().join("volumes")).unwrap();
+        for volume in &all {
+            assert!(sandboxes.make_volume(volume, None).is_err());
+            assert!(!volume.exists());
         }
     }
 }

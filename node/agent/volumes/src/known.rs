@@ -1,0 +1,85 @@
+//! Records which volumes exist on an agent, so that a missing one is never mistaken for a new one.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use shoal_client::copy::Failure;
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Relative to the agent's data directory. It is outside `volumes`, which can be a disk that is not mounted.
+const DIRECTORY: &str = "known-volumes";
+
+/// One empty file for each volume, from before its first use until its removal.
+///
+/// Methods take the volume's directory, `…/ID/NUMBER`, and block on the disk.
+#[derive(Clone, Debug)]
+pub struct KnownVolumes(PathBuf);
+
+impl KnownVolumes {
+    /// Those of the agent with this data directory.
+    pub fn new(data: &Path) -> KnownVolumes {
+        KnownVolumes(data.join(DIRECTORY))
+    }
+
+    /// Only the id and the number count, so the data directory can move.
+    fn marker(&self, volume: &Path) -> PathBuf {
+        let key: PathBuf = volume.iter().rev().take(2).collect();
+        let hash = xxh3_128(key.as_os_str().as_encoded_bytes());
+        self.0.join(format!("{hash:032x}"))
+    }
+
+    /// Records a volume durably. Repeating it writes nothing.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn record(&self, volume: &Path) -> io::Result<()> {
+        let marker = self.marker(volume);
+        if marker.try_exists()? {
+            return Ok(());
+        }
+        // A task syncs its files, but not the directories above them.
+        if volume.is_dir() {
+            shoal_durable::sync_path(volume)?;
+        }
+        fs::create_dir_all(&self.0)?;
+        File::create(marker)?.sync_all()?;
+        shoal_durable::sync_path(&self.0)
+    }
+
+    /// Forgets a volume durably.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn forget(&self, volume: &Path) -> io::Result<()> {
+        match fs::remove_file(self.marker(volume)) {
+            Ok(()) => shoal_durable::sync_folder(&self.0),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether a volume has no directory although it had one. An unreadable record counts as present.
+    pub fn is_missing(&self, volume: &Path) -> bool {
+        !volume.is_dir() && self.marker(volume).try_exists().unwrap_or(true)
+    }
+
+    /// Guards a use of a volume.
+    ///
+    /// # Errors
+    /// The volume is missing. The message lists the remedies.
+    pub fn check(&self, volume: &Path) -> io::Result<()> {
+        if !self.is_missing(volume) {
+            return Ok(());
+        }
+        counter(&catalogue::MISSING_VOLUME_REFUSALS, &[]).increment(1);
+        Err(Failure::NotFound.error(format!(
+            "the volume's data is missing from {}; mount its disk, and the service recovers by itself; if the data is \
+             lost, run `shoal scale --wait SERVICE 0`, then restore a snapshot with `shoal volumes export SERVICE \
+             --snapshot ID | shoal volumes import SERVICE` or start empty with `tar -c --no-recursion . | shoal \
+             volumes import SERVICE`, and scale up again",
+            volume.display()
+        )))
+    }
+}
