@@ -267,6 +267,13 @@ pub enum MasterMessage {
         /// An encoded `shoal_feed::Update` of a plan with an index of 0.
         update: Bytes,
     },
+    /// As `TrashVolume`, for a copy with diverged data. Its entry never expires.
+    TrashDiverged {
+        /// Checked before anything else.
+        fence: Fence,
+        /// The volume and its owner.
+        volume: Box<OwnedVolume>,
+    },
 }
 
 impl MasterMessage {
@@ -287,7 +294,9 @@ impl MasterMessage {
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
             MasterMessage::TrashVolume { .. } | MasterMessage::SitePlan { .. } => Protocol(2),
-            MasterMessage::SitePlanUpdate { .. } => Protocol(4),
+            MasterMessage::SitePlanUpdate { .. } | MasterMessage::TrashDiverged { .. } => {
+                Protocol(4)
+            }
         }
     }
 }

@@ -26,6 +26,15 @@ pub struct OwnedVolume {
     pub owner: VolumeOwner,
 }
 
+/// Why a volume goes to the trash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disposal {
+    /// It was removed or moved. Its entry expires.
+    Removed,
+    /// It may have writes that the current copy lacks. Only a user purges its entry.
+    Diverged,
+}
+
 /// Identifies a volume on one agent. No later volume has the same key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VolumeKey {

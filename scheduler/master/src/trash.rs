@@ -1,6 +1,7 @@
 //! Sends the ledger's pending trash moves to agents, and commits their confirmations.
 //!
 //! An agent of release 0.1 has no trash. Its moves stay pending, and its data stays in place, until it is upgraded.
+//! The same holds for diverged data on an agent before 0.4, whose trash would let it expire.
 
 use shoal_api::AgentId;
 use shoal_api::session::MasterMessage;
@@ -19,7 +20,11 @@ impl Master {
             return;
         };
         let (fence, volume) = (self.fence(epoch), Box::new(volume));
-        let message = MasterMessage::TrashVolume { fence, volume };
+        let moves = &self.state.services.volumes.trash;
+        let message = match moves.is_diverged(agent, &volume.terms) {
+            true => MasterMessage::TrashDiverged { fence, volume },
+            false => MasterMessage::TrashVolume { fence, volume },
+        };
         if let Some((conn, _)) = self.sessions.of(agent, epoch)
             && self.protocols.allows(conn, message.protocol())
         {

@@ -498,7 +498,7 @@ impl Cluster {
                 self.step_agent(host, Input::PostStarted(task.key.clone(), since, Ok(())))
             }
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
-            Output::TrashVolume(volume) => {
+            Output::TrashVolume(volume, _) => {
                 self.access_volume(host, &volume.terms, crate::invariants::Access::Trash);
                 if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
                     self.step_agent(host, Input::VolumeTrashed(key));

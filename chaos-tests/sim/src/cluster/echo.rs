@@ -30,6 +30,7 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
         | MasterMessage::SitePlan { fence, .. }
         | MasterMessage::SitePlanUpdate { fence, .. }
         | MasterMessage::TrashVolume { fence, .. }
+        | MasterMessage::TrashDiverged { fence, .. }
         | MasterMessage::RemoveVolume { fence, .. } => Some(fence),
         MasterMessage::Welcome { .. }
         | MasterMessage::Refused(_)

@@ -11,7 +11,7 @@ use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, MasterMessage, SessionRefusal, Tunnel,
 };
 use shoal_api::task::{Assignment, Exit};
-use shoal_api::trash::{OwnedVolume, VolumeKey};
+use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey};
 use shoal_api::usage::Used;
 use shoal_api::{
     AgentId, Amount, ClusterId, ContainerId, HostPort, NodeId, Resources, Room, TaskKey, Terms,
@@ -388,7 +388,7 @@ pub enum Output {
         assignment: Arc<Assignment>,
     },
     /// Move the data of a destroyed volume to the trash.
-    TrashVolume(Box<OwnedVolume>),
+    TrashVolume(Box<OwnedVolume>, Disposal),
     /// Remove the data of a volume that was destroyed, for good.
     RemoveVolume {
         /// On what terms it was had.

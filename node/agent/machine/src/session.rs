@@ -9,7 +9,7 @@ use shoal_api::session::{
 };
 use shoal_api::site::{REMOTE_DIAL, REMOTE_SILENCE};
 use shoal_api::task::Assignment;
-use shoal_api::trash::VolumeKey;
+use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey};
 use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
     limits as words,
@@ -445,9 +445,10 @@ impl Agent {
                 }
             }
             MasterMessage::TrashVolume { fence, volume } => {
-                if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
-                    self.output(Output::TrashVolume(volume));
-                }
+                self.trash(connection, fence, volume, Disposal::Removed);
+            }
+            MasterMessage::TrashDiverged { fence, volume } => {
+                self.trash(connection, fence, volume, Disposal::Diverged);
             }
         }
     }
@@ -508,6 +509,7 @@ impl Agent {
             | MasterMessage::SitePlan { .. }
             | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
+            | MasterMessage::TrashDiverged { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.counters.ignored += 1;
                 self.output(Output::Close { connection });
@@ -619,6 +621,18 @@ impl Agent {
             return false;
         }
         true
+    }
+
+    fn trash(
+        &mut self,
+        connection: ConnectionId,
+        fence: Fence,
+        volume: Box<OwnedVolume>,
+        disposal: Disposal,
+    ) {
+        if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
+            self.output(Output::TrashVolume(volume, disposal));
+        }
     }
 
     /// Confirms a move to the trash. Without a session, the next one repeats the request.

@@ -16,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use shoal_client::copy::Failure;
-use shoal_client::trash::Entry;
+use shoal_client::trash::{Entry, Reason};
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
@@ -290,8 +290,12 @@ impl Trash {
         let data = Some(self.contents(id).join(DATA)).filter(|data| data.is_dir())?;
         let about = fs::metadata(&directory).ok()?;
         let record = fs::read(directory.join(RECORD)).unwrap_or_default();
-        // Data with a damaged record stays restorable.
-        let entry = serde_json::from_slice(&record).unwrap_or_else(|_| Entry {
+        let record = serde_json::from_slice::<Entry>(&record).ok();
+        // Data with a damaged record stays restorable, and may have diverged.
+        let is_kept = record
+            .as_ref()
+            .is_none_or(|it| it.reason == Reason::Diverged);
+        let entry = record.unwrap_or_else(|| Entry {
             deleted: u64::try_from(about.mtime()).unwrap_or(0),
             users: vec![String::new()],
             ..Entry::default()
@@ -306,7 +310,11 @@ impl Trash {
         let entry = Entry {
             id: id.to_owned(),
             size_bytes,
-            expires: if is_on_plan { planned } else { actual },
+            expires: match is_kept {
+                true => Entry::NEVER,
+                false if is_on_plan => planned,
+                false => actual,
+            },
             ..entry
         };
         Some((entry, (about.mtime(), about.mtime_nsec())))
@@ -319,6 +327,7 @@ impl Trash {
     }
 
     /// Purges expired entries, and the oldest ones beyond [`limits::TRASH_ENTRIES`]. A full disk purges none.
+    /// Diverged entries stay, and do not count towards the limit.
     ///
     /// # Errors
     /// The trash cannot be listed.
@@ -329,7 +338,8 @@ impl Trash {
                 drop(self.claim_directory(&id));
             }
         }
-        let entries = self.list()?;
+        let mut entries = self.list()?;
+        entries.retain(|entry| entry.expires != Entry::NEVER);
         for (position, entry) in entries.iter().enumerate() {
             let is_surplus = entries.len() - position > limits::TRASH_ENTRIES;
             let why = match self.remaining(&entry.id).is_zero() {

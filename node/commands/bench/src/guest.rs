@@ -236,6 +236,7 @@ impl Played {
                 | MasterMessage::SitePlan { .. }
                 | MasterMessage::SitePlanUpdate { .. }
                 | MasterMessage::TrashVolume { .. }
+                | MasterMessage::TrashDiverged { .. }
                 | MasterMessage::RemoveVolume { .. } => {}
             }
         }

@@ -84,6 +84,7 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
             | MasterMessage::SitePlan { .. }
             | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
+            | MasterMessage::TrashDiverged { .. }
             | MasterMessage::RemoveVolume { .. } => continue,
         };
         say(&mut connection, &reply).await?;

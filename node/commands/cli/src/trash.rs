@@ -122,7 +122,8 @@ const COLUMNS: [ColumnOf<Entry>; 9] = [
         heading: "REASON",
         cell: |row| match row.reason {
             Reason::Removed => "removed".to_owned(),
-            Reason::Replaced => "replaced".to_owned(),
+            Reason::Replaced if row.diverged != Some(true) => "replaced".to_owned(),
+            Reason::Replaced | Reason::Diverged => "diverged".to_owned(),
         },
     },
     ColumnOf {
@@ -131,7 +132,10 @@ const COLUMNS: [ColumnOf<Entry>; 9] = [
     },
     ColumnOf {
         heading: "EXPIRES",
-        cell: |row| moment(row.expires),
+        cell: |row| match row.expires {
+            Entry::NEVER => "never".to_owned(),
+            expires => moment(expires),
+        },
     },
 ];
 

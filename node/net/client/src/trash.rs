@@ -34,8 +34,24 @@ pub struct Entry {
     pub size_bytes: u64,
     /// When it entered the trash, in seconds since 1970.
     pub deleted: u64,
-    /// When the agent purges it, in seconds since 1970. Disk pressure can purge it earlier.
+    /// When the agent purges it, in seconds since 1970. 4294967295 means never.
     pub expires: u64,
+    /// True if a restore or a failover superseded this copy. It may have writes that the current copy lacks, and never
+    /// expires. The master fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverged: Option<bool>,
+}
+
+impl Entry {
+    /// The expiry of an entry that only a user purges. Released command lines can print it as a date.
+    pub const NEVER: u64 = 4_294_967_295;
+
+    /// Converts an agent's entry to that of the API. Released command lines reject a reason that they do not know.
+    pub fn publish(&mut self) {
+        if self.reason == Reason::Diverged {
+            (self.reason, self.diverged) = (Reason::Replaced, Some(true));
+        }
+    }
 }
 
 /// Why data is in the trash.
@@ -48,6 +64,9 @@ pub enum Reason {
     Removed,
     /// A restore replaced it.
     Replaced,
+    /// A restore or a failover superseded it. Only nodes see this; see [`Entry::publish`].
+    #[schemars(skip)]
+    Diverged,
 }
 
 /// The trash of a cluster.

@@ -8,7 +8,7 @@ use shoal_agent::{
     Agent, Input, KeeperEvent, Output, Process, Record, SessionChange, Signal, Spawn, Start, Ticket,
 };
 use shoal_api::session::{FileError, SessionRefusal};
-use shoal_api::trash::{OwnedVolume, VolumeKey};
+use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey};
 use shoal_api::{ContainerId, HostPort, TaskKey, Terms};
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
@@ -450,7 +450,7 @@ impl Driver {
                     container,
                     assignment,
                 } => self.pre_stop(task, container, assignment),
-                Output::TrashVolume(volume) => self.trash_volume(*volume),
+                Output::TrashVolume(volume, disposal) => self.trash_volume(*volume, disposal),
                 Output::RemoveVolume { terms } => self.remove_volume(&terms),
                 Output::ReadFile {
                     connection,
@@ -601,17 +601,19 @@ impl Driver {
         });
     }
 
-    fn trash_volume(&self, volume: OwnedVolume) {
+    fn trash_volume(&self, volume: OwnedVolume, disposal: Disposal) {
         let (trash, events) = (
             self.caretaker.trash(),
             self.preparer.workshop.events.clone(),
         );
         tokio::task::spawn_blocking(move || {
             let terms = &volume.terms;
-            if let Err(error) = trash.discard(&volume) {
-                // The master repeats the request.
+            // The master repeats the request until it is confirmed.
+            let is_done = trash.discard(&volume, disposal).unwrap_or_else(|error| {
                 tracing::error!(%terms, %error, "cannot move a volume to the trash");
-            } else if let Some(key) = terms.volume().map(VolumeKey::of) {
+                false
+            });
+            if is_done && let Some(key) = terms.volume().map(VolumeKey::of) {
                 let _stopped = events.blocking_send(Input::VolumeTrashed(key));
             }
         });

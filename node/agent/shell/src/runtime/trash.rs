@@ -11,7 +11,7 @@ use std::time::Duration;
 use shoal_agent::AgentView;
 use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
-use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
+use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{TaskKey, TaskSpec};
 use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
@@ -60,9 +60,15 @@ impl VolumeTrash {
 
     /// Moves a destroyed volume to the trash. Repeating it changes nothing.
     ///
+    /// Returns false for a diverged volume that is missing. The caller repeats the request until its disk is back.
+    ///
     /// # Errors
     /// The disk's. The volume is whole.
-    pub(super) fn discard(&self, volume: &OwnedVolume) -> io::Result<()> {
+    pub(super) fn discard(&self, volume: &OwnedVolume, disposal: Disposal) -> io::Result<bool> {
+        let reason = match disposal {
+            Disposal::Removed => Reason::Removed,
+            Disposal::Diverged => Reason::Diverged,
+        };
         let (directory, service) = (self.directory(volume)?, &volume.owner.service);
         if let Err(error) = self.copies.abandon(&self.locate(volume)?) {
             tracing::warn!(service, %error, "cannot delete the staging of a volume");
@@ -71,19 +77,23 @@ impl VolumeTrash {
         let held = folders.unwrap_or_else(PoisonError::into_inner);
         if directory.try_exists()? {
             super::tombstones::record(&self.sandboxes.root, &directory)?;
+            self.sandboxes.known().forget(&directory)?;
             let id = self
                 .store_for(volume)
-                .put(&directory, entry(volume, Reason::Removed))?;
+                .put(&directory, entry(volume, reason))?;
             tracing::info!(id, service, "moved a volume to the trash");
         } else if self.sandboxes.known().is_missing(&directory) {
+            if disposal == Disposal::Diverged {
+                return Ok(false);
+            }
             super::tombstones::record(&self.sandboxes.root, &directory)?;
             tracing::warn!(
                 service,
                 ?directory,
                 "a removed volume is missing; its data stays on its disk"
             );
+            self.sandboxes.known().forget(&directory)?;
         }
-        self.sandboxes.known().forget(&directory)?;
         let _absent = fs::remove_file(super::carry::marker(&directory));
         if let Some(parent) = directory.parent() {
             // It stays if it holds another volume with the same id.
@@ -91,7 +101,7 @@ impl VolumeTrash {
         }
         drop(held);
         self.refresh();
-        Ok(())
+        Ok(true)
     }
 
     /// Moves a directory with the previous contents of a task's named volume to the trash.
@@ -467,7 +477,7 @@ mod tests {
                 .make_volume(&trash.directory(volume).unwrap(), None)
         };
         launch(&old).unwrap();
-        trash.discard(&old).unwrap();
+        trash.discard(&old, Disposal::Removed).unwrap();
         assert!(
             launch(&old)
                 .unwrap_err()
@@ -496,8 +506,8 @@ mod tests {
         let file = |volume| trash.directory(volume).unwrap().join("file");
         fs::create_dir_all(trash.directory(&old).unwrap()).unwrap();
         fs::write(file(&old), "rows").unwrap();
-        trash.discard(&old).unwrap();
-        trash.discard(&old).unwrap();
+        trash.discard(&old, Disposal::Removed).unwrap();
+        trash.discard(&old, Disposal::Removed).unwrap();
         let [entry] = &trash.store.list().unwrap()[..] else {
             panic!("the trash does not have exactly one entry");
         };
@@ -556,5 +566,38 @@ mod tests {
             assert_eq!(fs::read_dir(&directory).unwrap().count(), count);
             fs::write(files.path().join("rows"), "").unwrap();
         }
+    }
+
+    #[test]
+    fn diverged_data_waits_for_its_disk_and_never_expires() {
+        let home = tempfile::tempdir().unwrap();
+        let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::ZERO);
+        let (db, other) = (named("/db"), named("/other"));
+        for volume in [&db, &other] {
+            let directory = trash.directory(volume).unwrap();
+            trash.sandboxes.make_volume(&directory, None).unwrap();
+        }
+        let (disk, away) = (home.path().join("volumes"), home.path().join("away"));
+        fs::rename(&disk, &away).unwrap();
+        assert!(!trash.discard(&db, Disposal::Diverged).unwrap());
+        fs::rename(&away, &disk).unwrap();
+        for _ in 0..2 {
+            assert!(trash.discard(&db, Disposal::Diverged).unwrap());
+        }
+        assert!(trash.discard(&other, Disposal::Removed).unwrap());
+        trash.store.sweep().unwrap();
+
+        let mut entry = trash.store.list().unwrap().remove(0);
+        assert_eq!(
+            (entry.reason, entry.expires),
+            (Reason::Diverged, Entry::NEVER)
+        );
+        entry.publish();
+        assert_eq!(
+            (entry.reason, entry.diverged),
+            (Reason::Replaced, Some(true))
+        );
+        trash.purge(&entry.id).unwrap();
+        assert!(trash.store.list().unwrap().is_empty());
     }
 }

@@ -25,6 +25,9 @@ struct TrashLabel {
     index: Option<u32>,
     #[prost(string, repeated, tag = "3")]
     users: Vec<String>,
+    /// Set from level 4. False is not encoded, so earlier hashes hold.
+    #[prost(bool, tag = "77")]
+    is_diverged: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,7 +63,9 @@ impl TrashMoves {
             return;
         };
         for terms in volumes.iter().filter_map(|volume| volume.terms.as_ref()) {
-            if let Some(volume) = terms.volume() {
+            if let Some(volume) = terms.volume()
+                && !self.is_diverged(agent, terms)
+            {
                 let (terms, label) = (Arc::clone(terms), label.clone());
                 let key = (agent, VolumeKey::of(volume));
                 self.moves.insert(key, TrashMoveRow { terms, label });
@@ -70,11 +75,29 @@ impl TrashMoves {
 
     /// Records the move of one volume.
     pub fn discard(&mut self, agent: AgentId, volume: OwnedVolume) {
+        let is_diverged = self.is_diverged(agent, &volume.terms);
+        self.record(agent, volume, is_diverged);
+    }
+
+    /// Records the move of a copy that a restore or a failover has superseded. It needs level 4.
+    pub fn discard_diverged(&mut self, agent: AgentId, volume: OwnedVolume) {
+        self.record(agent, volume, true);
+    }
+
+    /// Whether the unconfirmed move of a volume is that of diverged data. A later removal does not change this.
+    pub fn is_diverged(&self, agent: AgentId, terms: &Terms) -> bool {
+        let key = terms.volume().map(VolumeKey::of);
+        key.and_then(|key| self.moves.get(&(agent, key)))
+            .is_some_and(|row| row.label.0.is_diverged)
+    }
+
+    fn record(&mut self, agent: AgentId, volume: OwnedVolume, is_diverged: bool) {
         let OwnedVolume { terms, owner } = volume;
         let label = Proto(TrashLabel {
             service: owner.service,
             index: owner.index,
             users: owner.users,
+            is_diverged,
         });
         if let Some(key) = terms.volume().map(VolumeKey::of) {
             self.moves
@@ -181,6 +204,7 @@ impl Services {
                 service: owner.service,
                 index: owner.index,
                 users: owner.users,
+                is_diverged: false,
             };
             self.volumes.trash.labels.insert(home, Proto(label));
         }
@@ -308,7 +332,7 @@ mod tests {
                     let read = Services::read(&mut snapshot).unwrap();
                     snapshot.finish(read.hash()).unwrap();
                     assert_eq!(read.dark.len() as u64, dark);
-                    assert_eq!(read.trash.labels.len() as u64, labels);
+                    assert_eq!(read.volumes.trash.labels.len() as u64, labels);
                 }
             }
         }
@@ -324,5 +348,19 @@ mod tests {
         let mut world = World::new(0);
         world.now.level = FormatLevel::FIRST;
         assert!(remove(&mut world, false).is_empty());
+    }
+
+    #[test]
+    fn a_removal_does_not_let_diverged_data_expire() {
+        let mut moves = TrashMoves::default();
+        let volume = OwnedVolume {
+            terms: shoal_api::named::terms("/db", 1).into(),
+            owner: VolumeOwner::default(),
+        };
+        moves.discard(AGENT, volume.clone());
+        assert!(!moves.is_diverged(AGENT, &volume.terms));
+        moves.discard_diverged(AGENT, volume.clone());
+        moves.discard(AGENT, volume.clone());
+        assert!(moves.is_diverged(AGENT, &volume.terms));
     }
 }

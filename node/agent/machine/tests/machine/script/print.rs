@@ -48,7 +48,7 @@ pub fn output(output: &Output) -> String {
             };
             format!("look at {} {kind}", key(task))
         }
-        Output::TrashVolume(volume) => format!("trash volume {}", volume.terms),
+        Output::TrashVolume(volume, _) => format!("trash volume {}", volume.terms),
         Output::RemoveVolume { terms } => format!("remove volume {terms}"),
         Output::Forget { task } => format!("keeper forget {}", key(task)),
         Output::ReadFile {

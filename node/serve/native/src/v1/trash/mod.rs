@@ -70,6 +70,9 @@ impl Call<'_> {
         let sees = |user: &String| sight.built_in(Some(user));
         (found.entries)
             .retain(|(_, entry)| entry.users.iter().all(sees) && sight.covers(&entry.service));
+        for (_, entry) in &mut found.entries {
+            entry.publish();
+        }
         Ok(found)
     }
 

@@ -1,6 +1,6 @@
 // One agent: its properties, allocation, usage, tasks and volumes.
 import { path, post } from "../../lib/api.js";
-import { mebibytes } from "../../lib/format.js";
+import { bytes, mebibytes } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, link } from "../../lib/router.js";
@@ -36,6 +36,18 @@ const NAMED = [
   },
 ];
 
+/** The expiry of a trash entry that only a user purges. */
+const NEVER = 2 ** 32 - 1;
+
+/** @type {Column<Api<"TrashEntry">>[]} */
+const TRASH = [
+  { title: "Entry", cell: ({ id }) => html`<code>${id}</code>` },
+  { title: "Service", class: "wide", cell: ({ service }) => service },
+  { title: "Reason", cell: ({ reason, diverged }) => (diverged ? "diverged" : reason) },
+  { title: "Size", class: "number", cell: ({ size_bytes: size }) => bytes(size) },
+  { title: "Expires", cell: ({ expires }) => (expires === NEVER ? "never" : html`<${Time} at=${expires} />`) },
+];
+
 /** @param {{name: string}} props A name or an id. */
 export function Agent({ name }) {
   /** @type {Resource<Api<"AgentDetail">>} */
@@ -57,6 +69,9 @@ function Details(detail) {
   /** @type {Resource<Api<"NamedVolumeList">>} */
   const all = useResource("named-volumes");
   const named = all.data?.named_volumes.filter((volume) => volume.agent_id === id) ?? [];
+  /** @type {Resource<Api<"TrashList">>} */
+  const trash = useResource(agent.status === "connected" ? "trash" : null, { agent: id }, { every: 30_000 });
+  const entries = trash.data?.entries ?? [];
   return html`
     <${Condition} ...${agent} />
     ${progress && html`<${DrainProgress} agent=${agent} progress=${progress} />`}
@@ -74,6 +89,7 @@ function Details(detail) {
     <${TaskTable} filters=${{ agent: id }} />
     ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
     ${named.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${named} /><//>`}
+    ${entries.length > 0 && html`<${Card} title="Trash" flush><${Table} label="Trash" columns=${TRASH} rows=${entries} /><//>`}
   `;
 }
 
