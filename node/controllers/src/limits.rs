@@ -132,6 +132,8 @@ pub const SNAPSHOT_CLEANUP: Duration = Duration::from_secs(30);
 
 /// Agents that keep a loaded image permanently. Fewer: the leader adds a copy.
 pub const IMAGE_COPIES: usize = 2;
+/// How long a holder of a loaded image may be disconnected. Longer: another agent replaces it.
+pub const IMAGE_HOLDER_GRACE: Duration = Duration::from_secs(300);
 /// Deliveries of loaded images at once. More: they wait.
 pub const IMAGE_DELIVERIES: usize = 32;
 /// The least time between two searches for agents that need a loaded image.

@@ -17,7 +17,8 @@ use shoal_master::{Answer, Request, State, View};
 use self::collector::Collector;
 use self::record::{ImageRecord, Need, id_in, ids_of};
 pub use self::usage::{Users, candidates, users};
-use crate::limits::{IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_RETRY, IMAGE_TICK};
+use crate::grace::Grace;
+use crate::limits::{IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_HOLDER_GRACE, IMAGE_RETRY, IMAGE_TICK};
 use crate::{Controller, Inputs, Round};
 
 /// The first level with loaded images.
@@ -56,6 +57,8 @@ pub struct Images<P> {
     /// The time between sweeps.
     period: Duration,
     deliveries: BTreeMap<Need, Delivery>,
+    /// The holders without a session.
+    absent: Grace<AgentId>,
     sweep: Sweep,
     /// It outlasts a term, so that elections do not postpone sweeps.
     next_sweep: Option<Instant>,
@@ -101,13 +104,14 @@ impl<P: Pulls> Controller for Images<P> {
             ImageRecord::all(&state.records),
             Transaction::new(&state.records),
         );
+        let dead = self.dead_holders(round, &images);
         let mut wanted = BTreeSet::new();
         if !images.is_empty() {
             let pulls = self.pulls.running().into_iter();
             wanted
                 .extend(pulls.filter_map(|(agent, name)| Some((agent, id_in(&name)?.to_owned()))));
             wanted.extend(usage::needs(&state));
-            wanted.extend(self.replicate(&state, &images, &mut writes));
+            wanted.extend(self.replicate(&state, &images, &dead, &mut writes));
             self.sweep.empty.clear();
         }
         self.deliveries
@@ -156,7 +160,7 @@ impl<P: Pulls> Controller for Images<P> {
     }
 
     fn reset(&mut self) -> Vec<Effect> {
-        (self.deliveries, self.sweep) = Default::default();
+        (self.deliveries, self.absent, self.sweep) = Default::default();
         Vec::new()
     }
 }
@@ -168,9 +172,25 @@ impl<P: Pulls> Images<P> {
             pulls,
             period,
             deliveries: BTreeMap::new(),
+            absent: Grace::default(),
             sweep: Sweep::default(),
             next_sweep: None,
         }
+    }
+
+    /// The holders that have had no session for [`IMAGE_HOLDER_GRACE`].
+    fn dead_holders(
+        &mut self,
+        round: &mut Round<Self>,
+        images: &[(String, ImageRecord)],
+    ) -> BTreeSet<AgentId> {
+        let holders = images.iter().flat_map(|it| it.1.agents());
+        let absent = holders.filter(|it| !round.view.state.has_session(*it));
+        self.absent.observe(absent, round.now, IMAGE_HOLDER_GRACE);
+        for (_, end) in self.absent.running(round.now) {
+            round.wake.at(*end);
+        }
+        self.absent.expired(round.now).copied().collect()
     }
 
     /// Returns the copies that replace lost ones, and records those that are complete.
@@ -178,23 +198,26 @@ impl<P: Pulls> Images<P> {
         &self,
         state: &State,
         images: &[(String, ImageRecord)],
+        dead: &BTreeSet<AgentId>,
         writes: &mut Transaction,
     ) -> Vec<Need> {
         let (agents, mut needs) = (std::cell::LazyCell::new(|| candidates(state)), Vec::new());
         for (key, image) in images {
-            let holders = Vec::from_iter(
-                image
-                    .agents()
-                    .filter(|it| state.offers.agent(*it).is_some()),
-            );
+            let (lost, holders): (Vec<AgentId>, Vec<AgentId>) = image
+                .agents()
+                .filter(|it| state.offers.agent(*it).is_some())
+                .partition(|it| dead.contains(it));
             if holders.len() < IMAGE_COPIES
                 && let Some(next) = agents.iter().find(|it| !holders.contains(it))
             {
                 let need = (*next, image.id.clone());
                 if self.deliveries.get(&need) == Some(&Delivery::Done) {
+                    // A dead holder may return, so it stays until a copy has taken its place.
                     let holders = holders
                         .iter()
                         .chain([next])
+                        .chain(&lost)
+                        .take(IMAGE_COPIES)
                         .map(ToString::to_string)
                         .collect();
                     writes.put(
