@@ -93,13 +93,29 @@ fn append_attributes(archive: &mut tar::Builder<impl Write>, path: &Path) -> io:
     let records = Attribute::read(path)?
         .into_iter()
         .map(|Attribute { name, value }| {
-            (
-                format!("SCHILY.xattr.{}", String::from_utf8_lossy(&name)),
-                value,
-            )
+            // As in GNU tar, because `=` ends the key of a PAX record.
+            let name = String::from_utf8_lossy(&name)
+                .replace('%', "%25")
+                .replace('=', "%3D");
+            (format!("SCHILY.xattr.{name}"), value)
         });
     let records: Vec<_> = records.collect();
     archive.append_pax_extensions(records.iter().map(|(key, value)| (&**key, &**value)))
+}
+
+/// Decodes the name of an attribute. As in GNU tar, any other `%` is literal.
+fn unescape(mut name: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::new();
+    loop {
+        let (byte, rest) = match name {
+            [b'%', b'2', b'5', rest @ ..] => (b'%', rest),
+            [b'%', b'3', b'D', rest @ ..] => (b'=', rest),
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return plain,
+        };
+        plain.push(byte);
+        name = rest;
+    }
 }
 
 /// Stores the target byte for byte: `append_link` normalizes a target that fits in the header.
@@ -177,9 +193,10 @@ fn extract(
         gate.open();
         if kind != EntryType::XGlobalHeader {
             let mut node = describe(&mut member)?;
-            let attributes = attributes
-                .into_iter()
-                .map(|(name, value)| Attribute { name, value });
+            let attributes = attributes.into_iter().map(|(name, value)| Attribute {
+                name: unescape(&name),
+                value,
+            });
             let is_kept = |it: &Attribute| {
                 it.is_unprivileged()
                     || (privileges == Privileges::Keep && it.name == b"security.capability")
@@ -318,6 +335,24 @@ mod tests {
         assert!(before == after);
         assert!(about(&to, "sparse").blocks() <= about(&from, "sparse").blocks() + 64);
         assert!(!to.join("socket").exists());
+    }
+
+    #[test]
+    fn attribute_names_are_escaped_as_in_gnu_tar() {
+        assert_eq!(unescape(b"a%3Db%253D%41%"), b"a=b%3D%41%");
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let flags = rustix::fs::XattrFlags::empty();
+        if let Err(error) = rustix::fs::setxattr(from.path(), "user.a=b%3D", b"c=d", flags) {
+            eprintln!("skipped extended attributes: {error}");
+            return;
+        }
+        let (archive, record) = (packed(from.path()), b" SCHILY.xattr.user.a%3Db%253D=c=d\n");
+        assert!(archive.windows(record.len()).any(|it| it == record));
+        unpack(&archive[..], to.path()).unwrap();
+        assert_eq!(
+            Attribute::read(to.path()).unwrap(),
+            Attribute::read(from.path()).unwrap()
+        );
     }
 
     #[test]
