@@ -24,6 +24,8 @@ pub const COPY_SETTLE: Duration = Duration::from_secs(2);
 pub const COPY_LOCK: Duration = Duration::from_secs(40);
 /// How often a waiting copy tries that lock.
 pub const COPY_LOCK_POLL: Duration = Duration::from_millis(10);
+/// Bytes of the changes captured during a freeze that stay in memory. More: the rest goes to the disk.
+pub const SPOOL_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 /// How long the deletion of a snapshot waits for its readers. Longer: it is refused.
 pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);
 /// Bytes in the header of one edited file. More: refused.

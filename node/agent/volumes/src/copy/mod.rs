@@ -8,6 +8,7 @@ mod frame;
 mod pass;
 mod replica;
 mod restore;
+mod room;
 mod send;
 mod snapshots;
 mod stage;

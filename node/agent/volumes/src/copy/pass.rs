@@ -12,7 +12,9 @@ use shoal_host::clock;
 use super::blocks::Index;
 use super::frame::{Frame, fail, unexpected};
 use super::replica::{Meter, Replica};
+use super::room::{Bounded, Room};
 use super::send::Sender;
+use crate::limits;
 use crate::store::disk_usage;
 
 /// Keeps tasks from writing to the source of a final pass.
@@ -83,11 +85,18 @@ impl Origin {
             Some((quiesce, None)) => quiesce.during(&mut || capture(out))?,
             Some((quiesce, Some(limit))) => {
                 let mut file = unnamed_file(spool)?;
+                let mut head = Vec::new();
                 let frozen = quiesce.during(&mut || {
-                    capture(&mut BufWriter::new(Spool(&file, Instant::now() + limit)))
+                    let room =
+                        Room::of(spool, "the latest changes do not fit on the volume's agent");
+                    capture(&mut BufWriter::new(Spool {
+                        head: &mut head,
+                        rest: Bounded(&file, room),
+                        deadline: Instant::now() + limit,
+                    }))
                 })?;
                 file.rewind()?;
-                let mut spooled = BufReader::new(file);
+                let mut spooled = BufReader::new(head.as_slice().chain(file));
                 while !spooled.fill_buf()?.is_empty() {
                     Frame::read(&mut spooled)?.write(out)?;
                 }
@@ -104,6 +113,10 @@ impl Origin {
         quiesce: Option<&dyn Quiesce>,
     ) -> io::Result<()> {
         let (known, (reader, writer)) = (replica.check()?, io::pipe()?);
+        let room = Room::of(&replica.0, "a copy of the volume does not fit on its agent");
+        if known.0.is_empty() {
+            room.take(self.trees.iter().map(|tree| disk_usage(tree)).sum())?;
+        }
         thread::scope(|scope| {
             let receiver = scope.spawn(|| {
                 let from = &mut BufReader::new(reader);
@@ -114,10 +127,10 @@ impl Origin {
                     &mut |_| Ok(()),
                 )
             });
-            let mut out = BufWriter::new(writer);
+            let mut out = Bounded(BufWriter::new(writer), room);
             if let Err(error) = self.send(vec![known], quiesce, &replica.0, &mut out) {
                 // The receiver returns this error, unless it has failed first.
-                let _closed = fail(&mut out, &error.into());
+                let _closed = fail(&mut out.0, &error.into());
             }
             drop(out);
             receiver
@@ -170,15 +183,22 @@ fn unnamed_file(directory: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A file that refuses writes after a deadline.
-struct Spool<'a>(&'a File, Instant);
+/// Holds a difference in memory and then in a file, and refuses writes after a deadline.
+struct Spool<'a> {
+    head: &'a mut Vec<u8>,
+    rest: Bounded<&'a File>,
+    deadline: Instant,
+}
 
 impl Write for Spool<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if Instant::now() > self.1 {
+        if Instant::now() > self.deadline {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        self.0.write(bytes)
+        match self.head.len() < limits::SPOOL_MEMORY_BYTES {
+            true => self.head.write(bytes),
+            false => self.rest.write(bytes),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
