@@ -26,6 +26,10 @@ pub const COPY_LOCK: Duration = Duration::from_secs(40);
 pub const COPY_LOCK_POLL: Duration = Duration::from_millis(10);
 /// Bytes of the changes captured during a freeze that stay in memory. More: the rest goes to the disk.
 pub const SPOOL_MEMORY_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes of shared blocks that a snapshot verifies for each second since the previous one. More: later snapshots do.
+pub const SCRUB_BYTES_PER_SECOND: u64 = 4 * 1024 * 1024;
+/// Bytes of shared blocks that a snapshot verifies however recent the previous one is.
+pub const SCRUB_BYTES: u64 = 32 * 1024 * 1024;
 /// How long the deletion of a snapshot waits for its readers. Longer: it is refused.
 pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);
 /// Bytes in the header of one edited file. More: refused.

@@ -5,7 +5,10 @@
 
 mod blocks;
 mod frame;
+mod manifest;
 mod pass;
+mod pool;
+mod pooled;
 mod replica;
 mod restore;
 mod room;
@@ -35,6 +38,8 @@ use crate::{archive, limits};
 
 /// Relative to the agent's data directory or to the root of a disk.
 const STAGING: &str = "volumes/staging";
+/// Relative to the agent's data directory.
+const SNAPSHOTS: &str = "volumes/snapshots";
 
 /// Where a volume is on its agent.
 #[derive(Clone, Debug)]
@@ -64,7 +69,7 @@ impl Copies {
     pub fn new(data: &Path) -> Copies {
         Copies {
             staging: data.join(STAGING),
-            snapshots: Snapshots(data.join("volumes/snapshots")),
+            snapshots: Snapshots(data.join(SNAPSHOTS)),
         }
     }
 
@@ -112,7 +117,7 @@ impl Copies {
             // The agent's tasks need the space more than the next attempt does.
             replicas
                 .iter()
-                .try_for_each(|replica| remove_tree(&replica.0))?;
+                .try_for_each(|replica| snapshots::discard(&replica.0))?;
         }
         let progress = received?;
         for stage in &mut stages {
@@ -184,10 +189,14 @@ impl Copies {
     pub fn sweep(&self, idle: Duration) -> io::Result<()> {
         let mut outcome = self.snapshots.sweep();
         for directory in snapshots::directories(&self.staging)? {
+            let is_snapshot = snapshots::is_staging(&directory);
             let used = directory.metadata().and_then(|about| about.modified());
             if used.is_ok_and(|used| used.elapsed().is_ok_and(|age| age >= idle))
                 && let Ok(stage) = Stage::open(directory, Duration::ZERO)
             {
+                if is_snapshot {
+                    outcome = outcome.and(snapshots::discard_all(&stage.work()));
+                }
                 outcome = outcome.and(stage.remove());
             }
         }
@@ -206,7 +215,7 @@ impl Copies {
                 .map(|volume| self.open_volume(*fence, volume))
                 .collect(),
             Target::Snapshot { about, .. } => {
-                let stage = self.stage(&format!("snapshot-{}", key(about.series.as_bytes())))?;
+                let stage = self.stage(&snapshots::staging_name(&about.series))?;
                 stage.save()?;
                 let replicas = self.snapshots.prepare(&stage.work(), about)?;
                 Ok((vec![stage], replicas))

@@ -11,6 +11,7 @@ use shoal_host::clock;
 
 use super::blocks::Index;
 use super::frame::{Frame, fail, unexpected};
+use super::pooled::Pooled;
 use super::replica::{Meter, Replica};
 use super::room::{Bounded, Room};
 use super::send::Sender;
@@ -61,6 +62,8 @@ impl Origin {
                 pass == Pass::Final && self.snapshot.is_none() && !known.0.is_empty();
             if has_estimate {
                 known.bytes()
+            } else if self.snapshot.is_some() && Pooled::is_at(tree) {
+                Pooled::load(tree).map_or(0, |it| it.bytes())
             } else {
                 disk_usage(tree)
             }
@@ -114,7 +117,7 @@ impl Origin {
     ) -> io::Result<()> {
         let (known, (reader, writer)) = (replica.check()?, io::pipe()?);
         let room = Room::of(&replica.0, "a copy of the volume does not fit on its agent");
-        if known.0.is_empty() {
+        if known.0.is_empty() && self.snapshot.is_none() {
             room.take(self.trees.iter().map(|tree| disk_usage(tree)).sum())?;
         }
         thread::scope(|scope| {

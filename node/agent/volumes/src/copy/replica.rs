@@ -1,14 +1,13 @@
 //! The received form of a tree: `nodes` lists its names, `files` holds each regular file under the hash of its
 //! path, and `index` has their block hashes. No name, mode or link from the source exists on disk until it is built.
 //!
-//! Invariants:
-//! - `index` lists only files whose data is durable. After a crash it is missing, and is computed from `files`.
-//! - A file with several links is shared with a snapshot, and is copied before it is written.
+//! `index` lists only files whose data is durable. After a crash it is missing, and is computed from `files`.
+//!
+//! Snapshots of 0.3.0 have this form too, and are only read. The replicas of later snapshots are [`Pooled`].
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use shoal_client::copy::Progress;
@@ -17,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::blocks::{self, Contents, Index};
 use super::frame::{Frame, Summary, unexpected, verify};
+use super::pooled::Pooled;
 use crate::limits;
 use crate::tree::{Node, Tree, if_present, remove_tree};
 
@@ -35,7 +35,7 @@ pub(super) struct Meter<'a> {
 }
 
 impl Meter<'_> {
-    fn advance(&mut self, bytes: u64) -> io::Result<()> {
+    pub fn advance(&mut self, bytes: u64) -> io::Result<()> {
         let progress = &mut self.progress;
         let before = progress.scanned_bytes / limits::COPY_PROGRESS_BYTES;
         progress.scanned_bytes = progress.scanned_bytes.saturating_add(bytes);
@@ -81,20 +81,11 @@ impl Replica {
         }
     }
 
-    /// Starts with links to the files of another replica. [`Replica::check`] reads them again, so damage
-    /// is not inherited.
-    pub fn share(&self, other: &Replica) -> io::Result<()> {
-        create_private_directory(&self.0.join(FILES))?;
-        let mut index = other.index()?;
-        for (key, contents) in &mut index.0 {
-            contents.summary.replica_stamp = None;
-            if_present(fs::hard_link(other.file(key), self.file(key)))?;
-        }
-        self.save(&index)
-    }
-
     /// Creates the replica if it is missing, and hashes the files that the index lacks or that have changed.
     pub fn check(&self) -> io::Result<Index> {
+        if Pooled::is_at(&self.0) {
+            return Ok(Pooled::load(&self.0).unwrap_or_default().into_index());
+        }
         create_private_directory(&self.0.join(FILES))?;
         let (mut stored, mut index) = (self.index().unwrap_or_default(), Index::default());
         let mut is_outdated = false;
@@ -136,6 +127,9 @@ impl Replica {
         let Frame::Begin(bytes) = Frame::read(from)? else {
             return Err(unexpected());
         };
+        if Pooled::is_at(&self.0) {
+            return Pooled::receive(&self.0, bytes, from, meter);
+        }
         let (mut index, handle) = (self.index().unwrap_or_default(), File::open(&self.0)?);
         let disk = rustix::fs::fstatvfs(&handle)?;
         let (needed, free) = (
@@ -215,19 +209,12 @@ impl Replica {
             return Ok(open);
         }
         let path = self.file(key);
-        let Some(mut contents) = index.0.remove(key) else {
+        let Some(contents) = index.0.remove(key) else {
             if_present(fs::remove_file(&path))?;
             let (file, contents) = (create_private(&path)?, Contents::default());
             return Ok(open.insert(Open { file, contents }));
         };
-        let mut file = File::options().read(true).write(true).open(&path)?;
-        if file.metadata()?.nlink() > 1 {
-            fs::remove_file(&path)?;
-            let own = create_private(&path)?;
-            contents.hashes =
-                blocks::reread(&file, &contents, |block, _| blocks::write(&own, block))?;
-            file = own;
-        }
+        let file = File::options().write(true).open(&path)?;
         Ok(open.insert(Open { file, contents }))
     }
 
@@ -263,7 +250,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Turns a complete replica that shares no files into the tree at `root`, durably. Without nodes, there is none.
+    /// Turns a complete replica that is not pooled into the tree at `root`, durably. Without nodes, there is none.
     pub fn build(&self, root: &Path) -> io::Result<()> {
         remove_tree(root)?;
         let mut tree = Tree::new(root, root)?;

@@ -17,6 +17,8 @@ use shoal_host::clock;
 
 use super::blocks::{self, Contents, Index};
 use super::frame::{Block, Frame, Summary, verify};
+use super::pool::POOL;
+use super::pooled::{Pooled, Stored};
 use super::replica::Replica;
 use crate::limits;
 use crate::tree::{Attribute, Node, as_path, if_present};
@@ -69,6 +71,9 @@ impl<'a> Sender<'a> {
 
     /// Sends the tree in a replica, and verifies it against the replica's index.
     pub fn replica(mut self, replica: &Replica) -> io::Result<()> {
+        if Pooled::is_at(&replica.0) {
+            return self.pooled(&replica.0);
+        }
         let stored = replica.index()?;
         let nodes = replica.each_node(|node| {
             let (key, name) = (blocks::key(&node.path), as_path(&node.path).to_owned());
@@ -85,6 +90,52 @@ impl<'a> Sender<'a> {
             Frame::Close(summary).write(self.out)
         })?;
         Frame::End(nodes).write(self.out)
+    }
+
+    fn pooled(mut self, directory: &Path) -> io::Result<()> {
+        let (pooled, pool) = (Pooled::load(directory)?, File::open(directory.join(POOL))?);
+        for node in &pooled.nodes {
+            Frame::Node(node.clone()).write(self.out)?;
+            if let Some(file) = pooled.files.get(&blocks::key(&node.path)) {
+                self.stored(&pool, file, as_path(&node.path))?;
+            }
+        }
+        Frame::End(pooled.nodes.len() as u64).write(self.out)
+    }
+
+    /// Reads only the blocks that the target lacks.
+    fn stored(&mut self, pool: &File, file: &Stored, name: &Path) -> io::Result<()> {
+        let mut known = self
+            .known
+            .0
+            .remove(&file.summary.key)
+            .unwrap_or_default()
+            .hashes;
+        let mut skipped = 0;
+        for extent in file.blocks.values() {
+            if known.remove(&extent.number) == Some(extent.checksum()) {
+                skipped += extent.length;
+                continue;
+            }
+            let data = extent.read(pool).map_err(|error| {
+                io::Error::other(format!("{name:?} is damaged in the snapshot: {error}"))
+            })?;
+            let block = Block {
+                number: extent.number,
+                data,
+                has_holes: extent.has_holes,
+            };
+            Frame::Write(block).write(self.out)?;
+        }
+        Frame::Skipped(skipped).write(self.out)?;
+        for number in known.into_keys() {
+            Frame::Clear(number).write(self.out)?;
+        }
+        let summary = Summary {
+            source_stamp: None,
+            ..file.summary.clone()
+        };
+        Frame::Close(summary).write(self.out)
     }
 
     fn visit(&mut self, handle: &File, path: &Path) -> io::Result<()> {

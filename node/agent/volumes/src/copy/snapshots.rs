@@ -13,13 +13,17 @@ use shoal_images::remove_tree;
 
 use super::blocks::key;
 use super::pass::Origin;
+use super::pool::Pool;
+use super::pooled::Pooled;
 use super::replica::Replica;
-use super::stage::lock;
+use super::stage::{WORK, lock};
+use super::{SNAPSHOTS, STAGING};
 use crate::limits;
 use crate::store::{is_id, rename};
 use crate::tree::if_present;
 
 const RECORD: &str = "snapshot.json";
+const STAGING_PREFIX: &str = "snapshot-";
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -68,24 +72,22 @@ impl Snapshots {
         remove(&self.directory(id)?)
     }
 
-    /// The replicas of a new snapshot in `work`. They start with the files of the latest one of its series.
+    /// The replicas of a new snapshot in `work`. They start with the blocks of the latest one of its series.
     pub(super) fn prepare(&self, work: &Path, about: &Snapshot) -> io::Result<Vec<Replica>> {
         let latest = self
             .list()?
             .into_iter()
             .rfind(|it| it.series == about.series);
-        let replicas = about.paths.iter().map(|path| {
+        let mut replicas = Vec::new();
+        for path in &about.paths {
             let new = replica(work, path);
-            if let Some(latest) = latest
+            let latest = latest
                 .as_ref()
-                .filter(|it| it.paths.contains(path) && !new.0.exists())
-                && let Err(error) = new.share(&replica(&self.0.join(&latest.id), path))
-            {
-                tracing::warn!(id = latest.id, %error, "cannot reuse the files of a snapshot");
-            }
-            new
-        });
-        Ok(replicas.collect())
+                .map(|it| replica(&self.0.join(&it.id), path).0);
+            Pooled::prepare(&new.0, latest.as_deref())?;
+            replicas.push(new);
+        }
+        Ok(replicas)
     }
 
     /// Makes `work` a snapshot, and only then deletes the oldest of its series beyond `keep`.
@@ -95,7 +97,12 @@ impl Snapshots {
         let new = Record { sequence, about };
         atomic_write(&work.join(RECORD), &serde_json::to_vec(&new)?)?;
         create_private_directory(&self.0)?;
-        rename(work, &self.directory(&new.about.id)?)?;
+        let directory = self.directory(&new.about.id)?;
+        rename(work, &directory)?;
+        // Later passes have replaced blocks of earlier ones.
+        for path in &new.about.paths {
+            reclaim(Pool::open(&replica(&directory, path).0));
+        }
         let older = older
             .iter()
             .rev()
@@ -153,7 +160,66 @@ fn remove(directory: &Path) -> io::Result<()> {
     };
     if_present(fs::remove_file(directory.join(RECORD)))?;
     sync_folder(directory)?;
+    discard_all(directory)
+}
+
+/// Deletes a directory of replicas.
+pub(super) fn discard_all(directory: &Path) -> io::Result<()> {
+    for replica in directories(directory)? {
+        discard(&replica)?;
+    }
     remove_tree(directory)
+}
+
+/// Deletes a replica, and the blocks that no other one shares.
+pub(super) fn discard(replica: &Path) -> io::Result<()> {
+    if !Pooled::is_at(replica) {
+        return remove_tree(replica);
+    }
+    let pool = Pool::open(replica);
+    remove_tree(replica)?;
+    // The manifest must not return after a power cut.
+    sync_folder(replica.parent().unwrap_or(replica))?;
+    reclaim(pool);
+    Ok(())
+}
+
+/// After a failure, the next snapshot or deletion releases the space.
+fn reclaim(pool: io::Result<Pool>) {
+    if let Err(error) = pool.and_then(Pool::reclaim) {
+        tracing::warn!(%error, "cannot release the unused space of snapshots");
+    }
+}
+
+/// Where a replica's volume would be in each snapshot of its agent, staged ones last. A concurrent commit can hide a
+/// replica, but cannot list it twice.
+pub(super) fn replicas_like(replica: &Path) -> io::Result<Vec<PathBuf>> {
+    let top = replica
+        .ancestors()
+        .find(|it| it.ends_with(SNAPSHOTS) || it.ends_with(STAGING));
+    let data = top.and_then(|top| top.parent()?.parent());
+    let (data, name) = data
+        .zip(replica.file_name())
+        .ok_or(io::ErrorKind::InvalidInput)?;
+    let mut all = directories(&data.join(SNAPSHOTS))?;
+    let staged = directories(&data.join(STAGING))?;
+    all.extend(
+        staged
+            .iter()
+            .filter(|it| is_staging(it))
+            .map(|it| it.join(WORK)),
+    );
+    Ok(all.iter().map(|it| it.join(name)).collect())
+}
+
+pub(super) fn staging_name(series: &str) -> String {
+    format!("{STAGING_PREFIX}{}", key(series.as_bytes()))
+}
+
+/// Whether a staging directory is that of a series.
+pub(super) fn is_staging(directory: &Path) -> bool {
+    let name = directory.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| name.starts_with(STAGING_PREFIX))
 }
 
 fn replica(snapshot: &Path, path: &str) -> Replica {

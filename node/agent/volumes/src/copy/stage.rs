@@ -17,6 +17,7 @@ use crate::limits;
 use crate::tree::{as_path, if_present, remove_tree};
 
 const RECORD: &str = "record";
+pub(super) const WORK: &str = "work";
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Record {
@@ -62,7 +63,7 @@ impl Stage {
 
     pub fn work(&self) -> PathBuf {
         let elsewhere = self.record.work.as_deref().map(as_path);
-        elsewhere.map_or_else(|| self.directory.join("work"), Path::to_owned)
+        elsewhere.map_or_else(|| self.directory.join(WORK), Path::to_owned)
     }
 
     pub fn replica(&self) -> Replica {

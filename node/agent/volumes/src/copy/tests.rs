@@ -1,5 +1,7 @@
 //! Passes between directories of one machine.
 
+mod sharing;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
@@ -425,7 +427,7 @@ fn damage_in_a_snapshot_is_detected_and_not_inherited() {
     let mut rig = Rig::new();
     rig.snapshot(1);
     let first = rig.open_snapshot(1).unwrap();
-    fs::write(Replica(first.trees[0].clone()).file(&key(b"small")), "cows").unwrap();
+    sharing::damage(&first.trees[0], b"small", 0);
     assert_eq!(rig.snapshot(2).sent_bytes, 4);
     rig.origin = first;
     let error = rig.pass(1, Pass::Final).unwrap_err();
