@@ -26,7 +26,7 @@ use tokio::net::unix::UCred;
 
 use crate::{dispatch, limits, uplink};
 
-/// Does nothing outside a site. A node whose socket cannot be created runs without it.
+/// Outside a site, it only starts the reports of the inventory. A node whose socket cannot be created runs without it.
 pub fn start(
     config: &NodeConfig,
     api: &Arc<Api>,
@@ -34,6 +34,14 @@ pub fn start(
     masters: &uplink::Masters,
     stop: &Stop,
 ) {
+    if let Some(window) = api.agent.get() {
+        let addresses = masters.addresses.clone();
+        tokio::spawn(shoal_serve_edge::inventory::run(
+            me.clone(),
+            addresses,
+            window.clone(),
+        ));
+    }
     let Some(window) = api.agent.get().filter(|it| it.info.site().is_some()) else {
         return;
     };

@@ -191,7 +191,7 @@ catalogue! {
     NETWORK_ADDRESSES_USED = Kind::Gauge, "shoal_private_network_used_ratio", ["pool"],
         "The used share of the fullest address range of private networks, by pool: agents or services.";
     VOLUME_COPIES = Kind::Counter, "shoal_volume_copies_total", ["kind", "result"],
-        "Copies of volumes that this master directed, by kind (transfer, snapshot, import or edit) and result (ok or failed).";
+        "Copies of volumes that this master directed, by kind (transfer, snapshot, import or edit) and result (ok or failed). The kind inventory counts the lists of snapshots from agents.";
     VOLUME_FROZEN = Kind::Gauge, "shoal_volume_snapshot_frozen_seconds", [],
         "How long the latest snapshot that this master directed froze its service.";
     BACKUP_INTERVAL = Kind::Gauge, "shoal_backup_interval_seconds", [],

@@ -121,6 +121,24 @@ pub const CUTOVER_STOP: Duration = Duration::from_secs(600);
 
 /// Snapshots of volumes in a cluster. Beyond it, only a snapshot that replaces another is taken. Ours.
 pub const VOLUME_SNAPSHOTS: usize = 10_000;
+/// How long the holder of the newest snapshot may be disconnected. Then another agent gets a new one. Ours.
+pub const SNAPSHOT_HOLDER_AWAY: Duration = Duration::from_secs(30);
+/// Snapshots in the inventory of one agent. More: masters refuse and count it. Ours.
+pub const INVENTORY_SNAPSHOTS: usize = 2_000;
+/// Bytes in the inventory of one agent, and in the records that it adds. More: masters refuse and count it. Ours.
+pub const INVENTORY_BYTES: usize = 1 << 20;
+/// Bytes in the notices of one kind from one agent. The others appear when these are resolved. Ours.
+pub const INVENTORY_NOTICE_BYTES: usize = 16 << 10;
+/// How often an agent checks its inventory for changes, and the least time between its reports. Ours.
+pub const INVENTORY_TICK: Duration = Duration::from_secs(1);
+/// For how many ticks after the change of a directory an agent expects further changes within it. Ours.
+pub const INVENTORY_SETTLE_TICKS: u32 = 64;
+/// How long an idle inventory connection stays open. Ours: longer than the hold after a restore.
+pub const INVENTORY_LINGER: Duration = Duration::from_secs(90);
+/// How long an agent waits for a master to confirm its inventory, and the longest pause between attempts. Ours.
+pub const INVENTORY_ANSWER: Duration = Duration::from_secs(15);
+/// How long a restore waits for inventories before it is refused. Ours.
+pub const INVENTORY_WAIT: Duration = Duration::from_secs(8);
 /// Scheduled snapshots that the leader takes at once. The others wait. Ours.
 pub const SNAPSHOTS_AT_ONCE: usize = 4;
 /// The least time between two searches for snapshots that are due. Ours.

@@ -3,6 +3,7 @@
 //! A snapshot is copied, then recorded, and only then is older data deleted. A new leader abandons the copies of its
 //! predecessor, and a later snapshot deletes their data. A snapshot on request uses the same [`Plan`] and [`retention`].
 
+pub mod inventory;
 mod plan;
 pub mod record;
 pub mod retention;
@@ -21,7 +22,8 @@ pub use self::plan::Plan;
 use self::record::{FailureRecord, SnapshotRecord};
 use self::retention::Listing;
 use self::schedule::Schedule;
-use crate::limits::{SNAPSHOT_DELAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE};
+use crate::grace::Grace;
+use crate::limits::{SNAPSHOT_DELAY, SNAPSHOT_HOLDER_AWAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE};
 use crate::{Controller, Inputs, Round, volumes};
 
 /// The first level with moves and snapshots.
@@ -59,6 +61,8 @@ pub struct Snapshots {
     /// Whether any service has the key `snapshots`. Otherwise only definitions are inputs.
     has_policies: bool,
     timers: BTreeMap<Subject, Timer>,
+    /// The disconnected holders of the newest snapshots.
+    away: Grace<AgentId>,
     /// At most [`SNAPSHOTS_AT_ONCE`].
     running: BTreeMap<Subject, (Arc<Plan>, Stage)>,
     /// The failures that are not recorded yet, by the key of their subject.
@@ -101,6 +105,7 @@ impl Controller for Snapshots {
         } = &*view.state;
         let inputs = match self.has_policies {
             true => Inputs::default()
+                .value(view.state.level().0)
                 .module(services)
                 .tables(offers.agents_hash())
                 .records::<SnapshotRecord>(records),
@@ -116,7 +121,9 @@ impl Controller for Snapshots {
             .services
             .services()
             .any(|(_, row)| schedule::policy(&row.spec).is_some());
-        let schedules = schedule::all(&state);
+        let mut schedules = schedule::all(&state);
+        schedules.retain(|subject, _| !state.is_scheduled_by_site(subject));
+        self.replace_holders(round, &mut schedules);
         for (subject, (plan, stage)) in std::mem::take(&mut self.running) {
             match advance(round, &subject, &plan, stage) {
                 Ok(next) => self.running.extend(next.map(|it| (subject, (plan, it)))),
@@ -157,6 +164,31 @@ impl Controller for Snapshots {
 }
 
 impl Snapshots {
+    /// Makes a snapshot due if the holder of the newest stays away, and another agent can store one.
+    fn replace_holders(
+        &mut self,
+        round: &mut Round<Self>,
+        schedules: &mut BTreeMap<Subject, Schedule>,
+    ) {
+        let (state, now) = (&round.view.state, round.now);
+        let holders = schedules.values().filter_map(|it| it.holder);
+        let away = holders.filter(|it| !state.has_session(*it));
+        self.away.observe(away, now, SNAPSHOT_HOLDER_AWAY);
+        for (_, end) in self.away.running(now) {
+            round.wake.at(*end);
+        }
+        for (subject, schedule) in schedules {
+            if self
+                .away
+                .expired(now)
+                .any(|it| schedule.holder == Some(*it))
+                && Plan::of(state, subject).is_ok()
+            {
+                schedule.newest = None;
+            }
+        }
+    }
+
     fn set_timers(&mut self, round: &Round<Self>, schedules: &BTreeMap<Subject, Schedule>) {
         self.timers
             .retain(|subject, _| schedules.contains_key(subject));
@@ -253,12 +285,12 @@ fn advance(
     stage: Stage,
 ) -> Result<Option<Stage>, String> {
     let state = Arc::clone(&round.view.state);
-    let is_recorded = |it: &SnapshotRecord| state.records.get::<SnapshotRecord>(&it.id).is_some();
+    let find = |it: &SnapshotRecord| state.records.get::<SnapshotRecord>(&it.id);
     Ok(match stage {
         Stage::Failed(error) => return Err(error),
         // The answer to the commit was lost.
-        Stage::Recording(new, mut removed) if is_recorded(&new) => {
-            removed.retain(|it| !is_recorded(it));
+        Stage::Recording(new, mut removed) if find(&new).is_some_and(|it| !it.is_learned) => {
+            removed.retain(|it| find(it).is_none());
             recorded(round, subject, plan, new, removed);
             Some(Stage::Waiting)
         }
@@ -272,6 +304,7 @@ fn advance(
             Some(Stage::Recording(new, removed))
         }
         Stage::Waiting | Stage::Recording(..) => Some(stage),
+        Stage::Listed(_) if inventory::is_reported_by(&state, plan.holder) => None,
         Stage::Listed(stored) => {
             let orphans = retention::orphans(&state.records, stored, plan.keep).into_iter();
             round

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use shoal_api::site_volumes::{self, Rank};
 use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentId, FormatLevel};
 use shoal_builtin::services::transfers::Subject;
@@ -28,6 +29,8 @@ pub struct Plan {
     pub parts: Vec<Part>,
     /// The number of snapshots to keep.
     pub keep: u32,
+    /// The generation of the volumes and the snapshot's serial number, from level 4.
+    pub position: Option<(Rank, u64)>,
 }
 
 impl Plan {
@@ -49,7 +52,17 @@ impl Plan {
         if volumes.is_empty() {
             return Err("the volumes do not exist yet".to_owned());
         }
+        let position = (state.level() >= site_volumes::LEVEL).then(|| {
+            let generations = group.iter().filter_map(|it| state.volume_generation(it));
+            let rank = generations.map(|it| it.rank()).max().unwrap_or_default();
+            let related = all
+                .iter()
+                .filter(|it| it.subjects().any(|own| group.contains(&own)));
+            let last = related.map(|it| it.serial).max().unwrap_or(0);
+            (rank, last.saturating_add(1))
+        });
         Ok(Plan {
+            position,
             source,
             source_name: agent_name(state, source),
             holder,
@@ -57,6 +70,18 @@ impl Plan {
             parts,
             keep,
         })
+    }
+
+    /// The record of the snapshot, without what only the copy determines.
+    pub fn record(&self) -> SnapshotRecord {
+        let ranks = self.position.iter().flat_map(|it| <[u64; 3]>::from(it.0));
+        SnapshotRecord {
+            holder: self.holder.to_string(),
+            parts: self.parts.clone(),
+            generation: ranks.collect(),
+            serial: self.position.map_or(0, |it| it.1),
+            ..SnapshotRecord::default()
+        }
     }
 
     /// The name under which the holder groups the snapshots of these volumes.

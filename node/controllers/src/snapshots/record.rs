@@ -3,6 +3,7 @@
 
 use prost::Message;
 use shoal_api::AgentId;
+use shoal_api::site_volumes::Rank;
 use shoal_api::trash::OwnedVolume;
 use shoal_builtin::services::transfers::Subject;
 use shoal_ledger::records::Record;
@@ -14,7 +15,7 @@ pub struct SnapshotRecord {
     /// Twelve hexadecimal digits.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Orders snapshots, whatever the clocks say.
+    /// The revision of the records that its commit was based on.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
     /// The id of the agent that stores it.
@@ -32,6 +33,18 @@ pub struct SnapshotRecord {
     /// Its volumes.
     #[prost(message, repeated, tag = "7")]
     pub parts: Vec<Part>,
+    /// See [`SnapshotRecord::rank`]. Empty below level 4.
+    #[prost(uint64, repeated, tag = "81")]
+    pub generation: Vec<u64>,
+    /// Orders the snapshots of one generation, whatever the clocks say. 0 below level 4.
+    #[prost(uint64, tag = "82")]
+    pub serial: u64,
+    /// Whether masters know it only from its holder's inventory.
+    #[prost(bool, tag = "83")]
+    pub is_learned: bool,
+    /// Whether its holder's inventory lacks it.
+    #[prost(bool, tag = "84")]
+    pub is_missing: bool,
 }
 
 impl Record for SnapshotRecord {
@@ -100,8 +113,39 @@ impl SnapshotRecord {
     /// All snapshots, oldest first.
     pub fn all(state: &State) -> Vec<SnapshotRecord> {
         let mut all: Vec<SnapshotRecord> = state.records.list().map(|(_, it)| it).collect();
-        all.sort_by_key(|it| it.revision);
+        all.sort_by_key(SnapshotRecord::order);
         all
+    }
+
+    /// The generation of the volumes that it was taken of.
+    pub fn rank(&self) -> Rank {
+        <[u64; 3]>::try_from(&self.generation[..])
+            .map(Rank::from)
+            .unwrap_or_default()
+    }
+
+    /// Its position among the snapshots of its volumes. The revision stands in for a missing serial number.
+    pub fn order(&self) -> (Rank, u64, u64, u64) {
+        let revision = if self.serial == 0 { self.revision } else { 0 };
+        (self.rank(), self.serial, revision, self.taken)
+    }
+
+    /// Whether it can be read now.
+    pub fn is_available(&self, state: &State) -> bool {
+        !self.is_missing && state.has_session(self.agent())
+    }
+
+    /// Whether its data or its holder is gone.
+    pub fn is_lost(&self, state: &State) -> bool {
+        self.is_missing || crate::volumes::known_agent(state, self.agent()).is_none()
+    }
+
+    /// Whether it has the present volumes of a subject, and not earlier ones of the same name.
+    pub fn is_of_present(&self, state: &State, subject: &Subject) -> bool {
+        let key = subject.key();
+        self.parts
+            .iter()
+            .any(|it| it.subject == key && it.origin == state.services.volumes.named.origin(&key))
     }
 
     /// The subject of each part.

@@ -1,6 +1,6 @@
 //! Decides which snapshots a new one replaces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_builtin::services::transfers::{Subject, set_snapshotted};
 use shoal_ledger::Proto;
@@ -10,7 +10,7 @@ use shoal_master::{Request, State};
 use shoal_workload::defaults::SNAPSHOTS_KEPT;
 
 use super::record::{FailureRecord, SnapshotRecord};
-use super::schedule;
+use super::{inventory, schedule};
 use crate::limits::SNAPSHOT_CLEANUP;
 use crate::volumes::{known_agent, services_of};
 
@@ -30,7 +30,8 @@ pub fn replaced(state: &State, new: &SnapshotRecord, keep: u32) -> Vec<SnapshotR
 pub fn commit(state: &State, new: Option<&SnapshotRecord>, removed: &[SnapshotRecord]) -> Request {
     let mut writes = Transaction::new(&state.records);
     let mut kept = SnapshotRecord::all(state);
-    kept.retain(|it| !removed.contains(it));
+    kept.retain(|it| removed.iter().all(|old| old.id != it.id));
+    inventory::mark_deleted(state, removed, &mut writes);
     removed
         .iter()
         .for_each(|it| writes.delete::<SnapshotRecord>(&it.id));
@@ -52,7 +53,7 @@ pub fn commit(state: &State, new: Option<&SnapshotRecord>, removed: &[SnapshotRe
     Request::Batch(steps)
 }
 
-/// The unrecorded snapshots to delete: those that are older than all recorded ones.
+/// The unrecorded snapshots to delete on an agent that reports no inventory: those that are older than all recorded ones.
 ///
 /// The newest `keep` always stay. After a restore of the cluster they may be the only history, although none is recorded.
 pub fn orphans(records: &Records, mut stored: Listing, keep: u32) -> Vec<String> {
@@ -89,10 +90,22 @@ pub(super) fn kept(state: &State, group: &BTreeSet<Subject>) -> u32 {
         .unwrap_or(SNAPSHOTS_KEPT)
 }
 
-/// The snapshots among `older` that a `new` one replaces. One that has any other volume is never replaced.
+/// The snapshots among `older` that a `new` one replaces. One that has any other volume is never replaced, nor is
+/// the last of an earlier generation.
 fn expired(mut older: Vec<SnapshotRecord>, new: &SnapshotRecord, keep: u32) -> Vec<SnapshotRecord> {
     older.retain(|old| old.parts.iter().all(|it| new.has_copy_of(it)));
-    older.truncate((older.len() + 1).saturating_sub(keep as usize));
+    older.retain(|old| old.id != new.id && old.rank() <= new.rank());
+    let stored = older.iter().filter(|it| !it.is_missing);
+    let mut last = BTreeMap::from_iter(stored.map(|it| (it.rank(), it.id.clone())));
+    last.remove(&new.rank());
+    let mut wanted = keep.saturating_sub(1);
+    while wanted > 0
+        && let Some(kept) = older.pop()
+    {
+        // An agent's claim alone must not displace a snapshot.
+        wanted -= u32::from(!kept.is_learned && !kept.is_missing);
+    }
+    older.retain(|old| last.get(&old.rank()) != Some(&old.id));
     older
 }
 
@@ -130,6 +143,17 @@ mod tests {
         let mut new = snapshot("2", &["/a"]);
         new.parts[0].origin = Some(7);
         assert_eq!(expired(vec![snapshot("1", &["/a"])], &new, 1), []);
+    }
+
+    #[test]
+    fn retention_spares_the_last_of_each_earlier_generation_and_all_of_later_ones() {
+        let of = |(id, epoch): (&str, u64)| SnapshotRecord {
+            generation: vec![epoch, 0, 0],
+            ..snapshot(id, &["/a"])
+        };
+        let all = [("1", 0), ("2", 0), ("3", 1), ("4", 2), ("5", 2), ("6", 3)].map(of);
+        let removed = expired(all.to_vec(), &all[4], 1);
+        assert_eq!(String::from_iter(removed.into_iter().map(|it| it.id)), "14");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{AgentId, ServiceId, ServiceSpec};
 use shoal_builtin::services::transfers::Subject;
 use shoal_master::State;
 use shoal_workload::Decoded;
@@ -22,6 +22,8 @@ pub struct Schedule {
     pub every: Duration,
     /// When the newest snapshot on another agent that still exists was taken.
     pub newest: Option<u64>,
+    /// The agent that stores that snapshot.
+    pub holder: Option<AgentId>,
 }
 
 impl Schedule {
@@ -34,7 +36,7 @@ impl Schedule {
     /// Whether two snapshots in a row are missing.
     pub fn is_overdue(&self, now: u64) -> bool {
         self.newest
-            .is_some_and(|it| it + (self.every * 2 + SNAPSHOT_DELAY).as_secs() < now)
+            .is_some_and(|it| now.saturating_sub(it) > (self.every * 2 + SNAPSHOT_DELAY).as_secs())
     }
 }
 
@@ -62,6 +64,7 @@ pub fn all(state: &State) -> BTreeMap<Subject, Schedule> {
                         service: id.clone(),
                         every,
                         newest: None,
+                        holder: None,
                     },
                 );
             }
@@ -71,9 +74,11 @@ pub fn all(state: &State) -> BTreeMap<Subject, Schedule> {
         for subject in record.subjects() {
             if let Some(schedule) = all.get_mut(&subject)
                 && state.services.agent_of(&subject) != Some(record.agent())
-                && volumes::known_agent(state, record.agent()).is_some()
+                && !record.is_lost(state)
+                && record.is_of_present(state, &subject)
             {
                 schedule.newest = Some(record.taken);
+                schedule.holder = Some(record.agent());
             }
         }
     }
@@ -97,6 +102,7 @@ mod tests {
                 service: ServiceId::new("/db").unwrap(),
                 every: Duration::from_secs(1_000),
                 newest,
+                holder: None,
             };
             assert_eq!(
                 (

@@ -35,7 +35,11 @@ pub async fn serve(
         let (mailbox, tunnels) = (mailbox.clone(), tunnels.clone());
         let runtime = match connection.purpose {
             Purpose::Raft | Purpose::Forward => &masters,
-            Purpose::Session | Purpose::Tunnel | Purpose::Audit | Purpose::Bootstrap => &here,
+            Purpose::Session
+            | Purpose::Tunnel
+            | Purpose::Audit
+            | Purpose::Inventory
+            | Purpose::Bootstrap => &here,
             Purpose::Routes => {
                 // The connection closes if the receiver is behind. The agent retries.
                 drop(routes.try_send(connection));
@@ -64,6 +68,7 @@ pub async fn serve(
                 Purpose::Session => session(connection, mailbox).await,
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 Purpose::Audit => shoal_peer::audit::receive(connection).await,
+                Purpose::Inventory => super::inventory::receive(connection, mailbox).await,
                 // A founded quorum has no promises to make.
                 Purpose::Bootstrap => {}
                 Purpose::Enroll

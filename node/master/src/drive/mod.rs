@@ -12,6 +12,7 @@ mod founding;
 pub mod hello;
 mod hold;
 mod inbound;
+mod inventory;
 mod level;
 mod machine;
 pub mod mailbox;

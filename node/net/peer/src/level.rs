@@ -36,6 +36,7 @@ impl SharedLevel {
             | Purpose::Routes
             | Purpose::Ingress
             | Purpose::Upgrade
+            | Purpose::Inventory
             | Purpose::Audit => Protocol::FIRST,
         }
     }

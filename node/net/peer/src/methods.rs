@@ -35,6 +35,7 @@ fn rule(purpose: Purpose) -> (Dialer, Proof) {
         | Purpose::Tunnel
         | Purpose::Routes
         | Purpose::Ingress
+        | Purpose::Inventory
         | Purpose::Audit => (Dialer::Agent, Proof::Certificate),
         Purpose::Secrets => (Dialer::Agent, Proof::CertificateAlways),
         Purpose::Upgrade => (Dialer::Any, Proof::Certificate),
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!(open(1), "raft forward bootstrap enroll trust upgrade");
         assert_eq!(
             open(2),
-            "session tunnel enroll trust secrets routes ingress audit upgrade"
+            "session tunnel enroll trust secrets routes ingress audit upgrade inventory"
         );
         for purpose in Purpose::ALL {
             let (both, agent) = (NodeRoles::from_bits(3), NodeRoles::from_bits(2));

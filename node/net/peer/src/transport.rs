@@ -126,6 +126,7 @@ impl Transport {
                 | Purpose::Trust
                 | Purpose::Ingress
                 | Purpose::Upgrade
+                | Purpose::Inventory
                 | Purpose::Routes
         ) {
             rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;

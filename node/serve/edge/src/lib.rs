@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod editor;
+pub mod inventory;
 pub mod lanes;
 pub mod limits;
 pub mod rollouts;

@@ -104,6 +104,7 @@ impl Policy {
                 | Purpose::Tunnel
                 | Purpose::Routes
                 | Purpose::Ingress
+                | Purpose::Inventory
                 | Purpose::Audit,
             ) => self.ask(List::RegisterAgents, None, Object::Everything),
             Action::Connect(

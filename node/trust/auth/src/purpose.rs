@@ -29,11 +29,13 @@ pub enum Purpose {
     Audit,
     /// A node reports its binary, follows upgrade orders, or fetches a new binary.
     Upgrade,
+    /// An agent reports the snapshots and the diverged data that it holds.
+    Inventory,
 }
 
 impl Purpose {
     /// All of them.
-    pub const ALL: [Purpose; 12] = [
+    pub const ALL: [Purpose; 13] = [
         Purpose::Raft,
         Purpose::Forward,
         Purpose::Session,
@@ -46,6 +48,7 @@ impl Purpose {
         Purpose::Ingress,
         Purpose::Audit,
         Purpose::Upgrade,
+        Purpose::Inventory,
     ];
 
     /// The number in a handshake.
@@ -63,6 +66,7 @@ impl Purpose {
             Purpose::Ingress => 10,
             Purpose::Audit => 11,
             Purpose::Upgrade => 12,
+            Purpose::Inventory => 14,
         }
     }
 
@@ -81,6 +85,7 @@ impl Purpose {
             Purpose::Ingress => "ingress",
             Purpose::Audit => "audit",
             Purpose::Upgrade => "upgrade",
+            Purpose::Inventory => "inventory",
         }
     }
 

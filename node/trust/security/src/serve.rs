@@ -53,6 +53,7 @@ async fn answer(master: Master, feed: Feed, connection: Connection) {
         | Purpose::Routes
         | Purpose::Ingress
         | Purpose::Upgrade
+        | Purpose::Inventory
         | Purpose::Audit
         | Purpose::Tunnel => {}
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 use shoal_api::{AgentId, ServiceId};
 use shoal_builtin::services::Wanted;
-use shoal_controllers::snapshots::record::SnapshotRecord;
+use shoal_controllers::snapshots::inventory::{self, HeldSnapshot, Inventory};
+use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
 use shoal_controllers::snapshots::{Effect, LEVEL, Plan, Report, Snapshots};
 use shoal_master::{Answer, Request};
 
@@ -55,8 +56,24 @@ impl Simulated for Snapshots {
     }
 }
 
+fn inventory_of(stored: &[SnapshotRecord], agent: AgentId) -> Inventory {
+    let describe = |it: &SnapshotRecord| HeldSnapshot {
+        name: it.parts[0].name.clone(),
+        labels: it.parts.iter().map(Part::label).collect(),
+        generation: it.generation.clone(),
+        serial: it.serial,
+        taken: it.taken,
+        ..HeldSnapshot::default()
+    };
+    let own = stored.iter().filter(|it| it.agent() == agent);
+    Inventory {
+        snapshots: own.map(|it| (it.id.clone(), describe(it))).collect(),
+        ..Inventory::default()
+    }
+}
+
 impl Cluster {
-    /// Creates the service, if it is missing.
+    /// Creates the service, if it is missing, and otherwise reports an inventory.
     pub(super) fn operate_snapshots(&self) -> Option<Request> {
         let (whole, state, id) = (
             self.whole.as_ref()?,
@@ -64,8 +81,17 @@ impl Cluster {
             ServiceId::new(SERVICE).ok()?,
         );
         let is_active = whole.phase == Phase::Operating && whole.features.has(Feature::Volumes);
-        if !is_active || state.level() < LEVEL || state.services.service(&id).is_some() {
+        if !is_active || state.level() < LEVEL {
             return None;
+        }
+        if state.services.service(&id).is_some() {
+            let agents = state.offers.agents().map(|(agent, _)| agent);
+            return agents
+                .filter(|it| state.has_session(*it) && inventory::is_reported_by(state, *it))
+                .find_map(|agent| {
+                    let listing = inventory_of(&whole.stored, agent);
+                    inventory::reconcile(state, agent, &listing, state.records.revision()).request
+                });
         }
         let keys = json!({
             "command": "1000000000 0 0", "cpus": 0.01, "memory": "32MiB", "instances": 2,
@@ -86,10 +112,8 @@ impl Cluster {
         let whole = self.whole.as_mut()?;
         let new = SnapshotRecord {
             id: whole.dice.next_u64().to_string(),
-            holder: plan.holder.to_string(),
             taken: self.hosts.calendar(master, self.queue.now()).as_seconds() as u64,
-            parts: plan.parts.clone(),
-            ..SnapshotRecord::default()
+            ..plan.record()
         };
         whole.stored.push(new.clone());
         Some(new)

@@ -1,5 +1,6 @@
 //! Joins the agent's volumes to its trash and its copies. `shoal_volumes` has their data.
 
+mod inventory;
 mod switch;
 
 use std::fs;
@@ -19,6 +20,7 @@ use shoal_volumes::archive::Privileges;
 use shoal_volumes::copy::{Copies, Location, Origin};
 use shoal_volumes::{Claim, Trash, TrashError, archive};
 
+pub use self::inventory::{InventorySources, InventoryStamp};
 pub use self::switch::is_at_rest;
 use super::sandbox::Sandboxes;
 
@@ -32,6 +34,8 @@ pub struct VolumeTrash {
     pub store: Trash,
     /// Staging and snapshots.
     pub copies: Copies,
+    /// What the agent reports to masters about both.
+    pub inventory: InventorySources,
     sandboxes: Sandboxes,
 }
 
@@ -53,6 +57,7 @@ impl VolumeTrash {
         VolumeTrash {
             store: Trash::new(root, retention).recording(sandboxes.known()),
             copies: Copies::new(&sandboxes.root),
+            inventory: InventorySources::new(&sandboxes.root),
             sandboxes: sandboxes.clone(),
         }
         .recovered()

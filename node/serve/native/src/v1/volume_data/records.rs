@@ -12,14 +12,16 @@ use shoal_v1::volumes::{SnapshotVolume, VolumeSnapshot};
 
 use super::select::agent_name;
 
-pub(super) fn is_visible(record: &SnapshotRecord, sight: &Sight) -> bool {
+/// Whether a caller sees all volumes of a snapshot.
+pub fn is_visible(record: &SnapshotRecord, sight: &Sight) -> bool {
     let sees = |it: &Part| {
         sight.covers(&it.name) && it.users.iter().all(|user| sight.built_in(Some(user)))
     };
     record.parts.iter().all(sees)
 }
 
-pub(super) fn describe(record: &SnapshotRecord, state: &State) -> VolumeSnapshot {
+/// A snapshot as the API shows it.
+pub fn describe(record: &SnapshotRecord, state: &State) -> VolumeSnapshot {
     let volume = |it: &Part| SnapshotVolume {
         name: it.name.clone(),
         index: it.index,
@@ -29,7 +31,7 @@ pub(super) fn describe(record: &SnapshotRecord, state: &State) -> VolumeSnapshot
         id: record.id.clone(),
         volumes: record.parts.iter().map(volume).collect(),
         agent: agent_name(state, record.agent()),
-        available: state.has_session(record.agent()),
+        available: record.is_available(state),
         taken: record.taken,
         age_seconds: now().saturating_sub(record.taken),
         size_bytes: record.size_bytes,

@@ -8,7 +8,7 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::{FREEZE, Snapshot};
 use shoal_controllers::limits::SNAPSHOT_CLEANUP;
 use shoal_controllers::snapshots::retention::{self, Listing, is_removable};
-use shoal_controllers::snapshots::{Effect, Plan, Report, Snapshots};
+use shoal_controllers::snapshots::{Effect, Plan, Report, Snapshots, inventory};
 use shoal_host::telemetry::metrics::{catalogue, gauge};
 use shoal_http::reply::{self, Reply};
 use shoal_master::State;
@@ -121,7 +121,7 @@ fn is_only_copy(state: &State, record: &SnapshotRecord) -> bool {
         .any(|(part, subject)| {
             let others = all
                 .iter()
-                .filter(|it| it.id != record.id && it.has_copy_of(part));
+                .filter(|it| it.id != record.id && !it.is_missing && it.has_copy_of(part));
             let original = select::name_of(state, &subject).and(state.services.agent_of(&subject));
             !others
                 .map(SnapshotRecord::agent)
@@ -148,7 +148,9 @@ async fn take(copier: &Copier, subject: &Subject) -> Result<VolumeSnapshot, Stri
         }
     }
     let stored = list(copier, &plan).await;
-    if let Ok(state) = read(&copier.master).await {
+    if let Ok(state) = read(&copier.master).await
+        && !inventory::is_reported_by(&state, plan.holder)
+    {
         for id in retention::orphans(&state.records, stored, plan.keep) {
             delete(copier, plan.holder, &id).await;
         }
@@ -188,7 +190,11 @@ pub async fn run(driver: Driver, api: Arc<Api>) {
 }
 
 async fn copy(copier: &Copier, plan: &Plan) -> Result<SnapshotRecord, String> {
+    let (generation, serial) = plan.position.unwrap_or_default();
     let about = Snapshot {
+        generation,
+        serial,
+        origins: plan.parts.iter().map(|it| it.origin.unwrap_or(0)).collect(),
         owner: plan.volumes[0].owner.clone(),
         series: plan.series().to_owned(),
         paths: plan.parts.iter().map(Part::label).collect(),
@@ -201,12 +207,10 @@ async fn copy(copier: &Copier, plan: &Plan) -> Result<SnapshotRecord, String> {
     let stored = copying.await.map_err(|it| it.to_string())?;
     Ok(SnapshotRecord {
         id: stored.id,
-        revision: 0,
-        holder: plan.holder.to_string(),
         taken: stored.taken,
         size_bytes: stored.size_bytes,
         frozen_ms: stored.frozen_ms,
-        parts: plan.parts.clone(),
+        ..plan.record()
     })
 }
 

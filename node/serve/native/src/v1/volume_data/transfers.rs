@@ -1,14 +1,23 @@
 //! Starts, lists and cancels moves and restores.
 
+use std::collections::BTreeSet;
+
 use http::StatusCode;
+use shoal_api::AgentId;
 use shoal_builtin::services::ServicesCommand;
 use shoal_builtin::services::transfers::{self, Restore, Start, Subject, Transfer};
+use shoal_controllers::limits::{INVENTORY_TICK, INVENTORY_WAIT};
+use shoal_controllers::snapshots::inventory::{self, InventoryRecord};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State};
+use shoal_master_shell::records::read;
 use shoal_v1::volumes::{
     MoveVolumes, RestoreVolumes, VolumeRestore, VolumeSelector, VolumeTransfer, VolumeTransferList,
 };
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
+use super::super::copy::Copier;
 use super::super::names::agent_named;
 use super::super::{Call, Outcome, done, listing, unexpected};
 use super::records::SnapshotRecord;
@@ -72,6 +81,10 @@ impl Call<'_> {
                         into `shoal volumes import`";
             return Err(conflict(why, hint));
         }
+        if wanted.snapshot.is_none() {
+            self.await_inventories(&state, &subject).await?;
+        }
+        let state = self.volume_view().await?.state;
         let snapshot = choose_snapshot(&state, &subject, &wanted)?;
         let active = state.services.volumes.transfers.running(&subject);
         let to = match (&wanted.to, active) {
@@ -102,6 +115,37 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::OK, &restore))
     }
 
+    /// Waits until the ledger has the newest snapshots on the connected agents that may hold some. A session can
+    /// outlast a cut of the uplink, so it does not prove that an agent's last report is current.
+    async fn await_inventories(&self, state: &State, subject: &Subject) -> Result<(), Box<Reply>> {
+        let all = SnapshotRecord::all(state);
+        let mut agents = BTreeSet::from_iter(
+            all.iter()
+                .filter(|it| it.covers(subject))
+                .map(SnapshotRecord::agent),
+        );
+        agents.extend(inventory::connected_members(state, subject).unwrap_or_default());
+        agents.retain(|it| state.has_session(*it) && inventory::is_reported_by(state, *it));
+        let mut checks = JoinSet::new();
+        for agent in &agents {
+            checks.spawn(timeout(
+                INVENTORY_WAIT,
+                reported(self.copier(), *agent, subject.key()),
+            ));
+        }
+        while let Some(result) = checks.join_next().await {
+            if let Ok(Ok(Some(agent))) = result {
+                agents.remove(&agent);
+            }
+        }
+        let Some(late) = agents.first().map(|it| agent_name(state, *it)) else {
+            return Ok(());
+        };
+        let why =
+            format!("agent {late} has not reported its snapshots yet, and may have a newer one");
+        Err(conflict(why, "try again, or select one with --snapshot"))
+    }
+
     async fn change_transfer(
         &self,
         subject: &Subject,
@@ -111,6 +155,29 @@ impl Call<'_> {
         let state = self.volume_view().await?.state;
         let latest = state.services.volumes.transfers.latest(subject);
         Ok(describe(&state, latest.ok_or_else(unexpected)?))
+    }
+}
+
+/// Returns the agent once masters know its latest snapshot of the subject with this key.
+async fn reported(copier: Copier, agent: AgentId, key: String) -> Option<AgentId> {
+    let (held, prefix) = (copier.snapshots(agent).await.ok()?, format!("{key}:"));
+    let Some(latest) = held
+        .iter()
+        .rfind(|it| it.paths.iter().any(|path| path.starts_with(&prefix)))
+    else {
+        return Some(agent);
+    };
+    loop {
+        let state = read(&copier.master).await.ok()?;
+        let record = state.records.get::<SnapshotRecord>(&latest.id);
+        if record.is_some_and(|it| !it.is_lost(&state))
+            || InventoryRecord::of(&state, agent)
+                .deleted
+                .contains(&latest.id)
+        {
+            return Some(agent);
+        }
+        sleep(INVENTORY_TICK / 4).await;
     }
 }
 
@@ -125,23 +192,23 @@ fn choose_snapshot(
         format!("`shoal volumes snapshots {name}` lists the snapshots, and --snapshot selects one");
     let is_wanted = |it: &SnapshotRecord| match &wanted.snapshot {
         Some(id) => it.id == *id,
-        None => {
-            select::known_agent(state, it.agent()).is_some()
-                && state.services.agent_of(subject) != Some(it.agent())
-        }
+        None => !it.is_lost(state) && state.services.agent_of(subject) != Some(it.agent()),
     };
-    let mut all = SnapshotRecord::all(state).into_iter();
-    let Some(found) = all.rfind(|it| it.covers(subject) && is_wanted(it)) else {
+    let mut all = SnapshotRecord::all(state);
+    all.retain(|it| it.covers(subject) && is_wanted(it));
+    // The generations of an earlier volume of the same name are not comparable.
+    all.sort_by_key(|it| it.is_of_present(state, subject));
+    let Some(found) = all.pop() else {
         let which = wanted.snapshot.as_deref().unwrap_or("on another agent");
         return Err(not_found(
             format!("the volumes of {name} have no snapshot {which:.200}"),
             &hint,
         ));
     };
-    if !state.has_session(found.agent()) {
+    if !found.is_available(state) {
         let holder = agent_name(state, found.agent());
         let why = format!(
-            "snapshot {} is on agent {holder}, which is not connected",
+            "snapshot {} is on agent {holder}, which is not connected or has lost it",
             found.id
         );
         return Err(conflict(why, &hint));

@@ -1,0 +1,54 @@
+//! Detects changes to what an agent reports about its volumes.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::SystemTime;
+
+/// The sources of an agent's inventory. Clones share them.
+#[derive(Clone, Debug)]
+pub struct InventorySources {
+    directories: [PathBuf; 2],
+    /// At most one for each series of the site.
+    failures: Arc<Mutex<BTreeMap<String, String>>>,
+}
+
+/// Changes with the inventory. An agent that has never had one has the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InventoryStamp {
+    modified: [Option<SystemTime>; 2],
+    /// Why the latest scheduled snapshot failed, by series.
+    pub failures: BTreeMap<String, String>,
+}
+
+impl InventorySources {
+    pub(super) fn new(data: &Path) -> InventorySources {
+        InventorySources {
+            directories: ["volumes/snapshots", super::TRASH].map(|it| data.join(it)),
+            failures: Arc::default(),
+        }
+    }
+
+    /// Sets or clears the error of the latest snapshot that the site's schedule took of a series.
+    pub fn set_failure(&self, series: &str, error: Option<String>) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        match error {
+            Some(error) => failures.insert(series.to_owned(), error),
+            None => failures.remove(series),
+        };
+    }
+
+    /// The current stamp. It costs two `stat` calls.
+    pub fn stamp(&self) -> InventoryStamp {
+        let modified = self
+            .directories
+            .each_ref()
+            .map(|it| it.metadata().ok()?.modified().ok());
+        let failures = self
+            .failures
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        InventoryStamp { modified, failures }
+    }
+}

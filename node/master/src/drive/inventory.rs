@@ -1,0 +1,107 @@
+//! Receives the inventory of an agent, and commits what follows from it.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use shoal_api::NodeId;
+use shoal_api::site_volumes::LEVEL;
+use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_LINGER, INVENTORY_TICK};
+use shoal_controllers::snapshots::inventory::{Inventory, Prompt, Reconciled, reconcile};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_master::{Answer, Refused, Request, State};
+use shoal_peer::Connection;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::mailbox::Mailbox;
+use crate::limits::RECORD_ATTEMPTS;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Serves a connection until it closes or is idle.
+pub(super) async fn receive(mut connection: Connection, master: Mailbox) {
+    if let Err(error) = serve(&mut connection, &master).await {
+        counter(&catalogue::VOLUME_COPIES, &["inventory", "failed"]).increment(1);
+        tracing::warn!(node = %connection.peer.node, %error, "cannot record the snapshots of an agent");
+    }
+}
+
+async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Failure> {
+    let (node, mut inventory) = (connection.peer.node, Inventory::default());
+    if read(master).await?.level() < LEVEL {
+        connection
+            .send(&Prompt {
+                is_deferred: true,
+                ..Prompt::default()
+            })
+            .await?;
+        while read(master).await?.level() < LEVEL {
+            if timeout(INVENTORY_ANSWER, connection.reader.next())
+                .await
+                .is_ok()
+            {
+                return Ok(());
+            }
+        }
+    }
+    let mut basis = read(master).await?.records.revision();
+    let mut last = Reconciled::default();
+    last.prompt.is_urgent = true;
+    loop {
+        connection.send(&last.prompt).await?;
+        let prompted = Instant::now();
+        sleep(INVENTORY_TICK / 4).await;
+        let difference = loop {
+            match timeout(INVENTORY_TICK * 2, connection.receive::<Inventory>()).await {
+                Ok(Ok(difference)) => break difference,
+                Err(_) if prompted.elapsed() < INVENTORY_LINGER => {}
+                Ok(Err(_)) | Err(_) => return Ok(()),
+            }
+            // Restored masters may hear of a snapshot before they hear of its volume.
+            if last.ignored > 0
+                && !last.prompt.is_urgent
+                && read(master).await?.services.was_restored()
+            {
+                last = commit(master, node, &inventory, basis).await?.0;
+            }
+        };
+        inventory.apply(difference)?;
+        (last, basis) = commit(master, node, &inventory, basis).await?;
+        counter(&catalogue::VOLUME_COPIES, &["inventory", "ok"]).increment(1);
+    }
+}
+
+/// Also returns the revision of the records afterwards.
+async fn commit(
+    master: &Mailbox,
+    node: NodeId,
+    inventory: &Inventory,
+    basis: u64,
+) -> Result<(Reconciled, u64), Failure> {
+    let _turn = timeout(INVENTORY_ANSWER, master.record_writers.lock()).await?;
+    for _ in 0..RECORD_ATTEMPTS {
+        let state = read(master).await?;
+        let agent = state
+            .offers
+            .agent_of(node)
+            .ok_or("the node is not a registered agent")?;
+        let mut result = reconcile(&state, agent, inventory, basis);
+        let Some(request) = result.request.take() else {
+            return Ok((result, state.records.revision()));
+        };
+        let Answer::Refused(refused) = master.ask(request).await else {
+            return Ok((result, state.records.revision() + 1));
+        };
+        if !matches!(refused, Refused::Conflict) {
+            return Err(refused.to_string().into());
+        }
+    }
+    Err(Refused::Busy.to_string().into())
+}
+
+/// A linearizable read.
+async fn read(master: &Mailbox) -> Result<Arc<State>, Failure> {
+    let Answer::State(view) = master.ask(Request::Read).await else {
+        return Err("the masters have no quorum".into());
+    };
+    Ok(view.state)
+}

@@ -1,0 +1,176 @@
+//! Reports an agent's inventory to a master, after each change and in each new session.
+//!
+//! The agent reads its disk only after a master's prompt, so the master knows which records precede the listing.
+
+use std::error::Error;
+use std::io;
+
+use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::trash::{InventoryStamp, VolumeTrash};
+use shoal_api::HostPort;
+use shoal_auth::purpose::Purpose;
+use shoal_client::copy::Snapshot;
+use shoal_client::trash::Reason;
+use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_SETTLE_TICKS, INVENTORY_TICK};
+use shoal_controllers::snapshots::inventory::{HeldSnapshot, Inventory, Notices, Prompt};
+use shoal_peer::masters::backoff;
+use shoal_peer::{Identity, dial};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Runs until the agent stops.
+pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window: Window) {
+    let mut status = window.status.clone();
+    let mut reporter = Reporter {
+        me,
+        addresses,
+        trash: window.trash.clone(),
+        stamp: InventoryStamp::default(),
+        quiet_ticks: INVENTORY_SETTLE_TICKS,
+    };
+    // Most agents of a large cluster never have anything to report.
+    while window.info.site().is_none() && reporter.trash.inventory.stamp() == reporter.stamp {
+        sleep(INVENTORY_TICK).await;
+    }
+    loop {
+        let opened = status.wait_for(|it| it.connected);
+        let Ok(session) = opened.await.map(|it| it.counters.sessions) else {
+            return;
+        };
+        let ended = async {
+            status
+                .wait_for(|it| !it.connected || it.counters.sessions != session)
+                .await
+                .is_err()
+        };
+        tokio::select! {
+            has_stopped = ended => if has_stopped { return; },
+            () = reporter.follow() => {}
+        }
+    }
+}
+
+struct Reporter {
+    me: Identity,
+    addresses: watch::Receiver<Vec<HostPort>>,
+    trash: VolumeTrash,
+    stamp: InventoryStamp,
+    /// Since the stamp last changed.
+    quiet_ticks: u32,
+}
+
+impl Reporter {
+    /// Reports now and after each change.
+    async fn follow(&mut self) {
+        let (mut backoff, mut turn) = (backoff(INVENTORY_TICK, INVENTORY_ANSWER), 0);
+        loop {
+            match self.exchange(turn).await {
+                Ok(confirmed) => {
+                    backoff.reset();
+                    self.changed(&confirmed).await;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "cannot report snapshots to a master; will retry");
+                    turn += 1;
+                    sleep(backoff.pause()).await;
+                }
+            }
+        }
+    }
+
+    /// Reports until the master closes the idle connection, and returns what it has confirmed.
+    async fn exchange(&mut self, turn: usize) -> Result<Inventory, Failure> {
+        let addresses = self.addresses.borrow().clone();
+        let address = addresses
+            .get(turn % addresses.len().max(1))
+            .ok_or("no master is known")?;
+        let mut connection = dial(&self.me, address, Purpose::Inventory).await?;
+        let mut sent = Inventory::default();
+        loop {
+            let mut prompt: Prompt = timeout(INVENTORY_ANSWER, connection.receive()).await??;
+            if prompt.is_deferred {
+                prompt = connection.receive().await?;
+            }
+            for id in prompt.delete {
+                let snapshots = self.trash.copies.snapshots.clone();
+                if let Err(error) = spawn_blocking(move || snapshots.delete(&id)).await? {
+                    tracing::debug!(%error, "cannot delete a snapshot; will retry after the next report");
+                }
+            }
+            let current = match prompt.is_urgent {
+                true => self.list().await?,
+                false => tokio::select! {
+                    current = self.changed(&sent) => current,
+                    _closed = connection.reader.next() => break,
+                },
+            };
+            connection.send(&current.since(&sent)).await?;
+            sent = current;
+        }
+        Ok(sent)
+    }
+
+    /// Waits until the inventory differs from `known`.
+    async fn changed(&mut self, known: &Inventory) -> Inventory {
+        loop {
+            sleep(INVENTORY_TICK).await;
+            let stamp = self.trash.inventory.stamp();
+            if stamp != self.stamp {
+                (self.stamp, self.quiet_ticks) = (stamp, 0);
+            }
+            if self.quiet_ticks == INVENTORY_SETTLE_TICKS {
+                continue;
+            }
+            self.quiet_ticks += 1;
+            // A trash entry gets its data some time after its directory appears.
+            if self.quiet_ticks.is_power_of_two() {
+                match self.list().await {
+                    Ok(current) if current != *known => return current,
+                    Ok(_) => {}
+                    Err(error) => tracing::warn!(%error, "cannot list the snapshots or the trash"),
+                }
+            }
+        }
+    }
+
+    async fn list(&self) -> io::Result<Inventory> {
+        let trash = self.trash.clone();
+        spawn_blocking(move || list(&trash)).await?
+    }
+}
+
+fn list(trash: &VolumeTrash) -> io::Result<Inventory> {
+    let entries = trash.store.list()?.into_iter();
+    let diverged = entries.filter(|it| it.reason == Reason::Diverged);
+    Ok(Inventory {
+        snapshots: trash
+            .copies
+            .snapshots
+            .list()?
+            .into_iter()
+            .map(describe)
+            .collect(),
+        removed: Vec::new(),
+        notices: Some(Notices {
+            diverged: diverged.map(|it| (it.id, it.service)).collect(),
+            failures: trash.inventory.stamp().failures,
+        }),
+    })
+}
+
+fn describe(snapshot: Snapshot) -> (String, HeldSnapshot) {
+    let held = HeldSnapshot {
+        name: snapshot.owner.service,
+        labels: snapshot.paths,
+        origins: snapshot.origins,
+        generation: <[u64; 3]>::from(snapshot.generation).to_vec(),
+        serial: snapshot.serial,
+        taken: snapshot.taken,
+        size_bytes: snapshot.size_bytes,
+        frozen_ms: snapshot.frozen_ms,
+    };
+    (snapshot.id, held)
+}
