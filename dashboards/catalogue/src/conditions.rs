@@ -111,6 +111,12 @@ conditions! {
         "A move or a restore of volumes is failing, or waits for an agent.";
     SNAPSHOT_FAILING = "snapshot_failing", "volume", Some(PROBLEM_ALERT),
         "The latest scheduled snapshot of a service's volumes failed, or none succeeded for two intervals.";
+    SNAPSHOT_UNAVAILABLE = "snapshot_unavailable", "volume", Some(PROBLEM_ALERT),
+        "A volume has snapshots on other agents, but none of them can be read.";
+    VOLUME_DIVERGED = "volume_diverged", "volume", Some(PROBLEM_ALERT),
+        "An agent's trash has a superseded copy of a volume, which may contain writes that the current copy lacks.";
+    VOLUME_WRITES_LOST = "volume_writes_lost", "volume", Some(PROBLEM_ALERT),
+        "A site replaced a volume with a snapshot in the last 24 hours.";
     VOLUME_LOST = "volume_lost", "volume", Some(PROBLEM_ALERT),
         "The agent of a volume with snapshots is gone, and its service waits for `shoal volumes restore`.";
     PORT_TAKEN = "port_taken", "port", Some(PROBLEM_ALERT),

@@ -149,6 +149,9 @@ pub struct ServiceStatus {
     /// Its host names in the ingress, then one address of each published port. The scheme is `http`, `https`, `tcp` or `udp`.
     #[serde(default)]
     pub urls: Vec<String>,
+    /// Its volumes that have a snapshot or have lost writes.
+    #[serde(default)]
+    pub volumes: Vec<crate::volumes::VolumeProtection>,
 }
 
 /// A placed instance.

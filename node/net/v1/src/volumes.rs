@@ -128,6 +128,30 @@ pub struct VolumeSnapshot {
     pub frozen_ms: u64,
 }
 
+/// How well the volumes of one instance are protected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeProtection {
+    /// The service or named volume.
+    pub name: String,
+    /// The instance index.
+    pub index: Option<u32>,
+    /// The newest snapshot on another agent that masters know. A dark site may have newer ones.
+    pub last_copy: Option<VolumeSnapshot>,
+    /// Present if the site has replaced the volumes with a snapshot.
+    pub lost: Option<LostWrites>,
+}
+
+/// The writes that a failover or a restore within a site has lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostWrites {
+    /// The id of the snapshot.
+    pub snapshot: String,
+    /// When it was taken, in seconds since 1970.
+    pub from: u64,
+    /// When the previous agent was last heard, in seconds since 1970.
+    pub until: u64,
+}
+
 /// One volume in a snapshot or an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotVolume {

@@ -187,3 +187,6 @@ pub const PROBING_AGENTS: usize = 3;
 pub const PROBED_PORTS: usize = 8;
 /// How long the leader waits for an agent's probes. Longer: they count as failed.
 pub const PROBE_WAIT: Duration = Duration::from_secs(8);
+
+/// How long `shoal status` warns of the writes that a failover has lost. Ours.
+pub const LOST_WRITES_WARNING: Duration = Duration::from_secs(24 * 3600);

@@ -3,6 +3,7 @@
 use shoal_v1::placement::Placement;
 use shoal_v1::published::Published;
 use shoal_v1::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
+use shoal_v1::volumes::VolumeProtection;
 
 use crate::output::printable;
 use crate::page::{Page, rollout, span};
@@ -52,17 +53,14 @@ fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
     if let Some(latest) = &summary.rollout {
         page.field("Rollout", &rollout(latest, summary.wanted));
     }
+    status.volumes.iter().for_each(|it| protection(page, it));
     if let Some(seconds) = status.backoff_seconds {
         page.field(
             "Backoff",
             &format!("the next instance starts in {}", span(seconds.ceil())),
         );
     }
-    let rows: Vec<_> = status
-        .instances
-        .iter()
-        .map(|one| instance_row(page, one))
-        .collect();
+    let rows = Vec::from_iter(status.instances.iter().map(|one| instance_row(page, one)));
     page.table(
         ["INDEX", "STATE", "AGENT", "ADDRESS", "UPTIME", "NOTE"],
         rows.into_iter(),
@@ -86,6 +84,24 @@ fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
         })
         .collect();
     page.table(["FAILED", "STATE", "MESSAGE"], rows.into_iter());
+}
+
+fn protection(page: &mut Page, volumes: &VolumeProtection) {
+    let index = volumes.index.map(|it| format!(" #{it}"));
+    let name = format!("{}{}", volumes.name, index.unwrap_or_default());
+    if let Some(copy) = &volumes.last_copy {
+        let (age, agent) = (span(copy.age_seconds as f64), &copy.agent);
+        let note = if copy.available { "" } else { " (unavailable)" };
+        page.field("Snapshot", &format!("{name}: {age} old, on {agent}{note}"));
+    }
+    if let Some(lost) = &volumes.lost {
+        let length = span(lost.until.saturating_sub(lost.from) as f64);
+        let from = page.moment(lost.from as f64);
+        page.field(
+            "Lost",
+            &format!("{name}: up to {length} of writes after {from}"),
+        );
+    }
 }
 
 fn instance_row(page: &Page, instance: &InstanceStatus) -> [String; 6] {

@@ -77,6 +77,7 @@ impl<'a> Inspector<'a> {
             placement,
             backoff_seconds: is_delayed.then_some(backoff.as_secs_f64()),
             failures: self.failures(row),
+            volumes: self.volume_protection(id.as_str()),
             urls: super::urls::of(api, &self.view.state, &id, row),
         })
     }

@@ -1,13 +1,18 @@
-//! The problems of volumes: stalled moves, failing snapshots, and lost volumes that wait for a restore.
+//! The problems of volumes: stalled moves, failing or unavailable snapshots, and lost or diverged data.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_builtin::services::transfers::{Subject, Transfer};
+use shoal_controllers::snapshots::inventory::{InventoryRecord, connected_members};
 use shoal_controllers::snapshots::schedule::{self, Schedule};
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_v1::status::{Problem, Severity};
+use shoal_v1::volumes::{LostWrites, VolumeProtection};
 
-use super::super::volume_data::records::{FailureRecord, now};
+use super::super::volume_data::records::{self, FailureRecord, SnapshotRecord, now};
 use super::super::volume_data::select;
 use super::{Inspector, problem};
+use crate::limits::{LOST_WRITES_WARNING, STATUS_INSTANCES};
 
 impl Inspector<'_> {
     /// The problems of the volumes of one service, or of all visible volumes.
@@ -32,11 +37,152 @@ impl Inspector<'_> {
                 all.extend(self.failing_snapshots(&subject, &schedule));
             }
         }
+        let snapshots = SnapshotRecord::all(state);
+        let mut by_subject = BTreeMap::<Subject, Vec<&SnapshotRecord>>::new();
+        for record in &snapshots {
+            for subject in record
+                .subjects()
+                .filter(|it| is_wanted(it) && record.is_of_present(state, it))
+            {
+                by_subject.entry(subject).or_default().push(record);
+            }
+        }
+        for (subject, held) in &by_subject {
+            all.extend(self.unavailable_snapshot(subject, held));
+            all.extend(self.lost_writes(subject));
+        }
+        all.extend(self.diverged_data(|name| {
+            service == Some(name) || is_wanted(&Subject::Named(name.to_owned()))
+        }));
         all.retain(|it| {
             it.object
                 .as_ref()
                 .is_some_and(|name| select::is_visible(state, self.sight, name))
         });
+        all
+    }
+
+    /// The last copy and the lost writes of each group of a service's volumes.
+    pub(super) fn volume_protection(&self, service: &str) -> Vec<VolumeProtection> {
+        let state = &self.view.state;
+        let subjects = select::subjects(state, service);
+        if subjects.is_empty() {
+            return Vec::new();
+        }
+        let (all, mut seen) = (SnapshotRecord::all(state), BTreeSet::new());
+        let groups = subjects
+            .iter()
+            .filter(|it| seen.insert(state.moves_with(it)));
+        let described = groups.take(STATUS_INSTANCES).filter_map(|subject| {
+            let (name, index) = select::name_of(state, subject)?;
+            let last = all.iter().rfind(|it| {
+                it.is_of_present(state, subject)
+                    && !it.is_lost(state)
+                    && state.services.agent_of(subject) != Some(it.agent())
+                    && records::is_visible(it, self.sight)
+            });
+            let loss = state.volume_generation(subject).and_then(|it| it.loss);
+            (last.is_some() || loss.is_some()).then(|| VolumeProtection {
+                name,
+                index,
+                last_copy: last.map(|it| records::describe(it, state)),
+                lost: loss.map(|it| LostWrites {
+                    snapshot: it.snapshot,
+                    from: it.from,
+                    until: it.until,
+                }),
+            })
+        });
+        described.collect()
+    }
+
+    fn unavailable_snapshot(&self, subject: &Subject, held: &[&SnapshotRecord]) -> Option<Problem> {
+        let state = &self.view.state;
+        let owner = state.services.agent_of(subject)?;
+        let mut elsewhere = held.iter().filter(|it| it.agent() != owner);
+        // The members of a dark site can still reach each other's snapshots.
+        if elsewhere.clone().any(|it| it.is_available(state))
+            || connected_members(state, subject).is_some_and(|it| it.is_empty())
+        {
+            return None;
+        }
+        let (newest, (name, _)) = (elsewhere.next_back()?, select::name_of(state, subject)?);
+        let (id, holder) = (&newest.id, select::agent_name(state, newest.agent()));
+        let why = if newest.is_missing {
+            "has lost it"
+        } else {
+            "is not connected"
+        };
+        let message = format!(
+            "{name} has no available snapshot on another agent: {id} was stored on {holder}, which {why}"
+        );
+        let next = match state.has_session(owner) {
+            true => format!("shoal volumes snapshot {name}"),
+            false => format!("shoal volumes snapshots {name}"),
+        };
+        Some(
+            problem(
+                Severity::Warning,
+                conditions::SNAPSHOT_UNAVAILABLE,
+                message,
+                next,
+            )
+            .about(name),
+        )
+    }
+
+    fn lost_writes(&self, subject: &Subject) -> Option<Problem> {
+        let state = &self.view.state;
+        let loss = state
+            .volume_generation(subject)?
+            .loss
+            .filter(|it| it.until.abs_diff(now()) < LOST_WRITES_WARNING.as_secs())?;
+        let (name, _) = select::name_of(state, subject)?;
+        let (id, seconds) = (&loss.snapshot, loss.until.saturating_sub(loss.from));
+        let message = format!(
+            "the site restored {name} from snapshot {id}; up to {seconds}s of writes were lost"
+        );
+        let next = format!(
+            "shoal status {}",
+            select::services_of(state, subject).first()?
+        );
+        Some(
+            problem(
+                Severity::Warning,
+                conditions::VOLUME_WRITES_LOST,
+                message,
+                next,
+            )
+            .about(name),
+        )
+    }
+
+    fn diverged_data(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Problem> {
+        let (state, mut all) = (&self.view.state, Vec::new());
+        for (agent, record) in state.records.list::<InventoryRecord>() {
+            let Some(agent) = agent
+                .parse()
+                .ok()
+                .and_then(|it| select::known_agent(state, it))
+            else {
+                continue;
+            };
+            for (id, name) in record.notices.diverged.iter().filter(|it| is_wanted(it.1)) {
+                let message = format!(
+                    "agent {agent} keeps a diverged copy of {name}; save what you need, then run `shoal trash purge {id}`"
+                );
+                let next = format!("shoal trash restore {id} --to diverged-{id}");
+                all.push(
+                    problem(
+                        Severity::Warning,
+                        conditions::VOLUME_DIVERGED,
+                        message,
+                        next,
+                    )
+                    .about(name),
+                );
+            }
+        }
         all
     }
 
@@ -74,9 +220,22 @@ impl Inspector<'_> {
     }
 
     fn failing_snapshots(&self, subject: &Subject, schedule: &Schedule) -> Option<Problem> {
-        let name = &schedule.service;
-        let message = match self.view.state.records.get(&subject.key()) {
-            Some(FailureRecord { error }) => {
+        let (state, name, key) = (&self.view.state, &schedule.service, subject.key());
+        let failure = if state.is_scheduled_by_site(subject) {
+            // A dark site continues its schedule, and reports the results later.
+            let owner = state
+                .services
+                .agent_of(subject)
+                .filter(|it| state.has_session(*it))?;
+            InventoryRecord::of(state, owner)
+                .notices
+                .failures
+                .remove(&key)
+        } else {
+            state.records.get::<FailureRecord>(&key).map(|it| it.error)
+        };
+        let message = match failure {
+            Some(error) => {
                 format!("the latest snapshot of {name} failed: {error}")
             }
             None if schedule.is_overdue(now()) => {

@@ -1,5 +1,5 @@
 // The volumes of a service: its named volumes, and moves, restores and snapshots.
-import { post, request } from "../../lib/api.js";
+import { path, post, request } from "../../lib/api.js";
 import { bytes, duration, number } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
@@ -39,6 +39,17 @@ const SNAPSHOTS = [
   { title: "Age", class: "number", cell: (row) => duration(row.age_seconds) },
 ];
 
+/** @type {Column<Api<"VolumeProtection">>[]} */
+const PROTECTION = [
+  { title: "Volumes", cell: owner },
+  { title: "Last copy", cell: ({ last_copy: copy }) => (copy ? `${duration(copy.age_seconds)} old, on ${copy.agent}` : "none") },
+  {
+    title: "Lost writes",
+    class: "wide",
+    cell: ({ lost }) => (lost ? html`up to ${duration(Math.max(0, lost.until - lost.from))}, <${Time} at=${lost.from} />` : "none"),
+  },
+];
+
 /** @type {Column<Api<"NamedVolume">>[]} */
 const NAMED = [
   { title: "Volume", cell: ({ name }) => name },
@@ -67,6 +78,9 @@ export function Volumes({ name }) {
   const moves = useResource("volumes/transfers", { name }, { every: 2000 });
   /** @type {Resource<Api<"VolumeSnapshotList">>} */
   const taken = useResource("volumes/snapshots", { name }, { every: 2000 });
+  /** @type {Resource<Api<"Detail">>} */
+  const detail = useResource(path`status/${name}`, {}, { every: 2000 });
+  const copies = detail.data?.service?.volumes ?? [];
   const move = (/** @type {FormData} */ form) => {
     return post("volumes/move", { name, to: form.get("to"), index: form.get("index") ? Number(form.get("index")) : null });
   };
@@ -87,6 +101,7 @@ export function Volumes({ name }) {
   const rowKey = (/** @type {{id: string | number}} */ { id }) => id;
   return html`
     <${NamedVolumes} selects=${(/** @type {Api<"NamedVolume">} */ volume) => volume.used_by.includes(name)} />
+    ${copies.length > 0 && html`<${Card} title="Protection" flush><${Table} label="Protection" columns=${PROTECTION} rows=${copies} /><//>`}
     <${Loaded} resource=${taken}>${(/** @type {Api<"VolumeSnapshotList">} */ { snapshots }) => html`
       <${Card} title="Snapshots" actions=${snapshotAction} flush>
         <${Table} label="Snapshots" columns=${SNAPSHOTS} rows=${[...snapshots].reverse()} rowKey=${rowKey}
