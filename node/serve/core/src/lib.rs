@@ -13,6 +13,7 @@ pub mod blobs;
 pub mod blocking;
 pub mod changes;
 pub mod chaos;
+pub mod copy;
 pub mod cors;
 pub mod counters;
 pub mod discovery;

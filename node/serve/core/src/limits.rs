@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub(crate) use shoal_client::limits::CLIENT_READ;
-pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
+pub(crate) use shoal_http::limits::{HTTP_REQUEST, HTTP_STREAM_PIECES, UNREAD};
 
 /// Listings that are being written or sent. Full: the next waits for [`LISTING_WAIT`], then 503.
 pub const LISTINGS: usize = 16;
@@ -68,3 +68,10 @@ pub const BLOB_LINE_BYTES: usize = 16 * 1024;
 pub const TRASH_STALL: Duration = Duration::from_secs(120);
 /// How long a restore waits for the list of the agent's tasks. Longer: it is refused.
 pub const TRASH_VIEW: Duration = Duration::from_secs(5);
+
+/// Bytes in one chunk of a volume copy.
+pub const COPY_PIECE_BYTES: usize = 256 * 1024;
+/// The highest freeze limit of a snapshot or an export. A higher one is reduced to this.
+pub const SNAPSHOT_FREEZE_MOST: Duration = Duration::from_secs(300);
+/// How long the response to an export waits for the archive. A later error truncates the archive, and the agent logs it.
+pub const EXPORT_START: Duration = Duration::from_secs(15);

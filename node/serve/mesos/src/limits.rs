@@ -24,11 +24,5 @@ pub const STREAM_NOTICES: Bound = Bound {
 /// Ledger entries whose events are sent as one chunk of an operator API stream. Ours: its records are long.
 pub const OPERATOR_ENTRIES_AT_ONCE: usize = 8;
 
-/// Bytes in one chunk of a volume copy.
-pub const COPY_PIECE_BYTES: usize = 256 * 1024;
-/// The highest freeze limit of a snapshot or an export. A higher one is reduced to this.
-pub const SNAPSHOT_FREEZE_MOST: Duration = Duration::from_secs(300);
-/// How long the response to an export waits for the archive. A later error truncates the archive, and the agent logs it.
-pub const EXPORT_START: Duration = Duration::from_secs(15);
 /// Bytes in one chunk of the archive of a trash entry.
 pub const TRASH_PIECE_BYTES: usize = 64 * 1024;

@@ -5,7 +5,6 @@
 mod attached;
 mod calls;
 mod containers;
-mod copy;
 mod executors;
 pub(super) mod files;
 mod port_forward;

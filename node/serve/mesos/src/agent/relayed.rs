@@ -20,18 +20,18 @@ use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_peer::Stream;
-use shoal_serve_core::basics;
 use shoal_serve_core::downloads::StagedFile;
 use shoal_serve_core::exec::Session;
 use shoal_serve_core::responses::switching_to;
 use shoal_serve_core::state::Api;
+use shoal_serve_core::{basics, copy};
 use shoal_v1::tasks::{
     AgentUsage, LogOffset, LogTimes, MeasuredUsage, SandboxFile, SandboxFileKind, SandboxListing,
 };
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode};
-use super::{copy, port_forward, trash};
+use super::{port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 

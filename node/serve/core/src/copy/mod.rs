@@ -24,7 +24,6 @@ use shoal_client::limits::{COPY_HEARTBEAT, COPY_STALL};
 use shoal_client::trash::Installed;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
-use shoal_serve_core::blocking::{Outgoing, Received, view};
 use shoal_volumes::copy::{self, Quiesce};
 use shoal_volumes::{archive, sync};
 use tokio::runtime::Handle;
@@ -33,6 +32,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::users::Users;
+use crate::blocking::{Outgoing, Received, view};
 use crate::limits;
 
 /// The format of a response.
@@ -44,11 +44,7 @@ enum Format {
 }
 
 /// Executes the order in the parameter `order`.
-pub(super) async fn answer(
-    window: &Window,
-    freezer: &Arc<Freezer>,
-    request: Request<Incoming>,
-) -> Reply {
+pub async fn answer(window: &Window, freezer: &Arc<Freezer>, request: Request<Incoming>) -> Reply {
     let order = query(request.uri().query(), "order").unwrap_or_default();
     let order: Order = match serde_json::from_str(&order) {
         Ok(order) => order,
