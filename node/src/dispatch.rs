@@ -14,7 +14,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint, Page, Routed};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, audit, authentication, basics, cors, listing, origin};
+use shoal_serve_core::{access, audit, authentication, basics, copy, cors, listing, origin};
 use shoal_serve_edge::{editor, rollouts, sites};
 use shoal_serve_marathon::{chronos, marathon, service};
 use shoal_serve_mesos::{
@@ -163,6 +163,7 @@ async fn dispatch(
         }
         Endpoint::Own(own) => agent::answer(api, caller, own, request).await,
         Endpoint::Sharing => sites::sharing::answer(api, request).await,
+        Endpoint::Copies => copy::redeem(api.agent.get().map(|it| api.copies(it)), request).await,
         Endpoint::Flags => v0::flags(api, request.uri().query()),
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
@@ -198,7 +199,7 @@ fn needs_method_check(endpoint: &Endpoint, master: Option<&Mailbox>) -> bool {
         | E::Sites(_)
         | E::Local(_)
         | E::Lanes(_) => true,
-        E::Sharing => true,
+        E::Sharing | E::Copies => true,
         // A node without a master answers 503, or leaves the request to its site.
         E::Ours(_) | E::Rollouts(_) | E::Service(..) | E::Chaos(_) | E::Editor(_) | E::Apply => {
             master.is_some()
@@ -281,6 +282,7 @@ async fn of_master(
         | Endpoint::Version
         | Endpoint::Driver(_)
         | Endpoint::Sharing
+        | Endpoint::Copies
         | Endpoint::Flags
         | Endpoint::System
         | Endpoint::Logging

@@ -365,6 +365,15 @@ fn volume_copies() -> Row {
         "Copies of volumes and images",
         vec![
             lines(
+                "Copied volume data",
+                Unit::BytesPerSecond,
+                "{{route}}",
+                format!(
+                    "sum by (route) ({})",
+                    rate(&catalogue::VOLUME_COPY_BYTES, &[])
+                ),
+            ),
+            lines(
                 "Deliveries of loaded images",
                 Unit::PerSecond,
                 "{{result}}",

@@ -1,17 +1,22 @@
 //! The orders with which a master copies volumes between agents, and the agents' reports.
 
 use std::io;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
+use shoal_api::site_volumes::Rank;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
+use shoal_api::{HostPort, NodeId};
 use shoal_http::reply::{self, Reply};
 
 pub use crate::limits::SNAPSHOT_FREEZE as FREEZE;
 
 /// The path on an agent's tunnel. The parameter `order` holds an [`Order`] as JSON.
 pub const PATH: &str = "/copy";
+/// The path on an agent's HTTP port, for other agents.
+pub const DIRECT_PATH: &str = "/shoal/copies";
 
 /// Orders the requests for one target volume. Its agent refuses a fence below the highest that it has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -93,6 +98,60 @@ pub struct Snapshot {
     pub size_bytes: u64,
     /// How long tasks were frozen.
     pub frozen_ms: u64,
+    /// The highest rank among the generations of its volumes.
+    pub generation: Rank,
+    /// The origin of each volume in `paths`, or 0 for a home. Empty if unknown.
+    pub origins: Vec<u64>,
+    /// Rises within a series, with gaps. 0 if unknown.
+    pub serial: u64,
+}
+
+impl Snapshot {
+    /// Orders the snapshots of the same volumes, oldest first. The clock decides only among those without a serial.
+    pub fn order(&self) -> impl Ord + Copy + use<> {
+        (self.generation, self.serial, self.taken)
+    }
+}
+
+/// The source's part of a direct pass. The fields are those of [`Order::Send`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Offer {
+    /// What to read.
+    pub source: Source,
+    /// The kind of pass.
+    pub pass: Pass,
+    /// How long a final pass may freeze tasks.
+    pub freeze: Option<Duration>,
+}
+
+/// A random number that entitles its bearer to one [`Offer`], once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Ticket(pub u128);
+
+/// The target's part of a direct pass.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Pull {
+    /// The node of the source.
+    pub node: NodeId,
+    /// The HTTP port of its agent.
+    pub address: HostPort,
+    /// What that agent has issued for this pass.
+    pub ticket: Ticket,
+    /// What to write.
+    pub target: Target,
+    /// The kind of pass.
+    pub pass: Pass,
+    /// The limited uplinks between the agents.
+    pub uplinks: Vec<Uplink>,
+}
+
+/// The uplink of a site that has a bandwidth limit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Uplink {
+    /// The site's name.
+    pub site: String,
+    /// In bytes per second.
+    pub bandwidth: NonZeroU64,
 }
 
 /// A request to an agent. Unless stated otherwise, the response is lines of [`Report`].
@@ -140,6 +199,12 @@ pub enum Order {
     /// The body is a JSON list of instances as `HOST:PORT`. The agent opens and closes a TCP connection to each. The
     /// result lists their errors.
     Connect,
+    /// The result is a [`Ticket`]. Since level 4.
+    Offer(Offer),
+    /// The result is the [`Progress`], or `None` if the source cannot be reached. Since level 4.
+    Pull(Box<Pull>),
+    /// The result is a [`Snapshot::serial`] above this one, and above all that the agent has issued. Since level 4.
+    NextSerial(u64),
 }
 
 /// The image whose configuration an agent reads.

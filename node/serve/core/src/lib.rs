@@ -16,6 +16,7 @@ pub mod chaos;
 pub mod copy;
 pub mod cors;
 pub mod counters;
+pub mod dial;
 pub mod discovery;
 pub mod downloads;
 pub mod exec;

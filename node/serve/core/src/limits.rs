@@ -75,3 +75,13 @@ pub const COPY_PIECE_BYTES: usize = 256 * 1024;
 pub const SNAPSHOT_FREEZE_MOST: Duration = Duration::from_secs(300);
 /// How long the response to an export waits for the archive. A later error truncates the archive, and the agent logs it.
 pub const EXPORT_START: Duration = Duration::from_secs(15);
+/// How long the target of a copy may take to reach the source. Longer: a master relays the pass. Ours.
+pub const COPY_CONNECT: Duration = Duration::from_secs(5);
+/// How long the ticket for a direct pass is valid. Ours: it outlasts the wait for the target's tunnel.
+pub const COPY_TICKET: Duration = Duration::from_secs(60);
+/// Unused tickets of one agent. More: the pass fails.
+pub const COPY_TICKETS: usize = 1024;
+/// Bytes that a master relays at once under a bandwidth limit. Ours: one second at the lowest limit.
+pub const COPY_PACED_BYTES: usize = 8 * 1024;
+/// How far copies may run ahead of a bandwidth limit. Ours: it absorbs the granularity of timers.
+pub const COPY_BURST: Duration = Duration::from_millis(50);

@@ -21,6 +21,7 @@ use shoal_proxy::hub::Hub;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::authenticator::Authenticator;
+use crate::copy::Worker;
 use crate::facts::Facts;
 use crate::{counters, followers, limits, lines, streams};
 
@@ -41,6 +42,7 @@ pub struct Api {
     pub leave: OnceLock<Stopper>,
     /// The agent of this node, from its start on.
     pub agent: OnceLock<Window>,
+    copies: OnceLock<Arc<Worker>>,
     /// The gossip's keys, from the start on.
     pub keys: OnceLock<Arc<Keys>>,
     /// The node's certificate and bundle, if it uses TLS. Set before anything is served.
@@ -97,6 +99,12 @@ pub struct Api {
 }
 
 impl Api {
+    /// The side of this node's agent in copies of volumes. The first call creates it.
+    pub fn copies(&self, window: &Window) -> &Arc<Worker> {
+        self.copies
+            .get_or_init(|| Arc::new(Worker::new(window.clone(), self.trust.get().cloned())))
+    }
+
     /// Locks the results of image inspections.
     pub fn image_findings(&self) -> std::sync::MutexGuard<'_, crate::images::Findings> {
         self.findings
@@ -129,6 +137,7 @@ impl Api {
             gossip: OnceLock::new(),
             leave: OnceLock::new(),
             agent: OnceLock::new(),
+            copies: OnceLock::new(),
             keys: OnceLock::new(),
             trust: OnceLock::new(),
             dev_secrets_key: OnceLock::new(),

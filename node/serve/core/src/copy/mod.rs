@@ -3,6 +3,11 @@
 //! Each order runs on a blocking thread. Its response starts early and carries heartbeats, so that the other end can
 //! tell slow work from a lost agent.
 
+mod direct;
+pub mod pace;
+pub mod reports;
+mod serials;
+mod tickets;
 mod users;
 
 use std::fs::File;
@@ -24,6 +29,7 @@ use shoal_client::limits::{COPY_HEARTBEAT, COPY_STALL};
 use shoal_client::trash::Installed;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_pki::TrustStore;
 use shoal_volumes::copy::{self, Quiesce};
 use shoal_volumes::{archive, sync};
 use tokio::runtime::Handle;
@@ -31,9 +37,15 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+pub use self::direct::redeem;
+pub use self::serials::Serials;
+pub use self::tickets::Tickets;
 use self::users::Users;
 use crate::blocking::{Outgoing, Received, view};
 use crate::limits;
+
+/// The content type of [`Format::Frames`].
+const FRAMES: &str = "application/octet-stream";
 
 /// The format of a response.
 #[derive(Clone, Copy, PartialEq)]
@@ -43,18 +55,52 @@ enum Format {
     Tar,
 }
 
+/// One agent's side of all copies.
+#[derive(Debug)]
+pub struct Worker {
+    window: Window,
+    trust: Option<TrustStore>,
+    freezer: Freezer,
+    series: direct::SeriesLocks,
+    /// The passes that other agents may pull.
+    pub tickets: Tickets,
+    /// Numbers the snapshots of this agent's volumes.
+    pub serials: Serials,
+}
+
+impl Worker {
+    /// Also thaws the tasks that an earlier agent process has left frozen.
+    pub fn new(window: Window, trust: Option<TrustStore>) -> Worker {
+        let record = window.trash.freeze_record();
+        Worker {
+            serials: Serials::new(record.with_file_name("serial")),
+            freezer: Freezer::recover(record),
+            series: direct::SeriesLocks::default(),
+            tickets: Tickets::default(),
+            window,
+            trust,
+        }
+    }
+}
+
 /// Executes the order in the parameter `order`.
-pub async fn answer(window: &Window, freezer: &Arc<Freezer>, request: Request<Incoming>) -> Reply {
+pub async fn answer(agent: &Arc<Worker>, request: Request<Incoming>) -> Reply {
     let order = query(request.uri().query(), "order").unwrap_or_default();
-    let order: Order = match serde_json::from_str(&order) {
-        Ok(order) => order,
-        Err(error) => return refusal(io::Error::from(error).into()),
-    };
+    match serde_json::from_str(&order) {
+        Ok(order) => run(Arc::clone(agent), order, request).await,
+        Err(error) => refusal(io::Error::from(error).into()),
+    }
+}
+
+async fn run(agent: Arc<Worker>, order: Order, request: Request<Incoming>) -> Reply {
     let format = match order {
         Order::Describe(_) | Order::Send { .. } => Format::Frames,
         Order::Export(..) | Order::GetBlob(..) => Format::Tar,
         Order::Receive(..)
         | Order::Install(..)
+        | Order::Offer(_)
+        | Order::Pull(_)
+        | Order::NextSerial(_)
         | Order::List
         | Order::Delete(_)
         | Order::LoadImages
@@ -67,7 +113,6 @@ pub async fn answer(window: &Window, freezer: &Arc<Freezer>, request: Request<In
         | Order::WriteFiles(..)
         | Order::Import(_) => Format::Reports,
     };
-    let (window, freezer) = (window.clone(), Arc::clone(freezer));
     let (pieces, mut written) = mpsc::channel(limits::HTTP_STREAM_PIECES);
     let worker = spawn_blocking(move || {
         let mut body = Received::new(request.into_body(), COPY_STALL);
@@ -75,7 +120,7 @@ pub async fn answer(window: &Window, freezer: &Arc<Freezer>, request: Request<In
             limits::COPY_PIECE_BYTES,
             Outgoing(pieces, Handle::current()),
         );
-        let error = execute(&window, &freezer, order, &mut body, &mut out)
+        let error = execute(&agent, order, &mut body, &mut out)
             .err()
             .map(CopyError::from);
         if let Some(error) = &error {
@@ -106,12 +151,12 @@ pub async fn answer(window: &Window, freezer: &Arc<Freezer>, request: Request<In
 }
 
 fn execute(
-    window: &Window,
-    freezer: &Freezer,
+    agent: &Worker,
     order: Order,
     body: &mut dyn Read,
     out: &mut dyn Write,
 ) -> io::Result<()> {
+    let (window, freezer) = (&agent.window, &agent.freezer);
     let (trash, copies) = (&window.trash, &window.trash.copies);
     let view = || view(&Handle::current(), window.clone());
     let (images, digest) = (window.images(), |text: &str| {
@@ -151,6 +196,9 @@ fn execute(
             let progress = copies.receive(&trash.target(target)?, pass, body, &mut progress)?;
             done(out, progress)
         }
+        Order::Offer(offer) => done(out, agent.tickets.issue(Instant::now(), offer)?),
+        Order::Pull(pull) => (agent.pull(*pull, &|| Ok(()), out)).and_then(|it| done(out, it)),
+        Order::NextSerial(floor) => done(out, agent.serials.issue(floor)?),
         Order::Install(fence, volumes) => {
             volumes
                 .iter()
@@ -158,10 +206,7 @@ fn execute(
             done(out, ())
         }
         Order::List => done(out, copies.snapshots.list()?),
-        Order::Delete(id) => {
-            copies.snapshots.delete(&id)?;
-            done(out, ())
-        }
+        Order::Delete(id) => copies.snapshots.delete(&id).and_then(|()| done(out, ())),
         Order::Export(source, freeze) => {
             let users = Users::of(window, freezer, &source, Some(freeze))?;
             copies.export(&trash.origin(&source)?, &users, out)
@@ -195,7 +240,7 @@ fn inspect_image(window: &Window, body: &mut dyn Read, out: &mut dyn Write) -> i
 /// The response, with a heartbeat whenever the worker is silent.
 fn stream(format: Format, mut first: Option<Bytes>, mut written: mpsc::Receiver<Bytes>) -> Reply {
     let (content_type, heartbeat) = match format {
-        Format::Frames => ("application/octet-stream", Bytes::from(copy::HEARTBEAT)),
+        Format::Frames => (FRAMES, Bytes::from(copy::HEARTBEAT)),
         Format::Reports => ("application/x-ndjson", Bytes::from("\n")),
         Format::Tar => ("application/x-tar", Bytes::from(archive::heartbeat())),
     };
@@ -243,6 +288,7 @@ fn report(out: &mut dyn Write, report: &Report<impl Serialize>) -> io::Result<()
     out.flush()
 }
 
-fn refusal(error: CopyError) -> Reply {
+/// The response to a request that is not executed.
+pub fn refusal(error: CopyError) -> Reply {
     reply::json(StatusCode::CONFLICT, &Report::<()>::Ended(Err(error)))
 }

@@ -93,6 +93,8 @@ pub enum Endpoint {
     Local(super::sites::LocalRoute),
     /// Downloads for the other agents of a site. The handler authenticates them.
     Sharing,
+    /// A pass of a volume copy, for the agent that has its ticket.
+    Copies,
     /// Ours: definitions for many sites, and their rollouts.
     Rollouts(RolloutRoute),
     /// Ours: the keys of the gossip.

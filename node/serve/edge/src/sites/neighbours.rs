@@ -9,16 +9,14 @@ use http::{HeaderMap, Method, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use shoal_api::HostPort;
 use shoal_auth::authorize::Caller;
 use shoal_peer::node_proof;
+use shoal_serve_core::dial;
 use shoal_serve_core::forward::PASSED_ON;
 use shoal_serve_core::root::is_root;
 use shoal_serve_core::state::Api;
 use shoal_site::plan::Member;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 use crate::limits;
 
@@ -80,27 +78,9 @@ pub(super) async fn open(
         outgoing = (outgoing.header(UPGRADE, protocol)).header(CONNECTION, "upgrade");
     }
     let outgoing = outgoing.body(Full::new(request.body))?;
-    let exchanging = async {
-        let stream = TcpStream::connect((&*address.host, address.port)).await?;
-        stream.set_nodelay(true)?;
-        let Some(trust) = api.trust.get() else {
-            return exchange(stream, outgoing).await;
-        };
-        let stream = shoal_peer::connect_node(trust, member.node.into(), stream).await?;
-        exchange(stream, outgoing).await
-    };
+    let exchanging = dial::request(api.trust.get(), member.node.into(), &address, outgoing);
     let answer = tokio::time::timeout(request.timeout, exchanging).await;
-    answer.map_err(|_| "it did not respond in time")?
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: http::Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, Failure> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection.with_upgrades());
-    Ok(sender.send_request(request).await?)
+    Ok(answer.map_err(|_| "it did not respond in time")??)
 }
 
 /// Reads the body of a response.

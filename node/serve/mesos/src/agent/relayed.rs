@@ -14,7 +14,6 @@ use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, Window};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
-use shoal_chaos::freeze::Freezer;
 use shoal_client::exec::PROTOCOL;
 use shoal_http::body;
 use shoal_http::query::query;
@@ -38,8 +37,8 @@ use crate::limits;
 /// Answers on all tunnels that come, until there is no agent any more.
 pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<Stream>) {
     let agent = Arc::new(Relayed {
+        copies: Arc::clone(api.copies(&window)),
         api,
-        freezer: Arc::new(Freezer::recover(window.trash.freeze_record())),
         window,
         forwards: Arc::new(Semaphore::new(limits::FORWARDED_CONNECTIONS)),
     });
@@ -61,7 +60,7 @@ pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<St
 struct Relayed {
     api: Arc<Api>,
     window: Window,
-    freezer: Arc<Freezer>,
+    copies: Arc<copy::Worker>,
     /// Slots for forwarded connections.
     forwards: Arc<Semaphore>,
 }
@@ -115,7 +114,7 @@ impl Relayed {
                 shoal_serve_core::chaos::serve_tunnel(&self.api, request).await
             }
             "/audit" => shoal_serve_core::audit::serve_own(asked).await,
-            shoal_client::copy::PATH => copy::answer(&self.window, &self.freezer, request).await,
+            shoal_client::copy::PATH => copy::answer(&self.copies, request).await,
             "/trash" => trash::list(&self.window).await,
             "/trash/archive" => trash::export(&self.window, asked).await,
             "/trash/purge" => trash::purge(&self.window, asked).await,

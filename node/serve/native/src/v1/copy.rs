@@ -1,8 +1,11 @@
-//! The master's side of copies of volumes and images: it sends orders to agents, and relays the streams between them.
+//! The master's side of copies of volumes and images: it sends orders to agents, and relays the streams of those
+//! that cannot reach each other.
 //!
 //! Nothing here retries. Dropping a future cancels its order, and a later pass resumes.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,17 +14,22 @@ use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use shoal_agent::image::Digest;
-use shoal_api::AgentId;
 use shoal_api::trash::OwnedVolume;
+use shoal_api::{AgentId, FormatLevel, HostPort, NodeId, site_volumes};
 use shoal_client::copy::{
-    CopyError, Failure, Fence, Order, PATH, Pass, Progress, Report, Snapshot, Source, Target,
+    self, CopyError, Failure, Fence, Order, PATH, Pass, Progress, Pull, Snapshot, Source, Target,
+    Uplink,
 };
 use shoal_client::limits::COPY_STALL;
 use shoal_client::trash::Installed;
 use shoal_host::{clock, entropy};
+use shoal_master::{State, site_settings};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::{RequestBody, Tunnels};
+use shoal_master_shell::records;
 use shoal_serve_core::blobs::{self, Offer};
+use shoal_serve_core::copy::pace;
+use shoal_serve_core::copy::reports::{interrupted, outcome};
 use shoal_serve_core::limits::{BLOB_PIECE_BYTES, BLOB_PIECE_WAIT};
 use tokio::time::timeout;
 
@@ -48,7 +56,8 @@ impl Copier {
         progress: impl FnMut(Progress) + Send,
     ) -> Result<Progress, CopyError> {
         let target = Target::Volumes(fence, to.1.to_vec());
-        self.relay(from, (to.0, target), pass, None, progress).await
+        self.transfer(from, (to.0, target), pass, None, progress)
+            .await
     }
 
     /// Renames the final pass of a fence into the volumes. Their previous contents go to the trash.
@@ -74,6 +83,9 @@ impl Copier {
         let from = (from.0, &Source::Volumes(from.1.to_vec()));
         // The second pass sends what changed during the first, which shortens the freeze.
         for pass in [Pass::Early, Pass::Early, Pass::Final] {
+            if pass == Pass::Final {
+                about.serial = self.next_serial(from.0, holder, &about.series).await?;
+            }
             about.taken = u64::try_from(clock::calendar().as_nanos() / 1_000_000_000).unwrap_or(0);
             let to = (
                 holder,
@@ -83,7 +95,7 @@ impl Copier {
                 },
             );
             let done = self
-                .relay(from, to, pass, Some(freeze), &mut progress)
+                .transfer(from, to, pass, Some(freeze), &mut progress)
                 .await?;
             (about.size_bytes, about.frozen_ms) = (done.total_bytes, done.frozen_ms);
         }
@@ -124,22 +136,78 @@ impl Copier {
         outcome(to.0, response, drop).await
     }
 
-    async fn relay(
+    async fn next_serial(
+        &self,
+        source: AgentId,
+        holder: AgentId,
+        series: &str,
+    ) -> Result<u64, CopyError> {
+        let held = self.snapshots(holder).await?;
+        let floor = held
+            .iter()
+            .filter(|it| it.series == series)
+            .map(|it| it.serial)
+            .max()
+            .unwrap_or(0);
+        let state = self.state().await?;
+        match direct_address(&state, source) {
+            Some(_) => self.run(source, Order::NextSerial(floor)).await,
+            None => Ok(floor.saturating_add(1)),
+        }
+    }
+
+    async fn state(&self) -> Result<Arc<State>, CopyError> {
+        let state = records::read(&self.master).await;
+        state.map_err(|why| Failure::Unavailable.error(why.to_string()).into())
+    }
+
+    /// Runs one pass, directly if possible.
+    async fn transfer(
         &self,
         (from, source): (AgentId, &Source),
         (to, target): (AgentId, Target),
         pass: Pass,
         freeze: Option<Duration>,
-        progress: impl FnMut(Progress),
+        mut progress: impl FnMut(Progress),
     ) -> Result<Progress, CopyError> {
+        let state = self.state().await?;
+        let direct = direct_address(&state, to).and(direct_address(&state, from));
+        let uplinks = Vec::from_iter(uplink(&state, from).into_iter().chain(uplink(&state, to)));
+        drop(state);
+        if let Some((node, address)) = direct {
+            let offer = copy::Offer {
+                source: source.clone(),
+                pass,
+                freeze,
+            };
+            let is_local = matches!(&uplinks[..], [one, other] if one.site == other.site);
+            let order = Order::Pull(Box::new(Pull {
+                node,
+                address,
+                ticket: self.run(from, Order::Offer(offer)).await?,
+                target: target.clone(),
+                pass,
+                uplinks: if is_local {
+                    Vec::new()
+                } else {
+                    uplinks.clone()
+                },
+            }));
+            let response = self.ask(to, order, Empty::<Bytes>::new()).await?;
+            if let Some(done) = outcome::<Option<Progress>>(to, response, &mut progress).await? {
+                return Ok(done);
+            }
+            tracing::info!(%from, %to, "relaying a copy, because its target cannot reach its source");
+        }
         let (describe, source) = (Order::Describe(target.clone()), source.clone());
         let hashes = self.ask(to, describe, Empty::<Bytes>::new()).await?;
+        let hashes = pace::relay(hashes.into_body(), uplinks.clone());
         let send = Order::Send {
             source,
             pass,
             freeze,
         };
-        let difference = self.ask(from, send, hashes.into_body()).await?.into_body();
+        let difference = pace::relay(self.ask(from, send, hashes).await?.into_body(), uplinks);
         let receive = Order::Receive(target, pass);
         outcome(to, self.ask(to, receive, difference).await?, progress).await
     }
@@ -251,32 +319,15 @@ impl Copier {
     }
 }
 
-/// Reads an agent's reports up to the last. Each heartbeat repeats the latest progress.
-async fn outcome<T: DeserializeOwned>(
-    agent: AgentId,
-    response: Response<Incoming>,
-    mut progress: impl FnMut(Progress),
-) -> Result<T, CopyError> {
-    let (mut body, mut text) = (response.into_body(), Vec::new());
-    let mut latest = Progress::default();
-    while text.len() <= limits::HTTP_BODY_BYTES {
-        let Ok(Some(Ok(frame))) = timeout(COPY_STALL, body.frame()).await else {
-            break;
-        };
-        text.extend_from_slice(&frame.into_data().unwrap_or_default());
-        while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
-            match serde_json::from_slice(text.drain(..=end).as_slice()) {
-                Ok(Report::Ended(result)) => return result,
-                Ok(Report::Progress(reported)) => latest = reported,
-                Err(_heartbeat) => {}
-            }
-            progress(latest);
-        }
-    }
-    Err(interrupted(agent))
+/// How other agents reach an agent, if it knows the orders of level 4.
+fn direct_address(state: &State, agent: AgentId) -> Option<(NodeId, HostPort)> {
+    let info = &state.offers.agent(agent)?.info;
+    (FormatLevel::of_agent(&info.version) >= site_volumes::LEVEL)
+        .then(|| (info.node, info.http.clone()))
 }
 
-fn interrupted(agent: AgentId) -> CopyError {
-    let why = format!("the stream to or from agent {agent} was interrupted");
-    Failure::Unavailable.error(why).into()
+fn uplink(state: &State, agent: AgentId) -> Option<Uplink> {
+    let site = state.offers.agent(agent)?.info.site()?.to_string();
+    let bandwidth = NonZeroU64::new(site_settings::of(&state.records, &site).bandwidth)?;
+    Some(Uplink { site, bandwidth })
 }
