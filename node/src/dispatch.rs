@@ -164,6 +164,7 @@ async fn dispatch(
         Endpoint::Own(own) => agent::answer(api, caller, own, request).await,
         Endpoint::Sharing => sites::sharing::answer(api, request).await,
         Endpoint::Copies => copy::redeem(api.agent.get().map(|it| api.copies(it)), request).await,
+        Endpoint::SiteSnapshots => sites::snapshots::answer(api, request).await,
         Endpoint::Flags => v0::flags(api, request.uri().query()),
         Endpoint::System => listing::document(request.uri().query(), snapshot::stats()),
         Endpoint::Logging => logging::toggle(api, caller, request.uri().query()),
@@ -199,7 +200,7 @@ fn needs_method_check(endpoint: &Endpoint, master: Option<&Mailbox>) -> bool {
         | E::Sites(_)
         | E::Local(_)
         | E::Lanes(_) => true,
-        E::Sharing | E::Copies => true,
+        E::Sharing | E::SiteSnapshots | E::Copies => true,
         // A node without a master answers 503, or leaves the request to its site.
         E::Ours(_) | E::Rollouts(_) | E::Service(..) | E::Chaos(_) | E::Editor(_) | E::Apply => {
             master.is_some()
@@ -282,6 +283,7 @@ async fn of_master(
         | Endpoint::Version
         | Endpoint::Driver(_)
         | Endpoint::Sharing
+        | Endpoint::SiteSnapshots
         | Endpoint::Copies
         | Endpoint::Flags
         | Endpoint::System

@@ -483,6 +483,7 @@ impl Node {
         let agent = Executor::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
         shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
+        shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
         agent.compare_clocks(self.gossip.times());
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);

@@ -120,6 +120,8 @@ mod tests {
                     | Endpoint::Redirect
                     // Its handler requires a signature with the gossip key.
                     | Endpoint::Sharing
+                    // Its handler requires a member's signature.
+                    | Endpoint::SiteSnapshots
                     // Its handler requires a ticket.
                     | Endpoint::Copies
                     | Endpoint::Chaos(crate::route::chaos::ChaosRoute::Guard)

@@ -73,3 +73,14 @@ pub const SNAPSHOT_PIECE_BYTES: usize = 64 * 1024;
 pub const AUDIT_REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// The longest such pause. Ours.
 pub const AUDIT_REPORT_PAUSE_MOST: Duration = Duration::from_secs(60);
+
+/// Bytes in a neighbour's request about snapshots. More: 403.
+pub const SNAPSHOT_CALL_BYTES: usize = 64 * 1024;
+/// How long a neighbour may take to list its snapshots. Longer: it does not receive this snapshot. Ours.
+pub const SNAPSHOT_LISTING: Duration = Duration::from_secs(4);
+/// The pause after a scheduled snapshot that took longer than its interval. Ours.
+pub const SNAPSHOT_PAUSE: Duration = Duration::from_secs(1);
+/// The wait after a failed snapshot, which doubles up to the interval, and for a volume's first use. Ours.
+pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(2);
+/// The longest wait after a failed snapshot, and after a restart with a doubtful clock. Ours.
+pub const SNAPSHOT_RETRY_MOST: Duration = Duration::from_secs(300);

@@ -24,7 +24,8 @@ use crate::facts::Facts;
 use crate::lease::Lease;
 use crate::route::paths;
 
-const PUBLIC: [&str; 10] = [
+const PUBLIC: [&str; 11] = [
+    "/shoal/snapshots",
     "/shoal/copies",
     "/shoal/downloads",
     "/shoal/v1/chaos/guard",

@@ -288,7 +288,6 @@ fn report(out: &mut dyn Write, report: &Report<impl Serialize>) -> io::Result<()
     out.flush()
 }
 
-/// The response to a request that is not executed.
-pub fn refusal(error: CopyError) -> Reply {
+fn refusal(error: CopyError) -> Reply {
     reply::json(StatusCode::CONFLICT, &Report::<()>::Ended(Err(error)))
 }

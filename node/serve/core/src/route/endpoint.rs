@@ -93,6 +93,8 @@ pub enum Endpoint {
     Local(super::sites::LocalRoute),
     /// Downloads for the other agents of a site. The handler authenticates them.
     Sharing,
+    /// Snapshots of the volumes of other agents of a site. The handler authenticates them.
+    SiteSnapshots,
     /// A pass of a volume copy, for the agent that has its ticket.
     Copies,
     /// Ours: definitions for many sites, and their rollouts.

@@ -39,6 +39,7 @@ pub(super) const ROOT: &[Route] = routes! {
         GET ""|"page.js"|"page.css"|"console/**" PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    file => Endpoint::Page(Page::Console(file));
         GET "shoal/v1/openapi.json"              PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::OpenApi);
         POST "shoal/downloads"                   PUBLIC   OBSERVE                  Open  Handler Agent Plain "sites"   => Endpoint::Sharing;
+        POST "shoal/snapshots"                   PUBLIC   OBSERVE                  Open  Handler Agent Plain "sites"   => Endpoint::SiteSnapshots;
         POST "shoal/copies"                      PUBLIC   OBSERVE                  Open  Handler Agent Plain "sites"   => Endpoint::Copies;
         GET "runbooks"                           PUBLIC   OBSERVE                  Method Writes Both  Plain "page"    => Endpoint::Page(Page::Runbooks);
         GET "metrics"                            METRICS  get("/metrics/snapshot") Method Writes Both  Plain "metrics" => Endpoint::Metrics;

@@ -7,6 +7,7 @@ mod names;
 mod neighbours;
 mod settings;
 pub mod sharing;
+pub mod snapshots;
 mod status;
 mod tasks;
 mod verdict;

@@ -112,7 +112,7 @@ impl Lan {
 }
 
 /// The keys for queries to a node, the primary one first. An open cluster without gossip keys has a public one.
-fn keys(api: &Api, to: NodeId) -> Vec<hmac::Key> {
+pub(super) fn keys(api: &Api, to: NodeId) -> Vec<hmac::Key> {
     let secrecy = api.keys.get().map(|it| it.secrecy());
     match secrecy.as_ref().and_then(|it| it.keyring()) {
         Some(ring) => ring
