@@ -84,7 +84,7 @@ impl Copier {
         // The second pass sends what changed during the first, which shortens the freeze.
         for pass in [Pass::Early, Pass::Early, Pass::Final] {
             if pass == Pass::Final {
-                about.serial = self.next_serial(from.0, holder, &about.series).await?;
+                about.serial = self.next_serial(from.0, holder, &about).await?;
             }
             about.taken = u64::try_from(clock::calendar().as_nanos() / 1_000_000_000).unwrap_or(0);
             let to = (
@@ -140,15 +140,14 @@ impl Copier {
         &self,
         source: AgentId,
         holder: AgentId,
-        series: &str,
+        about: &Snapshot,
     ) -> Result<u64, CopyError> {
         let held = self.snapshots(holder).await?;
         let floor = held
             .iter()
-            .filter(|it| it.series == series)
+            .filter(|it| it.series == about.series)
             .map(|it| it.serial)
-            .max()
-            .unwrap_or(0);
+            .fold(about.serial, u64::max);
         let state = self.state().await?;
         match direct_address(&state, source) {
             Some(_) => self.run(source, Order::NextSerial(floor)).await,
