@@ -77,6 +77,17 @@ pub fn start(
     link
 }
 
+/// Reports failing NFS servers to the masters.
+pub fn report_nfs(feed: Feed, agent: &Executor) {
+    let mut problem = agent.window.nfs_problem();
+    tokio::spawn(async move {
+        while problem.changed().await.is_ok() {
+            let found = problem.borrow_and_update().clone();
+            feed.report(|it| it.nfs = found);
+        }
+    });
+}
+
 /// Reconnects the feed whenever the session returns, because TCP can take minutes to notice the outage.
 pub fn follow_session(feed: Feed, agent: &Executor) {
     let mut status = agent.window.status.clone();

@@ -65,6 +65,8 @@ conditions! {
         "An agent has failed for 30 seconds to forward logs or metrics.";
     FORWARDING_DROPPING = "forwarding_dropping", "agents", Some(PROBLEM_ALERT),
         "An agent has dropped logs or metrics in the last 15 minutes.";
+    NFS_FAILING = "nfs_failing", "agents", Some(PROBLEM_ALERT),
+        "The NFS server of a running task has not answered for 30 seconds, or has dropped the export.";
     AGENT_CORDONED = "agent_cordoned", "agents", None,
         "An agent is cordoned, draining, drained or shutting down.";
     SITE_DARK = "site_dark", "site", Some("ShoalSiteDark"),

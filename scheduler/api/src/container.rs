@@ -106,6 +106,8 @@ pub enum Setting {
     FileOwner(Arc<str>, (u32, u32)),
     /// The tmpfs at this path runs no programs.
     NoExec(Arc<str>),
+    /// An NFS volume. [`crate::nfs::mounts`] lists them.
+    Nfs(crate::nfs::NfsMount),
 }
 
 impl Setting {
@@ -140,6 +142,7 @@ impl Setting {
             | Setting::DnsOption(_)
             | Setting::OwnNames
             | Setting::NoExec(_)
+            | Setting::Nfs(_)
             | Setting::HiddenVariables(_)
             | Setting::PostStart(_)
             | Setting::KeptLayer(_)
@@ -364,6 +367,7 @@ impl<'a> Settings<'a> {
             Setting::DnsOption(it) => self.dns_options.push(it),
             Setting::HiddenVariables(it) => self.hidden_variables = it,
             Setting::NoExec(path) => self.no_exec.push(path),
+            Setting::Nfs(_) => {}
             Setting::OwnNames => self.own_names = true,
             Setting::PostStart(it) => self.post_start.push(it),
             Setting::KeptLayer(it) => self.kept_layer = Some(it),

@@ -68,6 +68,7 @@ pub mod memo;
 mod mobility;
 pub mod named;
 pub mod network;
+pub mod nfs;
 pub mod notice;
 pub mod offer;
 pub mod operation;

@@ -59,3 +59,6 @@ const _: () = assert!(WORDS_BYTES < SESSION_MESSAGE_BYTES);
 const _: () = assert!(FILE_PIECE_BYTES < SESSION_MESSAGE_BYTES);
 /// Bytes in the name of the operator of a local override; a longer name is cut. Ours.
 pub const OVERRIDE_AUTHOR_BYTES: usize = 128;
+
+/// Bytes of an NFS export with its server. More: refused. Source: `MNTPATHLEN` in RFC 1813.
+pub const NFS_EXPORT_BYTES: usize = 1024;

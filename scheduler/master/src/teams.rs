@@ -1,4 +1,4 @@
-//! The record that binds a prefix to its roles, its highest priority and its share of the key-value store.
+//! The record that binds a prefix to its roles, its highest priority, its NFS exports and its share of the key-value store.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,8 @@ use shoal_ledger::records::{Record, Records};
 
 /// The first level at which every master enforces teams.
 pub const LEVEL: FormatLevel = FormatLevel(3);
+/// The first level with NFS volumes.
+pub const NFS_LEVEL: FormatLevel = FormatLevel(4);
 
 /// The limits of a team. The name of the record is its prefix, such as `/shop`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -22,6 +24,9 @@ pub struct TeamRecord {
     /// The size limit of its subtree in the store, in bytes.
     #[prost(uint64, optional, tag = "3")]
     pub kv_quota: Option<u64>,
+    /// The NFS exports that its services and jobs may mount, in normal form.
+    #[prost(string, repeated, tag = "89")]
+    pub nfs_exports: Vec<String>,
 }
 
 impl Record for TeamRecord {
@@ -32,6 +37,15 @@ impl TeamRecord {
     /// The team with the longest prefix that covers a path.
     pub fn of(records: &Records, path: &str) -> Option<TeamRecord> {
         path::prefixes(path).filter_map(|it| records.get(it)).last()
+    }
+
+    /// The prefixes that allow the workload at a path to mount an export. An export does not include its subdirectories:
+    /// a task could replace one with a symbolic link, which a mount follows.
+    pub fn allowing<'a>(records: &Records, path: &'a str, export: &str) -> Vec<&'a str> {
+        let allows = |team: TeamRecord| team.nfs_exports.iter().any(|it| it == export);
+        path::prefixes(path)
+            .filter(|it| records.get::<TeamRecord>(it).is_some_and(allows))
+            .collect()
     }
 
     /// Whether a role is one of its roles, or below one.

@@ -14,6 +14,7 @@ mod key;
 mod lane;
 mod named;
 mod network;
+mod nfs;
 mod policy;
 mod private_network;
 mod runtime;

@@ -54,3 +54,6 @@ pub const PRIVATE_NETWORKS: usize = 16;
 pub const NETWORK_ALIASES: usize = 32;
 /// Bytes in the name of a private network, and in an alias. Source: RFC 1035.
 pub const NETWORK_NAME_BYTES: usize = 253;
+
+/// Mount options of one NFS volume. More: refused. Ours: they fit in the page that mount(2) reads.
+pub const NFS_OPTIONS: usize = 32;

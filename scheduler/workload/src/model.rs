@@ -36,6 +36,8 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("volumes.file.owner", 4),
     ("volumes.files.*.owner", 4),
     ("volumes.files_owner", 4),
+    ("volumes.nfs", 4),
+    ("volumes.nfs_options", 4),
     ("wait_for_start", 4),
 ];
 

@@ -163,6 +163,7 @@ fn route_messages() -> Vec<Vec<u8>> {
         broken_paths: vec![Default::default()],
         network: Some(Default::default()),
         forwarding: Some(Default::default()),
+        nfs: Some(Default::default()),
         floating: Some(Default::default()),
         failures: vec![Failure {
             service: route.service.clone(),

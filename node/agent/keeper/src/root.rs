@@ -194,6 +194,10 @@ fn make(
             rustix::fs::openat(folder, name, flags, Mode::from_raw_mode(0o644)).map(drop)
         }
     };
+    // On an export, nothing is deleted, and the server chooses the owner.
+    if rustix::fs::fstatfs(folder)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
+        return new();
+    }
     match new() {
         Err(Errno::EXIST) => {
             rustix::fs::unlinkat(folder, name, AtFlags::empty())?;

@@ -32,6 +32,8 @@ pub struct Hub {
     pub networks: crate::networks::Hub,
     /// The problems of agents with forwarding logs and metrics.
     pub forwarding: Reports<Forwarding>,
+    /// The problems of agents with NFS servers.
+    pub nfs: Reports<String>,
     /// The services to which agents cannot forward clients.
     pub broken_paths: Reports<Vec<Failure>>,
     /// The holders of floating addresses.
@@ -165,6 +167,8 @@ impl Hub {
             dropping: printable(&it.dropping),
         });
         self.forwarding.set(node, stamp, forwarding);
+        self.nfs
+            .set(node, stamp, report.nfs.as_deref().map(printable));
         self.floating.store(node, stamp, report.floating);
         self.networks.store(node, stamp, report.network);
     }

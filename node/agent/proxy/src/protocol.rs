@@ -110,6 +110,9 @@ pub struct Greeting {
     /// The services with an instance to which it cannot forward clients. Their port is 0.
     #[prost(message, repeated, tag = "60")]
     pub broken_paths: Vec<Failure>,
+    /// An NFS export that its tasks cannot use, and why.
+    #[prost(string, optional, tag = "89")]
+    pub nfs: Option<String>,
 }
 
 /// An agent's problems with forwarding logs and metrics. An empty message means none.

@@ -225,6 +225,12 @@ pub const REDACTED_LINE_BYTES: usize = 4;
 
 /// The device nodes of one container. A task that requests more fails. Ours.
 pub const TASK_DEVICES: usize = 4096;
+/// How long an NFS server may take to answer. Then a new task fails, and a running one is reported. Ours.
+pub const NFS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time between two probes of an NFS mount.
+pub const NFS_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a pending NFS mount checks whether its task was killed.
+pub const NFS_POLL: Duration = Duration::from_millis(100);
 /// How long a sidecar with `pid = "pod"` waits for its main container, which may pull an image. Then it fails.
 pub const POD_PID_WAIT: Duration = Duration::from_secs(600);
 /// How often it looks for that container.

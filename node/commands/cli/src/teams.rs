@@ -26,6 +26,9 @@ pub enum TeamCommand {
         /// Its share of the key-value store, such as 8MiB, or `unlimited`.
         #[arg(long, value_name = "SIZE", value_parser = quota)]
         kv_quota: Option<u64>,
+        /// The NFS exports that its services and jobs may mount, separated by commas. Replaces the list.
+        #[arg(long, value_name = "SERVER:/PATH", value_delimiter = ',')]
+        nfs: Option<Vec<String>>,
     },
     /// List the teams, with their use of the key-value store.
     List,
@@ -44,7 +47,7 @@ pub(crate) fn quota(text: &str) -> Result<u64, String> {
     Ok(((mebibytes * f64::from(1 << 20)) as u64).max(1))
 }
 
-const COLUMNS: [ColumnOf<Team>; 5] = [
+const COLUMNS: [ColumnOf<Team>; 6] = [
     ColumnOf::new("PREFIX", |row| row.prefix.clone()),
     ColumnOf::new("ROLES", |row| {
         optional((!row.roles.is_empty()).then(|| row.roles.join(",")))
@@ -52,6 +55,9 @@ const COLUMNS: [ColumnOf<Team>; 5] = [
     ColumnOf::new("MAX PRIORITY", |row| row.max_priority.to_string()),
     ColumnOf::new("KV BYTES", |row| row.kv_bytes.to_string()),
     ColumnOf::new("KV QUOTA", |row| optional(row.kv_quota_bytes)),
+    ColumnOf::new("NFS", |row| {
+        optional((!row.nfs_exports.is_empty()).then(|| row.nfs_exports.join(",")))
+    }),
 ];
 
 /// Runs `shoal team`.
@@ -65,12 +71,15 @@ pub fn run(client: &Client, form: OutputForm, command: &TeamCommand) -> Result<(
             roles,
             max_priority,
             kv_quota,
+            nfs,
         } => {
-            let roles = roles.map(|all| all.into_iter().filter(|it| !it.is_empty()).collect());
+            let [roles, nfs_exports] = [roles, nfs]
+                .map(|list| list.map(|all| all.into_iter().filter(|it| !it.is_empty()).collect()));
             let change = to_json(&TeamChange {
                 roles,
                 max_priority,
                 kv_quota_bytes: kv_quota,
+                nfs_exports,
             });
             let document = client.send("POST", &path(&prefix, "set"), Some(&change))?;
             print_rows(form, &document, &[read(&document)?], &COLUMNS)

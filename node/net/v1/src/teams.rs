@@ -22,6 +22,9 @@ pub struct TeamChange {
     pub max_priority: Option<u32>,
     /// Its share of the key-value store. 0 removes the limit.
     pub kv_quota_bytes: Option<u64>,
+    /// The NFS exports that its services and jobs may mount, as `SERVER:/PATH`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nfs_exports: Option<Vec<String>>,
 }
 
 /// A prefix and its limits.
@@ -37,6 +40,9 @@ pub struct Team {
     pub kv_quota_bytes: Option<u64>,
     /// What it uses of the store.
     pub kv_bytes: u64,
+    /// The NFS exports that its services and jobs may mount.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nfs_exports: Vec<String>,
 }
 
 /// The teams that the caller may see.

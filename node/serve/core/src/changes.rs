@@ -35,6 +35,8 @@ pub fn may_change_service(
     for spec in old.into_iter().chain(new) {
         authorization::serve(policy, caller, &change.service, spec)?;
     }
+    let mounts = new.into_iter().flat_map(|it| it.nfs_volumes());
+    crate::teams::may_mount(state, change.service.as_str(), mounts)?;
     new.map_or(Ok(()), |new| authorization::define(caller, state, new, old))
 }
 
@@ -52,6 +54,11 @@ pub fn may_write_job(
     let may = |spec, demands| authorization::job(policy, caller, (&job.name, spec), demands);
     may(&job.spec, &job.demands[..])?;
     crate::teams::may_demand(caller, state, &job.demands)?;
+    crate::teams::may_mount(
+        state,
+        job.name.as_str(),
+        shoal_api::nfs::mounts(&job.demands),
+    )?;
     let old = jobs.job(&job.name);
     if let Trigger::Parents(parents) = &job.spec.trigger {
         let known = old.map_or(&[][..], JobRow::parents);

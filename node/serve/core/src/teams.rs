@@ -1,6 +1,8 @@
-//! Checks the role and the priority of a new definition against the team of the caller's prefix.
+//! Checks the role and the priority of a new definition against the team of the caller's prefix, and its NFS
+//! volumes against the teams of its own name.
 
 use shoal_api::ServiceSpec;
+use shoal_api::nfs::{self, NfsMount};
 use shoal_api::task::Demand;
 use shoal_auth::authorize::{Caller, Denied};
 use shoal_master::state::State;
@@ -75,4 +77,55 @@ pub(crate) fn may_define(
     grant.require_unscoped(format_args!(
         "raise a priority above {highest}, which preempts the tasks of other prefixes"
     ))
+}
+
+/// Checks that a service or a job may mount these exports, whichever token defines it.
+///
+/// # Errors
+/// [`Denied`].
+pub fn may_mount<'a>(
+    state: &State,
+    name: &str,
+    mut mounts: impl Iterator<Item = &'a NfsMount>,
+) -> Result<(), Denied> {
+    match mounts
+        .find(|it| TeamRecord::allowing(&state.records, &path_of(name), &it.export).is_empty())
+    {
+        None => Ok(()),
+        Some(NfsMount { export, .. }) => Err(Denied::Token {
+            error: format!("{name} may not mount the NFS export {export}"),
+            hint: "ask an admin to add it with `shoal team set PREFIX --nfs EXPORTS`".to_owned(),
+        }),
+    }
+}
+
+/// Why the exports of a team cannot shrink to `kept`. Tasks restart without another check, so every definition that can
+/// launch one must stay allowed.
+pub fn export_in_use(state: &State, prefix: &str, kept: &[String]) -> Option<String> {
+    let conflict = |name: &str, mount: &NfsMount| {
+        let (path, export) = (path_of(name), &*mount.export);
+        let is_lost = kept.iter().all(|it| it != export)
+            && TeamRecord::allowing(&state.records, &path, export) == [prefix];
+        is_lost.then(|| format!("{name} still mounts the NFS export {export}"))
+    };
+    let service = state.services.services().find_map(|(id, row)| {
+        let former = row.goal.former.iter().flat_map(|it| it.spec.nfs_volumes());
+        let mut all = row
+            .spec
+            .nfs_volumes()
+            .chain(row.goal.spec.nfs_volumes())
+            .chain(former);
+        all.find_map(|it| conflict(id.as_str(), it))
+    });
+    service.or_else(|| {
+        state.jobs.jobs().find_map(|(name, row)| {
+            nfs::mounts(state.jobs.demands_of(row.number))
+                .find_map(|it| conflict(name.as_str(), it))
+        })
+    })
+}
+
+/// In the name of a job, an underscore stands for a slash.
+fn path_of(name: &str) -> String {
+    format!("/{}", name.trim_start_matches('/').replace('_', "/"))
 }

@@ -146,6 +146,9 @@ pub const INGRESS_RESPONSE_TIMEOUT_MS: u64 = 86_400_000;
 /// Teams. More: refused. Ours: as many as API tokens.
 pub const TEAMS: usize = 1_000;
 
+/// NFS exports of one team. More: refused. Ours.
+pub const TEAM_EXPORTS: usize = 64;
+
 /// Roles of one team. More: refused. Ours.
 pub const TEAM_ROLES: usize = 64;
 /// Bytes in the encoded order for one copy, enough for about 60 volumes. More: the copy is refused.

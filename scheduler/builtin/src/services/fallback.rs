@@ -155,6 +155,17 @@ fn check(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
 }
 
 fn check_task(old: &TaskSpec, new: &TaskSpec) -> Result<(), String> {
+    // Only the exports of the current release are known to be allowed.
+    for mount in shoal_api::nfs::mounts(&old.demands) {
+        if !shoal_api::nfs::mounts(&new.demands)
+            .any(|it| it.export == mount.export && (mount.read_only || !it.read_only))
+        {
+            return Err(format!(
+                "needs the NFS export {}, which the task does not hold",
+                mount.export
+            ));
+        }
+    }
     let mut mounts = old.named_volumes().iter();
     match mounts.find(|mount| new.named_volumes().iter().all(|it| it.name != mount.name)) {
         Some(mount) => Err(format!(

@@ -250,7 +250,7 @@ impl Rollout<'_> {
                     stop.push(member.id);
                 } else if is_replaced {
                     replaced.push(member.id);
-                } else if !is_up_to_date || spec.upgrade.is_strict() {
+                } else if !is_up_to_date || spec.upgrade.is_strict() || spec.hands_over_export() {
                     outdated.push(member.candidate((current.is_some(), member.id, member.agent)));
                 }
             }
@@ -275,7 +275,8 @@ impl Rollout<'_> {
     fn starts(&self, replicas: &[Replica<'_>]) -> Vec<(u32, Generation)> {
         let (goal, spec) = (self.goal, &self.goal.spec);
         // Two instances of one index would share an agent, a volume or a writable layer.
-        let is_exclusive = self.is_system() || spec.has_volumes() || goal.hands_over();
+        let is_exclusive =
+            self.is_system() || spec.has_volumes() || goal.hands_over() || spec.hands_over_export();
         let (mut vacant, mut updated, mut migrated) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas.iter().filter(|one| one.current().is_none()) {
             let start = match replica.target {

@@ -313,7 +313,10 @@ impl Goal {
     /// each has volumes, the old one has to make room first.
     pub fn bounds(&self) -> (u32, u32) {
         let (least, most) = self.spec.upgrade.bounds(self.instances);
-        if self.spec.kind == ServiceKind::Everywhere || self.spec.has_volumes() || self.hands_over()
+        if self.spec.kind == ServiceKind::Everywhere
+            || self.spec.has_volumes()
+            || self.hands_over()
+            || self.spec.hands_over_export()
         {
             let all = self.instances;
             return (least.min(all.saturating_sub(1)), all);

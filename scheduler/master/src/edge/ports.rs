@@ -127,6 +127,7 @@ fn release(state: &State, task: TaskRef<'_>, port: u16) -> Option<Release> {
 fn can_overlap(spec: &ServiceSpec) -> bool {
     spec.kind != ServiceKind::Everywhere
         && !spec.has_volumes()
+        && !spec.hands_over_export()
         && !keeps_layers(spec)
         && !spec.is_exclusive()
         && !spec.upgrade.is_strict()

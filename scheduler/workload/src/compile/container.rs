@@ -68,6 +68,7 @@ pub(super) fn add(key: &Key, own: &Container, demands: &mut Vec<Demand>) {
             .then_some(Setting::AnonymousVolumes),
     );
     all.extend(super::runtime::settings(key, own));
+    all.extend(super::nfs::settings(key, own));
     let before = demands.len();
     if let Some(name) = &own.hostname {
         let why = format!("must have 1 to {HOSTNAME_BYTES} letters, digits, `-`, `_` and `.`");

@@ -60,10 +60,16 @@ pub(super) fn of_job(root: &Key, name: &str, job: &Job, demands: &mut [Demand]) 
     qualify(root, ("", ""), demands);
 }
 
-/// Refuses named volumes in a lane.
+/// Refuses named and NFS volumes in a lane.
 pub(super) fn of_lane(root: &Key, demands: &[Demand]) {
     let why = "a named volume is on one agent, so a lane cannot use it; use a job";
     root.refuse_if(!mounts(demands).is_empty(), "volumes", why);
+    let why = "a lane cannot use an NFS volume; use a job";
+    root.refuse_if(
+        shoal_api::nfs::mounts(demands).next().is_some(),
+        "volumes",
+        why,
+    );
 }
 
 /// `scope` is what precedes and follows a name without a slash.

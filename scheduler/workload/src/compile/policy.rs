@@ -205,6 +205,15 @@ pub(super) fn unreachable(key: &Key, service: &Service) -> Unreachable {
             &why,
         );
     }
+    if service.writes_nfs() && !service.is_persistent() && own.replace.is_none() {
+        let why = "must be true for `standby`, `replace_after` or `give_up_after`, because an unreachable instance may still write to its NFS volume";
+        key.refuse_if(
+            service.standby > Some(0) || *own != Default::default(),
+            "replace",
+            why,
+        );
+        return Unreachable::Wait;
+    }
     if own.replace == Some(false) || service.is_persistent() && *own == Default::default() {
         return Unreachable::Wait;
     }

@@ -35,7 +35,10 @@ pub(super) fn mounts(
 ) -> Vec<Demand> {
     let (mut shared, mut mounted, mut paths) = (Vec::new(), Vec::new(), BTreeSet::new());
     let mut named = Vec::new();
-    let has_named = own.volumes.iter().any(|it| it.source.is_some());
+    let has_named = own
+        .volumes
+        .iter()
+        .any(|it| it.source.is_some() || it.nfs.is_some());
     key.at_most("volumes", own.volumes.len(), MOUNTS);
     for (index, volume) in own.volumes.iter().enumerate() {
         let key = key.at("volumes").item(index);
@@ -57,7 +60,7 @@ pub(super) fn mounts(
             continue;
         } else if let Some(host) = &volume.host {
             host_path(&key, host)
-        } else if volume.bundle.is_some() {
+        } else if volume.bundle.is_some() || volume.nfs.is_some() {
             continue;
         } else if has_files(volume) {
             Mount::Sandbox(files::source(index).into())
@@ -102,7 +105,11 @@ fn check(key: &Key, volume: &Volume) {
         "set only one of `size`, `host` and `secret`",
     );
     key.refuse_if(
-        volume.read_only && sources == 0 && volume.source.is_none() && !has_files(volume),
+        volume.read_only
+            && sources == 0
+            && volume.source.is_none()
+            && volume.nfs.is_none()
+            && !has_files(volume),
         "read_only",
         "needs `host` or `source`",
     );

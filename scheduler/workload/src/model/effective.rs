@@ -59,6 +59,13 @@ impl Service {
         volumes.any(|volume| volume.size.is_some() || volume.source.is_some())
     }
 
+    /// Whether any of its containers can write to an NFS volume.
+    pub(crate) fn writes_nfs(&self) -> bool {
+        let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);
+        let mut volumes = self.volumes.iter().chain(of_sidecars);
+        volumes.any(|volume| volume.nfs.is_some() && !volume.read_only)
+    }
+
     pub(crate) fn is_single(&self) -> bool {
         !self.is_pod()
             && self
@@ -80,7 +87,7 @@ impl Service {
     pub fn default_capacities(&self) -> (Percent, Percent) {
         if self.is_single() || self.exclusive {
             (Percent(0.0), Percent(0.0))
-        } else if self.is_persistent() {
+        } else if self.is_persistent() || self.writes_nfs() {
             (Percent(50.0), Percent(0.0))
         } else {
             (Percent(100.0), Percent(100.0))

@@ -205,7 +205,7 @@ impl Shorthand for Fetch {
 }
 
 table! {
-    /// A mount. Set one of `source`, `size`, `host`, `secret`, `file` and `files`. With none of them it is a scratch
+    /// A mount. Set one of `source`, `size`, `host`, `nfs`, `secret`, `file` and `files`. With none of them it is a scratch
     /// directory, which the containers of a pod can share.
     #[schemars(extend("required" = ["path"]))]
     pub struct Volume {
@@ -224,6 +224,11 @@ table! {
         pub size: Option<Size>,
         /// Mounts this path of the agent. A relative path is in the sandbox.
         pub host: Option<String>,
+        /// Mounts this NFS export, as `SERVER:/PATH`. It needs `image`, and `shoal team set --nfs` must allow it. Unless it is
+        /// `read_only`, `update` and `unreachable` have the defaults of a persistent volume.
+        pub nfs: Option<String>,
+        /// The mount options of `nfs`, such as `["vers=4.2"]`.
+        pub nfs_options: Vec<String>,
         /// Mounts this secret as a file.
         pub secret: Option<String>,
         /// Mounts this file. Each task gets its own copy.
@@ -240,7 +245,7 @@ table! {
         pub mode: Option<Mode>,
         /// The owner of a `secret` file, as `USER[:GROUP]`. Default: the task's user.
         pub owner: Option<Word>,
-        /// Whether a `host`, `source`, `file` or `files` mount is read-only. Default: false.
+        /// Whether a `host`, `source`, `nfs`, `file` or `files` mount is read-only. Default: false.
         pub read_only: bool,
         /// Identifies a persistent or scratch volume. The containers of a pod share volumes of the same name.
         /// Default: derived from `path`.

@@ -283,6 +283,7 @@ impl Driver {
             }
         }
         for (task, pid) in &news.running {
+            self.preparer.workshop.around.nfs.started(task.launch);
             self.executor_pids.insert(&self.agent, task.clone(), *pid);
             if self.agent.borrows_cpus(task) {
                 oversubscription::stand_back(*pid);

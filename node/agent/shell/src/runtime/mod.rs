@@ -51,6 +51,7 @@ mod name_files;
 mod name_watch;
 mod named;
 pub mod nested;
+mod nfs;
 mod output_observer;
 mod overrides;
 mod oversubscription;

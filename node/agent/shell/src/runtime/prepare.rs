@@ -115,6 +115,7 @@ pub struct Surroundings {
     pub(super) docker: Option<Arc<Docker>>,
     /// The IPC namespaces of pods.
     ipc: Arc<IpcSpaces>,
+    pub(super) nfs: Arc<super::nfs::NfsMounts>,
     /// The open log files of tasks.
     pub(super) log_handles: Arc<LogHandles>,
     pub(super) output_observer: Option<Arc<dyn super::OutputObserver>>,
@@ -150,6 +151,7 @@ impl Surroundings {
             gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
             docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
             ipc: Arc::new(IpcSpaces::of(config.info.node)),
+            nfs: super::nfs::NfsMounts::of(config.info.node),
             output_observer: config.output_observer.clone(),
             log_handles: Arc::new(LogHandles::new(data)),
             secrets: None,
@@ -165,6 +167,7 @@ impl Surroundings {
         self.gpus.leave(task);
         self.launch_secrets.lock().remove(task);
         self.ipc.leave(task.launch);
+        self.nfs.retain(|launch| launch != task.launch);
         if let Some(pins) = &self.isolation.pins {
             pins.leave(task.launch);
         }
@@ -178,6 +181,8 @@ impl Surroundings {
         self.gpus.keep(living);
         (self.launch_secrets.lock()).retain(|task, _| living.contains(task));
         self.ipc
+            .retain(|launch| living.iter().any(|task| task.launch == launch));
+        self.nfs
             .retain(|launch| living.iter().any(|task| task.launch == launch));
         if let Some(pins) = &self.isolation.pins {
             pins.keep(self.node, &living.iter().map(|task| task.launch).collect());
@@ -409,6 +414,7 @@ impl Workshop {
         !has_devices
             && volumes.iter().all(Vec::is_empty)
             && spec.named_volumes().is_empty()
+            && shoal_api::nfs::mounts(&spec.demands).next().is_none()
             && spec.settings().kept_layer.is_none()
             && !spawn.assignment.needs_network_namespace()
             && spec.uris().is_empty()
@@ -642,6 +648,7 @@ impl Workshop {
         let access = FileAccess::of(assignment, around)?;
         let mut mounts = isolation.mounts(&task, view, identity.as_ref(), &access)?;
         mounts.fixtures.splice(..0, host_access::sysctls(&task));
+        (mounts.fixtures).extend(around.nfs.provide(assignment, cancel)?);
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
         }
@@ -758,6 +765,7 @@ mod tests {
             tokens: Arc::new(Tokens::of(data, false).unwrap()),
             program: Arc::from(data),
             enforces_quota: false,
+            nfs: Arc::default(),
             cache: Arc::new(Cache::new(data.join("fetched"), 0)),
             images: Arc::new(Images::new(data, shoal_images::Sources::default())),
             networks: Arc::new(Networks::of(data, node, isolation.networks.clone()).unwrap()),

@@ -283,6 +283,11 @@ impl Window {
         &self.around.images
     }
 
+    /// An NFS export that a task cannot use, and why.
+    pub fn nfs_problem(&self) -> watch::Receiver<Option<String>> {
+        self.around.nfs.problem.subscribe()
+    }
+
     /// Removes all images that no task uses, except those with these names and those in the site plan.
     ///
     /// # Errors

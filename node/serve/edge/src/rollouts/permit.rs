@@ -14,6 +14,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::State;
 use shoal_serve_core::authorization;
 use shoal_serve_core::state::Api;
+use shoal_serve_core::teams::may_mount;
 use shoal_spec::read::{Kind, MultiSite};
 
 /// The samples of a definition, as the ledger would store them.
@@ -69,6 +70,14 @@ impl Permit<'_> {
     pub fn define(self, state: &State, members: &[Member]) -> Result<(), Box<Reply>> {
         members.iter().try_for_each(|member| {
             self.manage(member)?;
+            allowed(match member {
+                Member::Service(app) => may_mount(state, app.id.as_str(), app.spec.nfs_volumes()),
+                Member::Job(job) => may_mount(
+                    state,
+                    job.name.as_str(),
+                    shoal_api::nfs::mounts(&job.demands),
+                ),
+            })?;
             match member {
                 Member::Service(app) => {
                     allowed(authorization::define(self.caller, state, &app.spec, None))

@@ -75,6 +75,8 @@ pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Doc
     let docker = around.docker.as_ref();
     // The keeper could not stop a container of the daemon at the end of a lease.
     let docker = docker.filter(|_| !task.spec.supervision().is_exclusive);
+    // The agent mounts NFS volumes only into its own containers.
+    let docker = docker.filter(|_| shoal_api::nfs::mounts(&task.spec.demands).next().is_none());
     // The agent cannot tell how the daemon confines a container.
     let needs_daemon = image.daemon != shoal_api::image::DaemonOptions::default();
     let docker = docker.filter(|_| needs_daemon || !task.spec.settings().confined);

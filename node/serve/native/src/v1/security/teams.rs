@@ -7,12 +7,13 @@ use shoal_auth::prefix::Prefix;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::Refused;
-use shoal_master::teams::{LEVEL, SHARE_DEPTH, TeamRecord};
+use shoal_master::teams::{LEVEL, NFS_LEVEL, SHARE_DEPTH, TeamRecord};
 use shoal_serve_core::route::security::TeamRoute;
+use shoal_serve_core::teams::export_in_use;
 use shoal_v1::teams::{Team, TeamChange, TeamList};
 
 use super::{Call, Outcome, problem, refusal};
-use crate::limits::{TEAM_ROLES, TEAMS};
+use crate::limits::{TEAM_EXPORTS, TEAM_ROLES, TEAMS};
 
 impl Call<'_> {
     pub(super) async fn teams(&self, route: TeamRoute) -> Outcome {
@@ -20,11 +21,12 @@ impl Call<'_> {
         let describe = |(prefix, record): (&str, TeamRecord)| Team {
             prefix: prefix.to_owned(),
             roles: record.roles,
+            nfs_exports: record.nfs_exports,
             max_priority: record.max_priority,
             kv_quota_bytes: record.kv_quota,
             kv_bytes: state.kv.subtree_bytes(prefix),
         };
-        let (name, change) = match route {
+        let (name, mut change) = match route {
             TeamRoute::List => {
                 let own = self.caller.prefix();
                 let visible = state
@@ -37,16 +39,43 @@ impl Call<'_> {
             TeamRoute::Set(name) => (name, Some(self.json::<TeamChange>()?)),
             TeamRoute::Remove(name) => (name, None),
         };
-        self.trust()?;
-        if state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        let exports = change.as_mut().and_then(|it| it.nfs_exports.as_mut());
+        let level = if exports.is_some() { NFS_LEVEL } else { LEVEL };
+        match exports {
+            // Exports also apply in a cluster without tokens.
+            Some(all) => normalize(all).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?,
+            None => _ = self.trust()?,
+        }
+        if state.level() < level {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
         }
         let prefix = validate(&name, change.as_ref())
             .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+        let kept = change
+            .as_ref()
+            .map_or(Some(&[][..]), |it| it.nfs_exports.as_deref());
+        if let Some(why) = kept.and_then(|it| export_in_use(&state, &prefix, it)) {
+            return Err(problem(
+                StatusCode::CONFLICT,
+                why,
+                "remove that workload or its volume first",
+            ));
+        }
         let write = |records: &_, writes: &mut _| write(records, writes, &prefix, change.clone());
         let record = self.update_records(write).await?;
         Ok(reply::json(StatusCode::OK, &describe((&prefix, record))))
     }
+}
+
+fn normalize(exports: &mut [String]) -> Result<(), String> {
+    if exports.len() > TEAM_EXPORTS {
+        return Err(format!("a team has at most {TEAM_EXPORTS} NFS exports"));
+    }
+    for export in exports {
+        *export = shoal_api::nfs::export(export)
+            .map_err(|why| format!("the NFS export '{export:.100}' {why}"))?;
+    }
+    Ok(())
 }
 
 /// Checks a request, and returns its normalized prefix.
@@ -106,6 +135,7 @@ fn write(
     let old = old.unwrap_or_default();
     let new = TeamRecord {
         roles: change.roles.unwrap_or(old.roles),
+        nfs_exports: change.nfs_exports.unwrap_or(old.nfs_exports),
         max_priority: change.max_priority.unwrap_or(old.max_priority),
         kv_quota: change
             .kv_quota_bytes

@@ -11,6 +11,7 @@ mod jobs;
 mod list;
 pub mod metrics;
 mod networks;
+mod nfs;
 mod nodes;
 mod paths;
 mod plan;
@@ -157,6 +158,7 @@ impl<'a> Inspector<'a> {
             overview.problems.extend(self.upgrade_problem());
             overview.problems.extend(self.network_problems(api));
             overview.problems.extend(self.forwarding_problems(api));
+            overview.problems.extend(self.nfs_problems(api));
             floating::describe(
                 crate::floating::Reported::of(api, &self.view.state),
                 &mut overview,

@@ -73,6 +73,7 @@ function actionsOf(row) {
 const TEAM_COLUMNS = [
   { title: "Prefix", cell: (team) => team.prefix },
   { title: "Roles", cell: (team) => team.roles.join(", ") },
+  { title: "NFS exports", cell: (team) => team.nfs_exports?.join(", ") ?? "" },
   { title: "Highest priority", cell: (team) => number(team.max_priority) },
   { title: "Key-value bytes", cell: (team) => number(team.kv_bytes) + (team.kv_quota_bytes ? ` of ${number(team.kv_quota_bytes)}` : "") },
 ];
