@@ -18,6 +18,8 @@ pub struct Context {
     pub level3: BTreeSet<String>,
     /// Whether all services keep them.
     pub is_all_level3: bool,
+    /// The native names of the volumes whose NFS options are ignored.
+    pub local_volumes: BTreeSet<String>,
 }
 
 impl Context {
@@ -48,11 +50,12 @@ pub struct Outline {
 }
 
 impl Outline {
-    /// The context in which the services with these ids keep [`Rules::Level3`].
-    pub fn keeping(&self, ids: &[String]) -> Context {
+    /// The context in which the services with these ids keep [`Rules::Level3`], and these volumes stay local.
+    pub fn keeping(&self, ids: &[String], local_volumes: &BTreeSet<String>) -> Context {
         let kept = self.ids.iter().filter(|(_, id)| ids.contains(id));
         Context {
             level3: kept.map(|(name, _)| name.clone()).collect(),
+            local_volumes: local_volumes.clone(),
             ..Context::default()
         }
     }

@@ -68,3 +68,21 @@ fn assert_has(found: &Value, members: &str) {
         assert_eq!(found[key], value.to_value(), "`{key}` in {found}");
     }
 }
+
+#[test]
+fn an_nfs_volume_is_mounted_unless_it_stays_local() {
+    let keys = "volumes: ['d:/d']\nvolumes: {d: {driver_opts: {type: nfs4, o: 'addr=nas,ro,soft', device: 'other:/srv'}}}";
+    let mounted = read(keys, &[]);
+    let expected = "nfs: 'nas:/srv', nfs_options: ['vers=4', soft], read_only: true";
+    assert_has(&mounted.native["shop/a"]["volumes"][0], expected);
+    assert_eq!(mounted.warnings, "");
+    let local = Context {
+        local_volumes: ["d".to_owned()].into(),
+        ..Context::default()
+    };
+    for context in [local, Context::earlier()] {
+        let outcome = read_in(&context, keys, &[]);
+        assert_has(&outcome.native["shop/a"]["volumes"][0], "source: d");
+        assert!(outcome.warnings.contains("options are ignored"));
+    }
+}

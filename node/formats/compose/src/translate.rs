@@ -12,6 +12,7 @@ mod local;
 mod mounts;
 mod names;
 mod network;
+mod nfs;
 mod runtime;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,7 @@ pub fn translate(
             name,
             written,
             rules: context.rules(name),
+            context,
             is_stack,
             is_sidecar,
             rest: written.clone(),
@@ -106,7 +108,7 @@ pub fn translate(
         differences::of_service(name, service.rest, service.report);
         services.insert(name.as_str(), service.native);
     }
-    differences::of_project(project, report);
+    differences::of_project(project, context, report);
     dependencies(project, &mut services, report);
     deploy::start_conditions(project, context, &mut services);
     let sidecars =
@@ -133,6 +135,7 @@ struct Service<'a> {
     name: &'a str,
     written: &'a Node,
     rules: Rules,
+    context: &'a Context,
     /// Whether Swarm's defaults apply.
     is_stack: bool,
     /// Whether it runs in the network, and so in the pod, of another service.

@@ -40,6 +40,9 @@ pub struct ProjectRequest {
 pub struct ProjectPlan {
     /// The ids of the services that keep the earlier rules.
     pub earlier: Vec<String>,
+    /// The names of the NFS volumes that stay local.
+    #[serde(default)]
+    pub local_volumes: std::collections::BTreeSet<String>,
     /// The keys to add to the other services, by id.
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
     /// The value of the key `digests`, by id.

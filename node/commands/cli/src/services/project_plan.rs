@@ -144,7 +144,10 @@ impl Planned {
         };
         self.plan = parse(plan)?;
         Ok(project
-            .map(|it| it.outline.keeping(&self.plan.earlier))
+            .map(|it| {
+                it.outline
+                    .keeping(&self.plan.earlier, &self.plan.local_volumes)
+            })
             .unwrap_or_default())
     }
 

@@ -3,6 +3,7 @@
 use shoal_document::{Node, nearest};
 
 use super::names;
+use crate::context::Context;
 use crate::load::Project;
 use crate::report::Report;
 use crate::tree::Tree;
@@ -144,7 +145,7 @@ pub(super) fn of_service(name: &str, mut rest: Node, report: &mut Report) {
     remaining(&rest, &key, report);
 }
 
-pub(super) fn of_project(project: &Project, report: &mut Report) {
+pub(super) fn of_project(project: &Project, context: &Context, report: &mut Report) {
     let mut rest = project.root.clone();
     for kind in ["networks", "volumes", "configs", "secrets"] {
         for (name, mut node) in rest.take_map(kind) {
@@ -154,6 +155,9 @@ pub(super) fn of_project(project: &Project, report: &mut Report) {
             });
             node.take_if("enable_ipv4", |it| it == "true");
             match kind {
+                "volumes" if super::nfs::is_mounted(project, context, &node) => {
+                    node.take("driver_opts");
+                }
                 "volumes" => volume(project, &key, &mut node, report),
                 "networks" => {
                     if let Some(driver) = node.take("driver") {

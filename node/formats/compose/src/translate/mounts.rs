@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use shoal_document::Node;
 
 use super::local::{self, Local};
-use super::{Service, names, size};
+use super::{Service, names, nfs, size};
 use crate::context::Rules;
 use crate::files::{self, Entry, Files};
 use crate::limits::COPY_BYTES;
@@ -139,6 +139,12 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
             options.put("path", target);
             tmpfs(service, options);
             return None;
+        }
+        ("volume", Some(declared))
+            if service.rules == Rules::Docker
+                && nfs::is_mounted(project, service.context, declared) =>
+        {
+            return Some(nfs::volume(project, declared, mount));
         }
         ("volume", Some(declared)) => names::resource(project, declared),
         ("volume", None) if has_replicas(service) && owner == service.name => {

@@ -72,9 +72,15 @@ pub(super) fn read(
     if !plan.refusals.is_empty() {
         return Err(plan.refusals.iter().map(locate).collect());
     }
-    if let Some(project) = project.filter(|_| !plan.earlier.is_empty()) {
+    if let Some(project) =
+        project.filter(|_| !plan.earlier.is_empty() || !plan.local_volumes.is_empty())
+    {
         warnings.clear();
-        objects = read(&project.outline.keeping(&plan.earlier), warnings)?.0;
+        objects = read(
+            &project.outline.keeping(&plan.earlier, &plan.local_volumes),
+            warnings,
+        )?
+        .0;
     }
     warnings.extend(plan.warnings.iter().chain(&plan.notes).map(locate));
     complete(objects, &plan)

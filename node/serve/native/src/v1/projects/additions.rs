@@ -109,7 +109,8 @@ fn anonymous(path: &str, source: String) -> Volume {
 pub(super) fn is_mounted(own: &Container, path: &str) -> bool {
     let path = Path::new(path);
     let is_lasting = |it: &Volume| {
-        !it.read_only && (it.source.is_some() || it.size.is_some() || it.host.is_some())
+        !it.read_only
+            && (it.source.is_some() || it.size.is_some() || it.host.is_some() || it.nfs.is_some())
     };
     own.tmpfs.iter().any(|it| path == Path::new(&it.0.path))
         || own

@@ -7,6 +7,7 @@ mod additions;
 pub(super) mod at_risk;
 mod digests;
 mod inspect;
+mod nfs;
 mod orphans;
 mod rules;
 mod subject;
@@ -72,13 +73,14 @@ pub fn plan(
     request: &ProjectRequest,
     freshness: Freshness,
 ) -> Result<ProjectPlan, String> {
-    let deployed = subject::deployed(state, &api.policy.sight(caller), request);
+    let (sight, mut plan) = (api.policy.sight(caller), ProjectPlan::default());
+    let deployed = subject::deployed(state, &sight, request);
+    let request = &nfs::keep_local(state, &sight, request, &deployed, &mut plan);
     let subjects = request.services.keys().map(|id| {
         Subject::read(state, id, request, &deployed).map_err(|why| format!("{id}: {why}"))
     });
     let subjects = subjects.collect::<Result<Vec<_>, _>>()?;
-    let (mut plan, mut inspections) =
-        (ProjectPlan::default(), Inspections::new(api, caller, state));
+    let mut inspections = Inspections::new(api, caller, state);
     let rules = Vec::from_iter(
         subjects
             .iter()
@@ -102,6 +104,7 @@ pub fn plan(
         match rules {
             Rules::Docker => additions::plan(subject, &found, &mut plan),
             Rules::OldAgent => {
+                plan.refusals.extend(nfs::on_old_agent(subject));
                 plan.earlier.push(subject.id.to_owned());
                 plan.refusals
                     .extend(additions::loss_on_old_agent(subject, &found));

@@ -15,7 +15,7 @@ use super::subject::{Definition, Subject, containers, split};
 pub(super) enum Storage {
     /// The full name of a volume, without a site.
     Named(String),
-    /// A path of the agent.
+    /// A path of the agent, or an NFS export.
     Host(String),
 }
 
@@ -29,7 +29,10 @@ fn storage(id: &str, service: &Service) -> BTreeMap<Storage, bool> {
             }
             (Some(name), _) => Storage::Named(format!("{}/{name}", split(id).0)),
             (None, Some(path)) if path.starts_with('/') => Storage::Host(path),
-            (None, _) => continue,
+            (None, _) => match volume.nfs.and_then(|it| shoal_api::nfs::export(&it).ok()) {
+                Some(export) => Storage::Host(export),
+                None => continue,
+            },
         };
         *all.entry(own).or_default() |= !volume.read_only;
     }
@@ -121,14 +124,18 @@ fn stopping(state: &State, writers: &BTreeMap<Storage, &str>) -> Option<String> 
         .filter(|it| it.row.holds());
     live.find_map(|task| {
         let spec = &task.row.assignment.spec;
-        spec.named_volumes().iter().filter(|it| !it.read_only).find_map(|mount| {
-            let names = [&*mount.name, split(&mount.name).0];
-            let writer = names.iter().find_map(|it| writers.get(&Storage::Named((*it).to_owned())))?;
+        let named = spec.named_volumes().iter().map(|it| (&*it.name, it.read_only));
+        let exports = shoal_api::nfs::mounts(&spec.demands).map(|it| (&*it.export, it.read_only));
+        named.chain(exports).filter(|it| !it.1).find_map(|(name, _)| {
+            let writer = match name.starts_with('/') {
+                true => [name, split(name).0].iter().find_map(|it| writers.get(&Storage::Named((*it).to_owned())))?,
+                false => writers.get(&Storage::Host(name.to_owned()))?,
+            };
             let is_removed = state.services.service_of(InstanceId::parse(spec.id.as_str())?).is_none();
             // After a restore, a service takes its own tasks back.
             let own = spec.id.as_str().strip_prefix(&writer.trim_start_matches('/').replace('/', "_"));
             (is_removed && !own.is_some_and(|it| it.starts_with(['.', '_']))).then(|| {
-                format!("{writer}: a task of a removed service still uses the volume {}; retry when it has stopped", mount.name)
+                format!("{writer}: a task of a removed service still uses the volume {name}; retry when it has stopped")
             })
         })
     })
