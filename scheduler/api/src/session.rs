@@ -92,6 +92,8 @@ pub enum AgentMessage {
     Updates(Vec<StatusUpdate>),
     /// An encoded `shoal_feed::Version`. Asks for [`MasterMessage::SitePlanUpdate`], in each session and after a gap.
     SitePlanHeld(Bytes),
+    /// An encoded [`crate::site_volumes::GenerationReport`]. Requires protocol 4.
+    Generations(Bytes),
 }
 
 impl AgentMessage {
@@ -123,7 +125,7 @@ impl AgentMessage {
             | AgentMessage::Lends { .. }
             | AgentMessage::Words(_) => Protocol::FIRST,
             AgentMessage::VolumeTrashed(_) => Protocol(2),
-            AgentMessage::SitePlanHeld(_) => Protocol(4),
+            AgentMessage::SitePlanHeld(_) | AgentMessage::Generations(_) => Protocol(4),
         }
     }
 }

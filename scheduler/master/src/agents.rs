@@ -90,6 +90,7 @@ impl Master {
             }
             AgentMessage::Words(words) => self.say_to_framework(Via::Here, agent, words),
             AgentMessage::Override(bytes) => self.override_reported(agent, &bytes),
+            AgentMessage::Generations(bytes) => self.generations_reported(agent, bytes),
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
             AgentMessage::VolumeTrashed(volume) => self.volume_trashed(agent, volume),
             // It is repeated with every answer to a ping.

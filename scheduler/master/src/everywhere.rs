@@ -71,6 +71,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         | ServicesCommand::Transfer(_)
         | ServicesCommand::RemoveVolume(_)
         | ServicesCommand::Override(_)
+        | ServicesCommand::AdoptGenerations(_)
         | ServicesCommand::Verified(_)
         | ServicesCommand::Attribute(_)
         | ServicesCommand::Prefetched(_)

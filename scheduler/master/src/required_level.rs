@@ -167,7 +167,9 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         ServicesCommand::Transfer(_)
         | ServicesCommand::RemoveVolume(_)
         | ServicesCommand::Override(_) => FormatLevel(3),
-        ServicesCommand::Attribute(_) | ServicesCommand::Verified(_) => FormatLevel(4),
+        ServicesCommand::Attribute(_)
+        | ServicesCommand::Verified(_)
+        | ServicesCommand::AdoptGenerations(_) => FormatLevel(4),
         ServicesCommand::VolumeTrashed { .. } | ServicesCommand::SetDark(_) => FormatLevel(2),
     }
 }

@@ -97,6 +97,7 @@ fn is_reply(message: &AgentMessage) -> bool {
         | AgentMessage::Words(_)
         | AgentMessage::Override(_)
         | AgentMessage::SitePlanHeld(_)
+        | AgentMessage::Generations(_)
         | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Room(_)
         | AgentMessage::Lends { .. } => false,

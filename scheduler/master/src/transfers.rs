@@ -38,6 +38,11 @@ pub fn any_active(records: &Records) -> bool {
     records.get::<Attempts>("").is_some()
 }
 
+/// Changes whenever a transfer begins, ends or enters a phase.
+pub(crate) fn progress(records: &Records) -> (usize, u64) {
+    records.version::<Attempts>()
+}
+
 impl State {
     /// A subject, and all that must be on the same agent because they share a user.
     pub fn moves_with(&self, subject: &Subject) -> BTreeSet<Subject> {
@@ -324,7 +329,13 @@ impl Join<'_> {
             }
         }
         for (agent, key, copy) in self.state.services.volumes.transfers.clone().superseded() {
-            if self.state.has_session(agent) && self.state.services.hold().is_none() {
+            let is_needed = || {
+                self.state
+                    .unconfirmed_move(&Subject::parse(key))
+                    .is_some_and(|it| it.from() == agent)
+            };
+            if self.state.has_session(agent) && self.state.services.hold().is_none() && !is_needed()
+            {
                 self.release_copy(agent, key, copy.volumes());
             }
         }

@@ -444,6 +444,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Override(_)
         | AgentMessage::SitePlanHeld(_)
+        | AgentMessage::Generations(_)
         | AgentMessage::Words(_)
         | AgentMessage::FilePiece { .. } => return,
     };

@@ -379,6 +379,7 @@ impl Cluster {
             | AgentMessage::VolumeTrashed(_)
             | AgentMessage::Override(_)
             | AgentMessage::SitePlanHeld(_)
+            | AgentMessage::Generations(_)
             | AgentMessage::Words(_)
             | AgentMessage::FilePiece { .. } => return,
         };

@@ -11,3 +11,8 @@ pub(super) fn pairs_system_instances(level: FormatLevel) -> bool {
 pub(super) fn lacks_release_checks(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether volumes lack generations, so that sites decide nothing about them and no old copy counts as diverged.
+pub(super) fn lacks_generations(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

@@ -193,6 +193,8 @@ pub enum ServicesCommand {
     Attribute(shoal_ledger::Proto<Attribution>),
     /// The leader has checked the instances of an update.
     Verified(shoal_ledger::Proto<Verified>),
+    /// A site has newer generations of volumes than the ledger.
+    AdoptGenerations(shoal_ledger::Proto<shoal_api::site_volumes::GenerationReport>),
 }
 
 /// What somebody wants of one service.
@@ -593,6 +595,7 @@ impl Services {
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
             ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
+            ServicesCommand::AdoptGenerations(it) => self.adopt_generations(it.0, now, out),
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
             ServicesCommand::Attribute(it) => self.attribute(&it.0),
             ServicesCommand::Verified(it) => self.verified(it.0, now, out),
@@ -703,6 +706,7 @@ impl Module for Services {
         self.verifications.write_unless_empty(1, writer);
         self.overrides.write_unless_empty(1, writer);
         self.steady.write_unless_empty(1, writer);
+        self.volumes.generations.write(writer);
     }
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {

@@ -10,6 +10,7 @@ mod plans;
 mod ports;
 mod sites;
 mod standbys;
+mod volumes;
 
 pub use pins::pins_framework;
 pub(crate) use pins::{PINS_MODULE, PINS_STREAM};

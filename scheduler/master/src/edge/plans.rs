@@ -33,6 +33,8 @@ pub(crate) struct SentPlans {
     asked: BTreeMap<Conn, Version>,
     /// The ledger index that the plans are current for.
     index: Index,
+    /// The [`crate::transfers::progress`] at that index.
+    transfers: (usize, u64),
     next: Instant,
 }
 
@@ -89,7 +91,7 @@ impl State {
             jobs: self.plan_jobs(site),
             drained: self.drained_nodes(site.members.iter().copied()),
             images: self.plan_images(site),
-            volumes: Vec::new(),
+            volumes: self.plan_volumes(site),
             network: self.site_network(name, site),
             settings: crate::site_settings::stored(&self.records, name),
             masters: self
@@ -212,8 +214,12 @@ fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> 
 impl Master {
     /// Sends each connected member of a site what it lacks of its plan.
     pub(crate) fn send_site_plans(&mut self) {
+        let transfers = crate::transfers::progress(&self.state.records);
         let (index, plans) = (self.quorum.applied(), &mut self.plans);
-        let is_due = plans.next <= self.now && (plans.index != index || !plans.asked.is_empty());
+        // The source of a move must know of it before the final pass, and the target of its end before the launch.
+        let is_urgent = std::mem::replace(&mut plans.transfers, transfers) != transfers;
+        let is_due = (is_urgent || plans.next <= self.now)
+            && (plans.index != index || !plans.asked.is_empty());
         if !is_due || self.state.level() == FormatLevel::FIRST {
             return;
         }

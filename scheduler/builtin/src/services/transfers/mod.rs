@@ -11,6 +11,7 @@ mod command;
 mod copies;
 mod phases;
 mod row;
+mod sites;
 
 use shoal_api::{AgentId, InstanceId};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
@@ -98,6 +99,24 @@ impl Transfers {
     /// Whether there is no active transfer and no superseded copy.
     pub fn is_idle(&self) -> bool {
         self.active.is_empty() && self.superseded.is_empty()
+    }
+
+    /// Whether a subject has a recorded snapshot.
+    pub fn has_snapshots(&self, subject: &Subject) -> bool {
+        self.snapshotted.contains(&subject.key())
+    }
+
+    /// The last transfer of a subject and the copy on its source, if it is a completed move and that copy still exists.
+    pub fn reversible_move(&self, subject: &Subject) -> Option<(&Transfer, &VolumeCopy)> {
+        let last = (!self.superseded.is_empty()).then(|| self.latest(subject))??;
+        let Proto(copy) = self.superseded.get(&(last.from(), subject.key()))?;
+        (last.phase() == Phase::Done && last.snapshot.is_none() && !copy.has_diverged)
+            .then_some((last, copy))
+    }
+
+    fn mark_diverged(&mut self, agent: AgentId, subject: &Subject) {
+        self.superseded
+            .update(&(agent, subject.key()), |row| row.0.has_diverged = true);
     }
 
     /// Whether no instance may start in a home.

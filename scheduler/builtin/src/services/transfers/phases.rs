@@ -8,7 +8,7 @@ use shoal_ledger::Proto;
 use super::command::Kind;
 use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
 use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
-use crate::services::{Consequence, Context, Counter, Services};
+use crate::services::{Consequence, Context, Counter, Services, level3};
 
 const IN_DOUBT: &str = "the cluster was restored during this transfer, and no task shows which copy is current; \
                         `shoal volumes move --cancel` uses the source, and puts the target in its trash";
@@ -156,25 +156,47 @@ impl Services {
             if self.agent_of(&subject) != Some(from) {
                 continue;
             }
-            let copy = self.current_copy(&subject, from, now.fleet);
-            self.supersede(&subject, from, copy, now.fleet);
-            match &subject {
-                Subject::Home(home) => self.volumes.homes.relocate(*home, to),
-                Subject::Named(name) => self.volumes.named.rebind(name, to, transfer.created()),
-            }
-            if self.volumes.transfers.snapshotted.contains(&subject.key()) {
-                self.note_snapshots(&subject, now.fleet);
-            }
-            // These are unreachable, and are killed if their agent returns.
-            for user in self.instances_using(&subject) {
-                let placed = self.instance(user).and_then(|it| it.placed());
-                if placed.is_some_and(|it| it.agent == from) {
-                    self.forget(user, out);
+            self.switch_copy(&subject, (from, to), transfer.created(), now, out);
+            let generation = self.generation_of(&subject, now.fleet);
+            if let Some(mut generation) =
+                generation.filter(|_| !level3::lacks_generations(now.level))
+            {
+                (generation.transfer, generation.loss) = (transfer.id, None);
+                self.volumes.generations.store(generation);
+                if transfer.snapshot.is_some() {
+                    self.volumes.transfers.mark_diverged(from, &subject);
                 }
             }
         }
         (transfer.error, transfer.copied_bytes) = (None, transfer.total_bytes);
         self.close(transfer, Phase::Done, now, out);
+    }
+
+    /// Supersedes the copy on `from`. `created` names the new directory of a named volume.
+    pub(super) fn switch_copy(
+        &mut self,
+        subject: &Subject,
+        (from, to): (AgentId, AgentId),
+        created: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let copy = self.current_copy(subject, from, now.fleet);
+        self.supersede(subject, from, copy, now.fleet);
+        match subject {
+            Subject::Home(home) => self.volumes.homes.relocate(*home, to),
+            Subject::Named(name) => self.volumes.named.rebind(name, to, created),
+        }
+        if self.volumes.transfers.has_snapshots(subject) {
+            self.note_snapshots(subject, now.fleet);
+        }
+        // An unreachable instance is killed if its agent returns.
+        for user in self.instances_using(subject) {
+            let placed = self.instance(user).and_then(|it| it.placed());
+            if placed.is_some_and(|it| it.agent == from) {
+                self.forget(user, out);
+            }
+        }
     }
 
     /// Ends a transfer that cannot succeed. The source stays authoritative.
@@ -217,8 +239,17 @@ impl Services {
         let services = self.services_using(transfer.subjects());
         (transfer.ended_nanos, transfer.is_in_doubt) = (Some(now.wall.as_nanos()), false);
         self.enter(phase, transfer);
+        self.replace_pending(services, now, out);
+    }
+
+    /// Voids the placements that the leader has made on an old copy, and settles the services.
+    pub(super) fn replace_pending(
+        &mut self,
+        services: BTreeSet<u64>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
         for service in services {
-            // Replacing the pending instances voids the placements that the leader has made on the old copy.
             let pending = self
                 .instances_of(service)
                 .filter(|(_, it)| it.placed().is_none());

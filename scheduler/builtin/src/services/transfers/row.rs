@@ -190,6 +190,9 @@ pub struct VolumeCopy {
     volumes: Vec<u8>,
     #[prost(bool, tag = "3")]
     pub(super) is_lost: bool,
+    /// Whether it may have writes that the authoritative copy lacks.
+    #[prost(bool, tag = "70")]
+    pub has_diverged: bool,
 }
 
 impl VolumeCopy {
@@ -205,6 +208,7 @@ impl VolumeCopy {
                 .unwrap_or_default(),
             volumes: postcard::to_extend(volumes, Vec::new()).expect("volumes are plain data"),
             is_lost: false,
+            has_diverged: false,
         }
     }
 

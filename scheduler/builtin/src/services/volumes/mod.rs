@@ -1,6 +1,7 @@
 //! The volumes of services: where they are, how they are placed and resized, and how they reach a trash.
 
 mod disks;
+mod generations;
 mod home_table;
 pub(super) mod homes;
 pub(super) mod named;
@@ -13,6 +14,7 @@ use std::collections::BTreeSet;
 use shoal_api::InstanceId;
 use shoal_ledger::{Snapshot, SnapshotError, StateHash};
 
+use self::generations::Generations;
 pub use self::home_table::HomeRow;
 use self::home_table::Homes;
 use self::named::NamedVolumes;
@@ -23,10 +25,12 @@ use super::transfers::{Subject, Transfers};
 ///
 /// # Invariants
 /// - a subject is in at most one active transfer;
+/// - only existing subjects have a generation;
 /// - a named volume is locked only by an active transfer.
 #[derive(Clone, Debug, Default)]
 pub struct Volumes {
     pub(super) homes: Homes,
+    pub(super) generations: Generations,
     /// The named volumes.
     pub named: NamedVolumes,
     /// Moves and restores.
@@ -39,12 +43,20 @@ impl Volumes {
     /// Drops the rows of a home that has been dismantled.
     fn forget_home(&mut self, home: InstanceId) {
         self.homes.remove(home);
+        self.generations.forget(&Subject::Home(home));
         self.trash.unlabel(home);
         self.transfers.forget(&Subject::Home(home));
     }
 
     /// The first invariant that does not hold, and the subject that breaks it.
     pub(super) fn violation(&self) -> Option<(&'static str, String)> {
+        let is_removed = |subject: &Subject| match subject {
+            Subject::Home(home) => self.homes.get(home).is_none(),
+            Subject::Named(name) => self.named.get(name).is_none(),
+        };
+        if let Some(stray) = self.generations.subjects().find(is_removed) {
+            return Some(("a generation belongs to a volume", stray.key()));
+        }
         let mut moving = BTreeSet::new();
         let mut subjects = self.transfers.active().flat_map(|it| it.subjects());
         if let Some(twice) = subjects.find(|it| !moving.insert(it.key())) {
@@ -63,11 +75,13 @@ impl Volumes {
             .with(self.trash.hash())
             .with(self.transfers.hash())
             .with(self.named.hash())
+            .with(self.generations.hash())
     }
 
     pub(super) fn read(snapshot: &mut Snapshot) -> Result<Volumes, SnapshotError> {
         Ok(Volumes {
             homes: Homes::read(snapshot)?,
+            generations: Generations::read(snapshot)?,
             named: NamedVolumes::read(snapshot)?,
             transfers: Transfers::read(snapshot)?,
             trash: TrashMoves::read(snapshot)?,

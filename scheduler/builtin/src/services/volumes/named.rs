@@ -193,9 +193,9 @@ impl Services {
             return refuse("is being moved or restored; wait until that has finished");
         }
         self.volumes.named.rows.remove(&name.to_owned());
-        self.volumes
-            .transfers
-            .forget(&crate::services::transfers::Subject::Named(name.to_owned()));
+        let subject = crate::services::transfers::Subject::Named(name.to_owned());
+        self.volumes.transfers.forget(&subject);
+        self.volumes.generations.forget(&subject);
         self.volumes.trash.discard(binding.agent, volume);
         Ok(())
     }

@@ -1,0 +1,235 @@
+//! Delegates the volumes of site services to their site, and commits the generations that its members report.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prost::Message as _;
+use shoal_api::site_volumes::{
+    GenerationReport, LEVEL, PlannedVolume, VolumeGeneration, VolumeGroup, VolumeMove,
+};
+use shoal_api::{AgentId, FormatLevel, ServiceSpec, TaskState};
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::ServiceRow;
+use shoal_builtin::services::transfers::{Subject, Transfer};
+use shoal_ledger::Proto;
+use shoal_offers::AgentRow;
+use shoal_workload::Decoded;
+use shoal_workload::defaults::SNAPSHOTS_KEPT;
+use shoal_workload::model::Snapshots;
+
+use super::Site;
+use crate::master::Master;
+use crate::state::{LedgerCommand, State};
+
+fn policy(spec: &ServiceSpec) -> Option<Snapshots> {
+    Decoded::of(spec).native()?.snapshots.clone()
+}
+
+fn is_upgraded(agent: &AgentRow) -> bool {
+    FormatLevel::of_agent(&agent.info.version) >= LEVEL
+}
+
+impl State {
+    /// The current generation of a subject. Its rank rises with each move, restore and failover.
+    pub fn volume_generation(&self, subject: &Subject) -> Option<VolumeGeneration> {
+        self.services.generation_of(subject, &self.fleet())
+    }
+
+    /// Whether the site of a subject, and not the leader, takes its scheduled snapshots.
+    pub fn is_scheduled_by_site(&self, subject: &Subject) -> bool {
+        let agent = self
+            .services
+            .agent_of(subject)
+            .and_then(|it| self.offers.agent(it));
+        agent.and_then(|it| it.info.site()).is_some_and(|site| {
+            let mut members = self
+                .offers
+                .agents()
+                .filter(|(_, it)| it.info.site().as_ref() == Some(&site));
+            self.level() >= LEVEL
+                && self.is_of_site(subject, &site)
+                && members.all(|(_, it)| is_upgraded(it))
+        })
+    }
+
+    /// Whether a site service uses a subject, or a volume that moves with it.
+    fn is_of_site(&self, subject: &Subject, site: &str) -> bool {
+        let users = self.users_of(&self.moves_with(subject));
+        users
+            .iter()
+            .any(|row| row.goal.spec.site().is_some_and(|it| *it.site == *site))
+    }
+
+    fn users_of(&self, group: &BTreeSet<Subject>) -> Vec<&ServiceRow> {
+        let numbers = self.services.services_using(group.iter().cloned());
+        numbers
+            .into_iter()
+            .filter_map(|it| self.services.numbered(it))
+            .collect()
+    }
+
+    /// Whether the masters and all members of a site know generations.
+    pub(super) fn delegates_volumes(&self, site: &Site<'_>) -> bool {
+        self.level() >= LEVEL && site.members.iter().all(|(_, it)| is_upgraded(it))
+    }
+
+    /// The completed move of a site's volume that no task on the target has confirmed. The source keeps its copy meanwhile,
+    /// so that the site can undo the move if the launch does not arrive.
+    pub(crate) fn unconfirmed_move(&self, subject: &Subject) -> Option<&Transfer> {
+        let last = self.services.volumes.transfers.reversible_move(subject)?.0;
+        let is_awaited = |row: &&ServiceRow| {
+            let mut placed = self
+                .services
+                .instances_of(row.number)
+                .filter_map(|(_, it)| it.placed());
+            row.goal.spec.site().is_some()
+                && row.goal.instances > 0
+                && row
+                    .failure
+                    .as_ref()
+                    .is_none_or(|it| Some(it.at) < last.ended())
+                && !placed.any(|it| it.agent == last.to() && it.state == TaskState::Running)
+        };
+        let is_current =
+            self.level() >= LEVEL && self.services.agent_of(subject) == Some(last.to());
+        (is_current
+            && self
+                .users_of(&last.subjects().collect())
+                .iter()
+                .any(is_awaited))
+        .then_some(last)
+    }
+
+    /// The volumes of a site's services.
+    pub(super) fn plan_volumes(&self, site: &Site<'_>) -> Vec<VolumeGroup> {
+        let mut groups = BTreeSet::<BTreeSet<Subject>>::new();
+        for (_, row) in site.services.iter().filter(|_| self.level() >= LEVEL) {
+            let homes = self
+                .services
+                .homes_of(row.number)
+                .map(|(it, _)| Subject::Home(it));
+            let named = row
+                .goal
+                .spec
+                .named_volumes()
+                .map(|it| Subject::Named(it.name.to_string()));
+            for subject in homes.chain(named) {
+                if self.services.agent_of(&subject).is_some()
+                    && groups.iter().all(|it| !it.contains(&subject))
+                {
+                    groups.insert(self.moves_with(&subject));
+                }
+            }
+        }
+        groups
+            .iter()
+            .filter_map(|it| self.plan_group(site, it))
+            .collect()
+    }
+
+    fn plan_group(&self, site: &Site<'_>, group: &BTreeSet<Subject>) -> Option<VolumeGroup> {
+        let (services, first, users) = (&self.services, group.first()?, self.users_of(group));
+        let (agent, running) = (
+            services.agent_of(first)?,
+            services.volumes.transfers.running(first),
+        );
+        let moving = running
+            .or_else(|| self.unconfirmed_move(first))
+            .filter(|it| it.snapshot.is_none());
+        let is_stopped =
+            self.offers.is_down(agent) || (self.drains.get(agent).is_some() && moving.is_none());
+        let wanted = site.services.iter().filter(|(_, row)| {
+            let mut homes = group
+                .iter()
+                .filter_map(Subject::home)
+                .filter(|it| it.service == row.number);
+            let is_active = |home| {
+                services
+                    .indexes_of(row.number)
+                    .any(|it| Some(it) == services.index_of_home(home))
+            };
+            users.iter().any(|it| it.number == row.number)
+                && row.goal.instances > 0
+                && !is_stopped
+                && (!row.goal.spec.is_resident() || homes.any(is_active))
+        });
+        let policies = Vec::from_iter(users.iter().filter_map(|it| policy(&it.spec)));
+        let every = policies
+            .iter()
+            .filter_map(|it| it.every)
+            .map(|it| it.to_std())
+            .min();
+        let volumes = group.iter().flat_map(|subject| {
+            let all = services.volumes_of(subject, &self.fleet()).into_iter();
+            all.map(|it| PlannedVolume::new(subject.key(), &it))
+        });
+        let node = |agent| Some(self.offers.agent(agent)?.info.node.into());
+        Some(VolumeGroup {
+            generations: group
+                .iter()
+                .filter_map(|it| self.volume_generation(it))
+                .collect(),
+            services: wanted.map(|(id, _)| id.to_string()).collect(),
+            moving: moving.map(|it| VolumeMove {
+                id: it.id,
+                from: node(it.from()).unwrap_or_default(),
+                to: node(it.to()).unwrap_or_default(),
+            }),
+            source_copies: moving
+                .iter()
+                .flat_map(|_| group)
+                .map(|it| self.source_copy(it))
+                .collect(),
+            failover: false,
+            volumes: volumes.collect(),
+            every_ms: every
+                .filter(|_| self.delegates_volumes(site))
+                .map_or(0, |it| it.as_millis() as u64),
+            keep: policies
+                .iter()
+                .map(|it| it.keep.unwrap_or(SNAPSHOTS_KEPT))
+                .max()
+                .unwrap_or(SNAPSHOTS_KEPT),
+        })
+    }
+
+    /// The directory of a named volume on the source of its move.
+    fn source_copy(&self, subject: &Subject) -> u64 {
+        let volumes = &self.services.volumes;
+        let former = volumes.transfers.reversible_move(subject);
+        let former =
+            former.and_then(|(_, copy)| Some(copy.volumes().first()?.terms.volume()?.created));
+        volumes
+            .named
+            .get(&subject.key())
+            .map_or(0, |it| former.unwrap_or(it.created))
+    }
+}
+
+impl Master {
+    /// Proposes the generations that the ledger lacks. An agent may only move its own site's volumes within that site.
+    pub(crate) fn generations_reported(&mut self, agent: AgentId, bytes: Bytes) {
+        let state = &self.state;
+        let site_of = |agent| state.offers.agent(agent)?.info.site();
+        let Some(site) = site_of(agent).filter(|_| state.level() >= LEVEL) else {
+            return;
+        };
+        let mut report = GenerationReport::decode(bytes).unwrap_or_default();
+        report
+            .generations
+            .truncate(shoal_builtin::limits::NAMED_VOLUMES);
+        report.generations.retain(|new| {
+            let owner = state.services.adopter(new, &state.fleet());
+            // Restored masters learn the sized volumes of an agent when it connects.
+            let owner = owner.filter(|it| new.is_named() || state.has_session(*it));
+            owner.and_then(site_of).as_ref() == Some(&site)
+                && new.encoded_len() <= shoal_site::limits::PART_BYTES
+                && state.is_of_site(&Subject::parse(&new.subject), &site)
+        });
+        if !report.generations.is_empty() {
+            self.submit_repeated(LedgerCommand::Services(ServicesCommand::AdoptGenerations(
+                Proto(report),
+            )));
+        }
+    }
+}
