@@ -104,6 +104,8 @@ pub enum Plant {
     ForgetFailingAgents,
     /// The last agents of a site start nothing, although they reach masters.
     LastBoxStaysIdle,
+    /// A member of a site ignores the generations of volumes in its neighbours' notes.
+    IgnoreNeighbourGenerations,
 }
 
 /// The defects that a machine has: in a product none, in a simulation one at most.

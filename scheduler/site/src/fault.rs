@@ -2,6 +2,8 @@
 
 /// Stands for the ingress in [`Fault::port`].
 pub const INGRESS: u32 = 0;
+/// The [`Fault::port`] of a fault that concerns a whole service.
+pub const NO_PORT: u32 = u32::MAX;
 
 /// One fault of a member.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -38,6 +40,8 @@ pub enum Kind {
     JobUnprepared = 5,
     /// The task in `subject` keeps failing.
     TaskFailing = 6,
+    /// The member tried to take over the service's volumes, and could not.
+    VolumesUnavailable = 7,
 }
 
 impl Fault {

@@ -21,6 +21,7 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 mod view;
+pub mod volumes;
 
 pub use coverage::{Gap, Placement, coverage, needs};
 pub use machine::{Config, Input, Local, Output, Site};

@@ -86,6 +86,12 @@ pub const LEASE_NAME_BYTES: usize = 900;
 pub const LEASE_MEMBERSHIPS: usize = 32;
 /// Services on whose lease a member votes. More: claims for services outside its plan are ignored. Ours.
 pub const LEASES: usize = 256;
+/// How long a starting agent without a master waits for all its neighbours before it uses a volume. Ours.
+pub const VOLUME_LISTEN: Duration = Duration::from_secs(15);
+/// How long a proposed generation waits for its votes, and the pause after a failed attempt. Ours.
+pub const VOLUME_VOTE: Duration = Duration::from_secs(10);
+/// How long a machine that announced its shutdown may stay away before its volumes fail over. Ours: a reboot.
+pub const VOLUME_REBOOT: Duration = Duration::from_secs(300);
 
 const _: () = assert!(NOTE_INTERVAL.as_millis() < SETTLE.as_millis());
 // An isolated member must find all its neighbours silent before it finds the first one down.

@@ -19,6 +19,7 @@ use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::takeover::{Census, Entry, Takeover};
 use crate::view::{JobView, MemberState, MemberView, ProcessView, ServiceView, View};
+use crate::volumes::{self, Scene, Usage, Volumes};
 
 /// What is fixed for one generation of a member.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +47,8 @@ pub struct Local {
     pub failing_checks: Vec<String>,
     /// The faults of its ports and jobs.
     pub faults: Vec<Fault>,
+    /// Absent while the agent may return to a version without generations of volumes.
+    pub volumes: Option<Usage>,
 }
 
 /// An event for a [`Site`].
@@ -73,6 +76,8 @@ pub enum Input {
     },
     /// An override from [`Site::decide_override`], from the checkpoint or from a launch.
     Override(Override),
+    /// An event about volumes.
+    Volumes(volumes::Input),
 }
 
 /// A request of a [`Site`].
@@ -89,6 +94,8 @@ pub enum Output {
     TakeOver(String),
     /// Stop the process of the serving standby with this task id. Answer with [`Input::Local`].
     StandDown(String),
+    /// A request about volumes.
+    Volumes(volumes::Output),
     /// [`Site::job_taken`] has risen for a job. Store the time for [`Site::new`].
     JobTaken {
         /// The job's name.
@@ -123,6 +130,7 @@ pub struct Site {
     /// Since when it has been sending notes. `None` while the site has no work.
     active_since: Option<Instant>,
     overrides: Overrides,
+    volumes: Volumes,
     outbox: Outbox,
     started: u64,
     view: Option<Arc<View>>,
@@ -155,6 +163,7 @@ impl Site {
             marks,
             active_since: None,
             overrides: Overrides::default(),
+            volumes: Volumes::default(),
             outbox: Outbox::default(),
             started: 0,
             view: None,
@@ -169,7 +178,9 @@ impl Site {
             (self.takeovers.values_mut()).for_each(|one| one.set_ready(now, false));
         }
         self.now = now;
+        let mut about_volumes = None;
         match input {
+            Input::Volumes(it) => about_volumes = Some(it),
             Input::Wake => {}
             Input::Override(heard) => self.overrides.merge(&heard),
             Input::Plan(plan) => self.set_plan(plan),
@@ -195,6 +206,7 @@ impl Site {
         self.hear_overrides(&plan);
         self.take_marks(&plan, wall);
         self.activate(&plan);
+        self.step_volumes(&plan, wall, about_volumes);
         if let Some(local) = &mut self.local
             && !self.config.plants.has(Plant::CountFailingProcesses)
         {
@@ -208,6 +220,38 @@ impl Site {
         if self.view.as_deref() != Some(&view) {
             self.view = Some(Arc::new(view));
         }
+    }
+
+    fn step_volumes(&mut self, plan: &Plan, wall: Timestamp, input: Option<volumes::Input>) {
+        let Some(usage) = self.local.as_ref().and_then(|it| it.volumes.as_ref()) else {
+            return;
+        };
+        let scene = Scene {
+            config: self.config,
+            now: self.now,
+            wall,
+            plan,
+            usage,
+            neighbours: &self.neighbours,
+            alive: &self.alive,
+            wanted: &self.wanted,
+        };
+        self.outputs.extend(
+            self.volumes
+                .step(&scene, input)
+                .into_iter()
+                .map(Output::Volumes),
+        );
+    }
+
+    /// Takes the last [`volumes::Output::Store`], before the first step.
+    pub fn recover_volumes(&mut self, stored: &[u8]) {
+        self.volumes = Volumes::recover(stored);
+    }
+
+    /// The generations of the site's volumes.
+    pub fn volumes(&self) -> &Volumes {
+        &self.volumes
     }
 
     /// The next request.
@@ -393,7 +437,16 @@ impl Site {
         let heard = self.neighbours.values().filter(|one| one.is_up(now));
         let hears_enough = heard.count() + 1 >= needs(self.neighbours.len() + 1);
         let own = self.own_processes().iter().map(|one| &one.service);
-        let services: BTreeSet<String> = own.chain(self.wanted.keys()).cloned().collect();
+        let mut services: BTreeSet<String> = own.chain(self.wanted.keys()).cloned().collect();
+        // A standby with volumes follows their generation.
+        for mount in self
+            .local
+            .iter()
+            .flat_map(|it| &it.volumes)
+            .flat_map(|it| &it.mounts)
+        {
+            services.remove(&mount.service);
+        }
         let (mut earlier, mut ring) = (std::mem::take(&mut self.takeovers), None);
         for service in services {
             let mut takeover = earlier.remove(&service).unwrap_or_default();
@@ -454,13 +507,8 @@ impl Site {
                 process.state() == State::Idle && takeover.is_some_and(Takeover::is_ready);
         }
         let note = Note {
-            faults: self
-                .local
-                .iter()
-                .flat_map(|it| &it.faults)
-                .take(limits::FAULTS)
-                .cloned()
-                .collect(),
+            faults: self.own_faults(),
+            volumes: self.volumes.note(),
             incarnation: plan.incarnation,
             index: plan.index,
             services: wanted_by(plan),
@@ -477,6 +525,15 @@ impl Site {
         if self.outbox.next <= self.now {
             self.send(Duration::ZERO);
         }
+    }
+
+    fn own_faults(&self) -> Vec<Fault> {
+        let reported = self.local.iter().flat_map(|it| &it.faults).cloned();
+        self.volumes
+            .faults()
+            .chain(reported)
+            .take(limits::FAULTS)
+            .collect()
     }
 
     fn send_soon(&mut self) {
@@ -541,7 +598,8 @@ impl Site {
             services: (services.map(|one| self.describe_service(&plan, &one.id))).collect(),
             jobs: jobs.collect(),
             takeovers: self.started,
-            volumes: plan.volumes.clone(),
+            volumes: self.volumes.groups(&plan),
+            restore: self.volumes.restore(),
             plan: Arc::clone(&plan),
         }
     }
@@ -562,7 +620,7 @@ impl Site {
             MemberView {
                 faults: match (neighbour, &self.local) {
                     (Some(it), _) => faults_of(&it.note.faults, &it.note.processes),
-                    (None, Some(own)) => faults_of(&own.faults, &own.processes),
+                    (None, Some(own)) => faults_of(&self.own_faults(), &own.processes),
                     (None, None) => Vec::new(),
                 },
                 boot: neighbour.map_or(0, |it| it.note.boot),
@@ -629,7 +687,7 @@ fn wanted_by(plan: &Plan) -> Vec<Wanted> {
     services.collect()
 }
 
-fn takeover_after(wanted: Option<&Wanted>) -> Duration {
+pub(crate) fn takeover_after(wanted: Option<&Wanted>) -> Duration {
     let given = Duration::from_millis(wanted.map_or(0, |wanted| wanted.takeover_after_ms));
     given.max(limits::TAKEOVER_MIN)
 }

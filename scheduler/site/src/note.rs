@@ -35,6 +35,9 @@ pub struct Note {
     /// What does not work on the sender.
     #[prost(message, repeated, tag = "50")]
     pub faults: Vec<crate::fault::Fault>,
+    /// Absent if the sender knows no volumes.
+    #[prost(message, optional, tag = "70")]
+    pub volumes: Option<crate::volumes::VolumeNote>,
 }
 
 /// What a plan says about a service, as far as takeovers depend on it.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use shoal_api::site::Node;
-use shoal_api::site_volumes::VolumeGroup;
+use shoal_api::site_volumes::{VolumeGeneration, VolumeGroup};
 use shoal_api::{FormatLevel, Index, NodeId};
 
 use crate::network::Task;
@@ -82,6 +82,31 @@ impl Plan {
         self.services
             .iter()
             .any(|it| it.is_exclusive && it.id == id)
+    }
+
+    /// The name of a member.
+    pub fn name_of(&self, node: NodeId) -> &str {
+        let member = self.members.iter().find(|it| it.node == node.into());
+        member.map_or("a removed agent", |it| &it.name)
+    }
+
+    /// The group that has a subject.
+    pub fn volume_group(&self, subject: &str) -> Option<&VolumeGroup> {
+        self.volumes
+            .iter()
+            .find(|it| it.generation(subject).is_some())
+    }
+
+    /// The masters' generation of a subject.
+    pub fn generation(&self, subject: &str) -> Option<&VolumeGeneration> {
+        self.volumes.iter().find_map(|it| it.generation(subject))
+    }
+
+    /// Whether the standbys of a service start only on root's command, because it has volumes without failover.
+    pub fn needs_restore(&self, id: &str) -> bool {
+        self.volumes
+            .iter()
+            .any(|group| !group.failover && group.services.iter().any(|it| it == id))
     }
 
     /// Whether it has a job of this name.

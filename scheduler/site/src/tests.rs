@@ -143,6 +143,7 @@ impl Net {
                     self.requests.push(format!("stop {task}"));
                     self.set(at, process(&task, State::Idle));
                 }
+                Output::Volumes(it) => panic!("no member has volumes: {it:?}"),
                 Output::JobTaken { job, .. } => self.requests.push(format!("{at} stores {job}")),
             }
         }

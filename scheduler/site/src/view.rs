@@ -27,6 +27,9 @@ pub struct View {
     pub takeovers: u64,
     /// The volumes of the plan, with the newest generations that the member has stored.
     pub volumes: Vec<shoal_api::site_volumes::VolumeGroup>,
+    /// The copies that the shell must fill from a snapshot: the one that their `loss` names, or else the newest. It answers
+    /// once, with [`crate::volumes::Input::Restored`].
+    pub restore: Option<shoal_api::site_volumes::VolumeGroup>,
 }
 
 /// One member.
@@ -156,7 +159,10 @@ impl View {
             running: nodes(|state| {
                 matches!(state, State::Starting | State::Unhealthy | State::Healthy)
             }),
-            idle: nodes(|state| state == State::Idle),
+            idle: match self.plan.needs_restore(&service.id) {
+                true => Vec::new(),
+                false => nodes(|state| state == State::Idle),
+            },
         }
     }
 }

@@ -131,6 +131,7 @@ fn exercise(plan: Plan, datagrams: Vec<Bytes>) {
                 Output::Note { bytes, .. } => assert!(bytes.len() <= limits::DATAGRAM_BYTES),
                 Output::TakeOver(task) => assert_eq!(may_start.take(), Some(&*task)),
                 Output::StandDown(task) => panic!("{task} stands down, but has not started"),
+                Output::Volumes(it) => panic!("{it:?} for an agent that has no volumes"),
                 Output::JobTaken { taken, .. } => {
                     assert!(taken <= Timestamp::default() + limits::MARK_AHEAD);
                 }
@@ -231,6 +232,7 @@ fn sample_note() -> Note {
             taken: 1,
         }],
         boot: 0,
+        volumes: Some(Default::default()),
     }
 }
 

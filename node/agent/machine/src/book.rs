@@ -42,6 +42,8 @@ pub(crate) struct Book {
     pub leases: BTreeMap<String, Bytes>,
     /// The local overrides, by service.
     pub overrides: BTreeMap<String, shoal_api::overrides::Override>,
+    /// See [`Record::Generations`].
+    pub generations: Option<Bytes>,
 }
 
 /// One task that is not forgotten.
@@ -190,6 +192,7 @@ impl Book {
             Record::Fenced(fence) => self.raise(*fence),
             Record::Override(bytes) => self.set_override(bytes),
             Record::Followed(task, restart, back) => self.set_followed(task, *restart, *back),
+            Record::Generations(bytes) => self.generations = Some(bytes.clone()),
             Record::Time(time) => self.time = Some(*time),
             Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
             Record::DoubtedMark { job, mark } => _ = self.doubted_marks.insert(job.clone(), *mark),
@@ -350,6 +353,7 @@ impl Book {
             image.extend(standing.pending.iter().cloned().map(Record::Updated));
         }
         image.extend(self.override_records());
+        image.extend(self.generations.clone().map(Record::Generations));
         image
     }
 

@@ -149,6 +149,11 @@ impl Agent {
         if self.is_stopping() {
             return;
         }
+        let holders = self
+            .site
+            .plan()
+            .map(|it| self.site.volumes().lease_holders(it));
+        self.exclusive.leases.restrict(holders.unwrap_or_default());
         self.exclusive.leases.step(self.now, input);
         while let Some(output) = self.exclusive.leases.poll_output() {
             match output {
@@ -457,13 +462,7 @@ impl Agent {
 }
 
 fn describe(wait: &Wait, plan: &Plan) -> Option<String> {
-    let name = |node: &NodeId| {
-        let member = plan
-            .members
-            .iter()
-            .find(|it| NodeId::from(it.node) == *node);
-        member.map_or("a removed agent", |it| &it.name)
-    };
+    let name = |node: &NodeId| plan.name_of(*node);
     let names = |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(name)).join(", ");
     Some(match wait {
         Wait::TooFewMembers => format!(

@@ -12,6 +12,7 @@ use shoal_api::overrides::{Fallback, Override};
 use shoal_api::task::Assignment;
 use shoal_api::{Instant, Plant, Source, TaskKey, TaskSpec, TaskState};
 use shoal_site::overrides::Followed;
+use shoal_site::volumes::Access;
 
 use crate::book::{Book, Standing};
 use crate::limits;
@@ -160,6 +161,7 @@ impl Agent {
             it.prefetch_at.is_some()
                 || it.phase == Phase::Parked
                 || self.override_for(task).is_some()
+                || self.is_superseded(task)
         });
         let mut tasks = Vec::from_iter(busy.map(|(task, _)| task.clone()));
         tasks.retain(|task| self.book.tasks[task].kill.is_none());
@@ -175,7 +177,10 @@ impl Agent {
     }
 
     fn follow(&mut self, task: &TaskKey) {
-        let (is_suspended, next) = (self.is_suspended(task), self.next_record(task));
+        let (is_suspended, next) = (
+            self.is_suspended(task) || self.is_superseded(task),
+            self.next_record(task),
+        );
         let must_stop = is_suspended || next.is_some();
         let is_stopping = self.runtime[task].kill.is_some();
         match self.runtime[task].stage {
@@ -240,7 +245,7 @@ impl Agent {
         if self
             .pod_of(task)
             .iter()
-            .all(|it| !self.must_wait(it) && !self.is_parking(it))
+            .all(|it| !self.must_wait(it) && !self.is_parking(it) && self.may_use_volumes(it))
         {
             let at = self.not_before(task).max(self.now + limits::PARKED);
             self.timers.set(Timer::Held(task.clone()), at);
@@ -254,7 +259,7 @@ impl Agent {
         if !self.followers.contains_key(task) || (is_standby && start == Start::First) {
             return Some(start);
         }
-        if self.must_wait(task) || self.now < self.not_before(task) {
+        if self.must_wait(task) || self.now < self.not_before(task) || !self.may_use_volumes(task) {
             // It may have to start during a cut.
             if start == Start::First && !self.is_behind(task) {
                 self.output(Output::Override(OverrideOutput::Prefetch(
@@ -344,7 +349,10 @@ impl Agent {
                 format!("suspended in its site by {}", known.by)
             }
             _ if self.now < self.not_before(task) => "waiting for the service's backoff".to_owned(),
-            Some(_) | None => "stopped for a local restart or rollback".to_owned(),
+            Some(_) | None => match self.volume_access(task) {
+                Access::Wait(why) | Access::Superseded(why) => why,
+                Access::Open => "stopped for a local restart or rollback".to_owned(),
+            },
         };
         self.release(task);
         self.report_down(task, &why);
@@ -408,7 +416,7 @@ impl Agent {
     }
 
     /// The instances of the suspended release stay stopped while a new release replaces them.
-    fn is_suspended(&self, task: &TaskKey) -> bool {
+    pub(crate) fn is_suspended(&self, task: &TaskKey) -> bool {
         if self.config.plants.has(Plant::ForgetOverrides) && self.is_connected() {
             return false;
         }

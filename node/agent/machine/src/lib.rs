@@ -55,6 +55,7 @@ mod turn;
 mod updates;
 mod usage;
 mod view;
+mod volumes;
 
 pub use callers::{ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, RequestNumber};
 pub use config::{Config, Recovered, Share};

@@ -217,6 +217,7 @@ impl Agent {
         self.admission() == Room::Free
             && !self.is_stopping()
             && !self.paused.contains(pin)
+            && self.may_use_volumes(pin)
             && self.runtime.get(pin).is_some_and(runs)
             && standing.is_some_and(is_wanted)
     }

@@ -110,6 +110,7 @@ pub struct Agent {
     /// The numbers of the local commands that wait for a record.
     pub(crate) unanswered: VecDeque<(Ticket, u64)>,
     pub(crate) exclusive: Exclusive,
+    pub(crate) volumes: crate::volumes::VolumeGate,
     /// Sidecars whose TERM waits for their main process. A subset of the book's tasks.
     pub(crate) waiting_sidecars: std::collections::BTreeSet<TaskKey>,
     last: Ticket,
@@ -159,6 +160,7 @@ impl Agent {
             plan_feed: PlanFeed::recovered(&book),
             followers: crate::follow::Follower::recovered(&book),
             unanswered: VecDeque::new(),
+            volumes: Default::default(),
             exclusive: Exclusive::recovered(now, &config, &book),
             book,
             allocated,
@@ -270,6 +272,7 @@ impl Agent {
         self.stop_waiting_sidecars();
         self.settle_lanes();
         self.report_to_site();
+        self.follow_generations();
         self.follow_overrides();
         self.settle_leases();
         self.end_if_over();

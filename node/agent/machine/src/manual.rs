@@ -22,12 +22,15 @@ pub enum Manual {
     Pause(Vec<TaskKey>),
     /// Lets these tasks have processes again.
     Unpause(Vec<TaskKey>),
+    /// A restore of volumes that another agent had, or its result.
+    Volumes(shoal_site::volumes::Input),
 }
 
 impl Agent {
     pub(crate) fn manual(&mut self, request: Manual) {
         match request {
             Manual::RunJob(pin) => self.run_manually(&pin),
+            Manual::Volumes(input) => self.step_site(shoal_site::Input::Volumes(input)),
             Manual::Pause(tasks) => self.paused.extend(tasks),
             Manual::Unpause(tasks) => {
                 for task in tasks {

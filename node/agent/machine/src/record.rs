@@ -151,6 +151,8 @@ pub enum Record {
     Override(Bytes),
     /// A task has carried out the local restart with this number, and runs its previous release if the flag is set.
     Followed(TaskKey, i64, bool),
+    /// See [`shoal_site::volumes::Output::Store`].
+    Generations(Bytes),
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -190,6 +192,7 @@ impl Record {
             | Record::DoubtedMark { .. }
             | Record::Override(_)
             | Record::Followed(..)
+            | Record::Generations(_)
             | Record::Lease { .. }
             | Record::PortTaken { .. } => true,
         }

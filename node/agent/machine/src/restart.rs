@@ -286,6 +286,9 @@ impl Agent {
         });
         let minted = Minted::of(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
+            _ if self.is_resumed(task) && self.override_for(task).is_none() => {
+                "the agent started the process after a wait"
+            }
             _ if self.is_resumed(task) => "the agent started the process after a local command",
             _ if self.sidecar_policy(task).is_some() => "the agent restarted the sidecar",
             true => "the agent restarted the standby's process",

@@ -420,6 +420,7 @@ impl Agent {
                 self.tell_room();
                 self.tell_lent();
                 self.report_overrides();
+                self.volumes.report_again();
             }
             MasterMessage::Move { peer } => {
                 if self.session.attempt.is_none() {
@@ -616,7 +617,7 @@ impl Agent {
             })
         };
         let mut tasks = self.book.tasks.values();
-        if tasks.any(|task| !task.is_ended() && uses(task)) {
+        if tasks.any(|task| !task.is_ended() && uses(task)) || self.is_claimed(terms) {
             self.counters.ignored += 1;
             return false;
         }

@@ -59,6 +59,7 @@ pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
         plants: config.plants,
     };
     let mut site = Site::new(own, book.site_marks.clone());
+    site.recover_volumes(book.generations.as_deref().unwrap_or_default());
     let plan = book.site_plan.as_ref();
     if let Some(plan) = plan.and_then(|bytes| own_plan(config, bytes)) {
         site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
@@ -87,6 +88,7 @@ impl Agent {
                 shoal_site::Output::Note { to, bytes } => self.output(Output::Note { to, bytes }),
                 shoal_site::Output::TakeOver(id) => self.with_standby(&id, Agent::take_over),
                 shoal_site::Output::StandDown(id) => self.with_standby(&id, Agent::stand_down),
+                shoal_site::Output::Volumes(output) => self.volume_output(output),
                 shoal_site::Output::JobTaken { job, taken } => self.job_taken(job, taken),
             }
         }
@@ -163,6 +165,7 @@ impl Agent {
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
             marks: keys.filter_map(|key| self.mark(key)).collect(),
             host: self.config.info.http.host.to_string(),
+            volumes: self.volume_usage(),
             boot: self.config.boot.0 as u64,
         };
         if self.site_tasks.reported.as_ref() != Some(&local) {
@@ -220,7 +223,7 @@ impl Agent {
     }
 
     /// The state of the task that is furthest from serving. A pod is idle only if all its containers are.
-    fn pod_state(&self, pod: &[TaskKey]) -> State {
+    pub(crate) fn pod_state(&self, pod: &[TaskKey]) -> State {
         let states = pod.iter().filter_map(|task| {
             let spec = &self.book.tasks[task].assignment.spec;
             let (own, group) = (spec.site_task()?, spec.host().and_then(|host| host.group));

@@ -27,6 +27,11 @@ pub(crate) struct PlanFeed {
 }
 
 impl PlanFeed {
+    /// Whether the current session has brought a plan.
+    pub fn is_fresh(&self) -> bool {
+        self.stored.is_some()
+    }
+
     pub fn recovered(book: &Book) -> PlanFeed {
         let plan = book.site_plan.as_deref().and_then(Plan::parse);
         PlanFeed {
@@ -97,6 +102,7 @@ impl Agent {
         }
         self.step_site(shoal_site::Input::Plan(plan));
         self.report_overrides();
+        self.volumes.report_again();
         self.look_at_jobs();
     }
 }

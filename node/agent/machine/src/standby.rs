@@ -51,7 +51,9 @@ impl Agent {
 
     /// Starts the process of an idle standby.
     pub(crate) fn take_over(&mut self, task: &TaskKey) {
-        let is_idle = self.runtime[task].stage == Stage::Dormant && !self.is_shutting_down();
+        let is_idle = self.runtime[task].stage == Stage::Dormant
+            && !self.is_shutting_down()
+            && self.may_use_volumes(task);
         if is_idle && self.book.tasks[task].kill.is_none() && self.keeper == Keeper::Known {
             self.set_stage(task, Stage::Asked);
             self.spawn(task, Start::Again);

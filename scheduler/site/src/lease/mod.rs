@@ -102,6 +102,8 @@ struct Member {
     /// When the member started, if it had no checkpoint then.
     new_since: Option<Instant>,
     last_claim: u64,
+    /// See [`Leases::restrict`].
+    holders: BTreeMap<String, Option<NodeId>>,
     next_tick: Instant,
     /// Its messages to itself. Empty between steps.
     loopback: VecDeque<Message>,
@@ -143,6 +145,7 @@ impl Leases {
             plan: None,
             new_since: stored.is_none().then_some(now),
             last_claim: 0,
+            holders: BTreeMap::new(),
             next_tick: now,
             loopback: VecDeque::new(),
             outputs: VecDeque::new(),
@@ -173,6 +176,11 @@ impl Leases {
         while let Some(message) = self.member.loopback.pop_front() {
             self.receive(self.member.config.node, message);
         }
+    }
+
+    /// Ties the leases of these services to their volumes: this member grants each to the given member at most.
+    pub fn restrict(&mut self, holders: BTreeMap<String, Option<NodeId>>) {
+        self.member.holders = holders;
     }
 
     /// The next request.
@@ -407,7 +415,14 @@ impl Lease {
         let rival = running
             .clone()
             .find(|it| from != own || it.want.task != request.task);
-        if let Some(rival) = rival.filter(|_| matches!(kind, Kind::Contend | Kind::HandBack)) {
+        let owner = member
+            .holders
+            .get(&request.service)
+            .copied()
+            .filter(|it| *it != Some(from));
+        if let Some(rival) =
+            rival.filter(|_| owner.is_none() && matches!(kind, Kind::Contend | Kind::HandBack))
+        {
             let (task, asks_hand_back) = (rival.want.task.clone(), kind == Kind::HandBack);
             member.outputs.push_back(Output::Contended {
                 task,
@@ -416,7 +431,8 @@ impl Lease {
         }
         let holder = rival
             .map(|_| own.into())
-            .or(self.voter.obstacle(from, request));
+            .or(self.voter.obstacle(from, request))
+            .or(owner.map(|it| it.unwrap_or(own).into()));
         if kind == Kind::Claim && holder.is_none() {
             self.voter.grant(now, from, request);
             if !self.voter.is_durable() {

@@ -33,7 +33,7 @@ pub(crate) fn export_faults(faults: &[Fault]) {
     let label = |fault: &Fault| match fault.kind() {
         Kind::Unbound | Kind::Unselected | Kind::NoInstance | Kind::Unreachable => "port",
         Kind::JobPreparing | Kind::JobUnprepared => "job",
-        Kind::TaskFailing => "task",
+        Kind::TaskFailing | Kind::VolumesUnavailable => "task",
     };
     for kind in ["port", "job", "task"] {
         let count = faults.iter().filter(|it| label(it) == kind).count();

@@ -6,7 +6,7 @@ use shoal_master::{Site, State};
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::hub::Hub;
 use shoal_proxy::setup::Settings;
-use shoal_site::fault::{Fault, INGRESS, Kind};
+use shoal_site::fault::{Fault, INGRESS, Kind, NO_PORT};
 use shoal_site::{MemberState, Plan, View};
 
 /// The faults of each member that is present, with its name.
@@ -80,6 +80,7 @@ impl Reports {
             .filter(|it| it.instances > 0 && !self.0.is_empty())
         {
             let id = &service.id;
+            problems.extend(self.faults_of(id, NO_PORT, id));
             for port in service
                 .published
                 .iter()
@@ -162,6 +163,7 @@ impl Reports {
                     "its downloads have not finished",
                 ),
                 Kind::JobUnprepared => ("job_unprepared", "needs the uplink", error),
+                Kind::VolumesUnavailable => ("volumes_unavailable", "cannot start", error),
                 Kind::Unselected | Kind::TaskFailing => return None,
             };
             let agents = Vec::from_iter(agents);

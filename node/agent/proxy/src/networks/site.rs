@@ -126,6 +126,7 @@ mod tests {
             }],
             jobs: Vec::new(),
             takeovers: 0,
+            restore: None,
             volumes: Vec::new(),
         }
     }

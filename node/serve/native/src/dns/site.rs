@@ -84,6 +84,7 @@ mod tests {
             services: vec![service("/eu/till"), service("/menu/shop-1")],
             jobs: Vec::new(),
             takeovers: 0,
+            restore: None,
             volumes: Vec::new(),
         };
         let find = |name: &str| {
