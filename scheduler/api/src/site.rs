@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{AgentInfo, AttributeValue};
-use crate::id::NodeId;
+use crate::id::{FrameworkId, LaunchIndex, NodeId, TaskKey};
 use crate::maintenance::Machine;
 use crate::service::{ServiceId, ServiceSpec};
 use crate::task::{Demand, TaskSpec};
@@ -31,6 +31,35 @@ pub const LEASE_WAIT: &str = "waiting for the exclusive lease";
 
 /// The built-in framework whose tasks are standbys and the pins of lanes.
 pub const PINS_FRAMEWORK: &str = "shoal-pins";
+
+/// The framework of interim tasks, which is that of services.
+const INTERIM_FRAMEWORK: &str = "shoal-services";
+/// The bits of a launch index that distinguish an interim task from the task that it repeats. The ledger sets none of them.
+const INTERIM_BITS: u64 = !0 << 52;
+
+impl TaskKey {
+    /// The key of an *interim task*, with which an agent repeats this ended task while it has no master.
+    #[must_use]
+    pub fn interim(&self, random: u64) -> TaskKey {
+        TaskKey {
+            framework: FrameworkId::new(INTERIM_FRAMEWORK).expect("the id is well formed"),
+            task: self.task.clone(),
+            launch: LaunchIndex(self.launch.0 | 1 << 63 | random & INTERIM_BITS),
+        }
+    }
+
+    /// Whether it is an interim task. Masters never hear of one.
+    pub fn is_interim(&self) -> bool {
+        self.launch.0 >> 63 == 1 && self.framework.as_str() == INTERIM_FRAMEWORK
+    }
+
+    /// Whether it is an interim task that repeats `original`.
+    pub fn repeats(&self, original: &TaskKey) -> bool {
+        self.is_interim()
+            && self.task == original.task
+            && self.launch.0 & !INTERIM_BITS == original.launch.0
+    }
+}
 
 /// A node id in protobuf.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

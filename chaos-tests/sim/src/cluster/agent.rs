@@ -117,6 +117,7 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::DoubtedMark { .. }
         | Record::Override(_)
         | Record::Followed(..)
+        | Record::Definition(..)
         | Record::Generations(_)
         | Record::Lease { .. }
         | Record::Time(_) => None,

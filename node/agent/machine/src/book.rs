@@ -44,6 +44,8 @@ pub(crate) struct Book {
     pub overrides: BTreeMap<String, shoal_api::overrides::Override>,
     /// See [`Record::Generations`].
     pub generations: Option<Bytes>,
+    /// See [`Record::Definition`].
+    pub definitions: BTreeMap<String, Vec<Arc<Assignment>>>,
 }
 
 /// One task that is not forgotten.
@@ -193,6 +195,7 @@ impl Book {
             Record::Override(bytes) => self.set_override(bytes),
             Record::Followed(task, restart, back) => self.set_followed(task, *restart, *back),
             Record::Generations(bytes) => self.generations = Some(bytes.clone()),
+            Record::Definition(name, tasks) => self.set_definition(name, tasks),
             Record::Time(time) => self.time = Some(*time),
             Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
             Record::DoubtedMark { job, mark } => _ = self.doubted_marks.insert(job.clone(), *mark),
@@ -202,14 +205,7 @@ impl Book {
                 fence,
                 assignment,
                 container,
-            } => {
-                self.raise(*fence);
-                let known = self.tasks.get(&assignment.key);
-                if known.is_none_or(|standing| standing.latest().is_none()) {
-                    let standing = Standing::new(assignment, *container);
-                    self.tasks.insert(assignment.key.clone(), standing);
-                }
-            }
+            } => self.add_task(*fence, assignment, *container),
             Record::Killed { fence, task, grace } => {
                 self.raise(*fence);
                 if let Some(standing) = self.tasks.get_mut(task) {
@@ -301,6 +297,22 @@ impl Book {
         self.site_plan = Some(bytes.clone());
     }
 
+    fn add_task(&mut self, fence: Fence, assignment: &Arc<Assignment>, container: ContainerId) {
+        self.raise(fence);
+        let known = self.tasks.get(&assignment.key);
+        if known.is_none_or(|standing| standing.latest().is_none()) {
+            let standing = Standing::new(assignment, container);
+            self.tasks.insert(assignment.key.clone(), standing);
+        }
+    }
+
+    fn set_definition(&mut self, name: &str, tasks: &[Arc<Assignment>]) {
+        match tasks.is_empty() {
+            true => self.definitions.remove(name),
+            false => self.definitions.insert(name.to_owned(), tasks.to_vec()),
+        };
+    }
+
     fn set_lease(&mut self, service: &str, state: &Bytes) {
         match state.is_empty() {
             true => self.leases.remove(service),
@@ -353,6 +365,8 @@ impl Book {
             image.extend(standing.pending.iter().cloned().map(Record::Updated));
         }
         image.extend(self.override_records());
+        let definitions = self.definitions.clone().into_iter();
+        image.extend(definitions.map(|(name, tasks)| Record::Definition(name, tasks)));
         image.extend(self.generations.clone().map(Record::Generations));
         image
     }

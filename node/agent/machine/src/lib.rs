@@ -25,6 +25,7 @@ pub mod frames;
 mod groups;
 mod health;
 pub mod image;
+mod interim;
 mod job_downloads;
 mod lanes;
 mod lending;

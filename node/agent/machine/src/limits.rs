@@ -166,3 +166,6 @@ pub const JOB_DOWNLOAD_RETRY_MIN: Duration = Duration::from_secs(2);
 pub const JOB_DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A site process that is not ready after this long, and after the grace period of its health checks, is failing. Ours.
 pub const READY_WITHIN: Duration = Duration::from_secs(60);
+/// How long an agent has had no master before it starts an interim task, and the pause after one has ended. Ours: it
+/// outlasts an election.
+pub const INTERIM_AFTER: Duration = Duration::from_secs(10);

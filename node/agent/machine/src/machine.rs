@@ -110,6 +110,7 @@ pub struct Agent {
     /// The numbers of the local commands that wait for a record.
     pub(crate) unanswered: VecDeque<(Ticket, u64)>,
     pub(crate) exclusive: Exclusive,
+    pub(crate) interim: crate::interim::Interim,
     pub(crate) volumes: crate::volumes::VolumeGate,
     /// Sidecars whose TERM waits for their main process. A subset of the book's tasks.
     pub(crate) waiting_sidecars: std::collections::BTreeSet<TaskKey>,
@@ -160,6 +161,7 @@ impl Agent {
             plan_feed: PlanFeed::recovered(&book),
             followers: crate::follow::Follower::recovered(&book),
             unanswered: VecDeque::new(),
+            interim: crate::interim::Interim::recovered(now, &book),
             volumes: Default::default(),
             exclusive: Exclusive::recovered(now, &config, &book),
             book,
@@ -271,6 +273,7 @@ impl Agent {
         self.advance_pause();
         self.stop_waiting_sidecars();
         self.settle_lanes();
+        self.settle_interim();
         self.report_to_site();
         self.follow_generations();
         self.follow_overrides();

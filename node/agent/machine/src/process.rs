@@ -275,6 +275,7 @@ impl Agent {
         saying: Saying,
     ) {
         let Some(standing) = self.book.tasks.get(task) else {
+            self.interim.cancel(task);
             self.bury(fence, task);
             return;
         };

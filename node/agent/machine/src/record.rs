@@ -153,6 +153,8 @@ pub enum Record {
     Followed(TaskKey, i64, bool),
     /// See [`shoal_site::volumes::Output::Store`].
     Generations(Bytes),
+    /// The tasks that last ran an instance with volumes in a site, by its service and index. An empty list removes them.
+    Definition(String, Vec<Arc<Assignment>>),
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -192,6 +194,7 @@ impl Record {
             | Record::DoubtedMark { .. }
             | Record::Override(_)
             | Record::Followed(..)
+            | Record::Definition(..)
             | Record::Generations(_)
             | Record::Lease { .. }
             | Record::PortTaken { .. } => true,

@@ -204,7 +204,10 @@ impl Agent {
         for key in keys {
             let written = self.written_sequence(&key);
             let standing = &self.book.tasks[&key];
-            if standing.assignment.spec.local_run().is_some() || is_lane_task(&key) {
+            if standing.assignment.spec.local_run().is_some()
+                || is_lane_task(&key)
+                || key.is_interim()
+            {
                 continue;
             }
             let mut updates = Vec::new();
@@ -322,6 +325,7 @@ impl Agent {
         self.session.open = None;
         self.session.told_room = false;
         self.timers.stop(&Timer::Silence);
+        self.interim.session_closed(self.now);
         while let Some((task, _)) = self.tombstones.pop_first() {
             self.timers.stop(&Timer::Resend(task));
         }
@@ -390,7 +394,7 @@ impl Agent {
             MasterMessage::Launch { fence, assignment } => {
                 // Below level 3 the master would answer a refusal with another launch. It handles this one as lost.
                 if self.obeys(connection, fence) && !self.is_shutting_down() {
-                    self.launch(fence, assignment);
+                    self.launch_or_defer(fence, assignment);
                 }
             }
             MasterMessage::Kill { fence, task, grace } => {
@@ -411,17 +415,7 @@ impl Agent {
             MasterMessage::UpdateDurable { task, sequence } => {
                 self.update_durable(&task, sequence);
             }
-            MasterMessage::Ping => {
-                self.output(Output::Send {
-                    connection,
-                    message: AgentMessage::Pong,
-                });
-                // What was told of the disk may have been lost with a leader, or overtaken.
-                self.tell_room();
-                self.tell_lent();
-                self.report_overrides();
-                self.volumes.report_again();
-            }
+            MasterMessage::Ping => self.answer_ping(connection),
             MasterMessage::Move { peer } => {
                 if self.session.attempt.is_none() {
                     self.dial_to(peer);
@@ -452,6 +446,18 @@ impl Agent {
                 self.trash(connection, fence, volume, Disposal::Diverged);
             }
         }
+    }
+
+    /// Also repeats the reports that a former leader may have lost.
+    fn answer_ping(&mut self, connection: ConnectionId) {
+        self.output(Output::Send {
+            connection,
+            message: AgentMessage::Pong,
+        });
+        self.tell_room();
+        self.tell_lent();
+        self.report_overrides();
+        self.volumes.report_again();
     }
 
     /// The master lives. It pings long before its silence counts.
@@ -621,6 +627,7 @@ impl Agent {
             self.counters.ignored += 1;
             return false;
         }
+        self.drop_definitions_with(terms);
         true
     }
 

@@ -214,7 +214,11 @@ impl Agent {
     }
 
     fn send_updates(&mut self, task: &TaskKey, hold: Hold) {
-        let Some(connection) = self.session.open().filter(|_| !is_lane_task(task)) else {
+        let Some(connection) = self
+            .session
+            .open()
+            .filter(|_| !is_lane_task(task) && !task.is_interim())
+        else {
             return;
         };
         let mut written = self.written_sequence(task);

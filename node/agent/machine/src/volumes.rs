@@ -200,7 +200,7 @@ impl Agent {
             Some(mounts(service, copies, state))
         });
         self.knows_generations().then(|| Usage {
-            mounts: live.flatten().collect(),
+            mounts: live.flatten().chain(self.interrupted_mounts()).collect(),
             has_fresh_plan: self.plan_feed.is_fresh(),
             is_shutting_down: self.is_shutting_down(),
         })

@@ -1,6 +1,6 @@
 //! The agent's side: loads the secrets of a task from a master or from its encrypted copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -59,6 +59,16 @@ pub struct TaskSecrets<S = Masters> {
     fetcher: Arc<Fetcher<S>>,
     /// Refreshes the copy of each agent-local job and lane, by its pin. Dropping an entry stops that.
     refreshers: Mutex<BTreeMap<TaskKey, JoinSet<()>>>,
+    kept: Mutex<Kept>,
+}
+
+/// The tasks whose copies outlive them, because an interim task may repeat them.
+#[derive(Debug, Default)]
+struct Kept {
+    /// By the name of their [`Record::Definition`].
+    tasks: BTreeMap<String, Vec<TaskKey>>,
+    /// Those of them that have ended.
+    ended: BTreeSet<TaskKey>,
 }
 
 impl TaskSecrets {
@@ -87,6 +97,7 @@ impl<S: Source> TaskSecrets<S> {
         TaskSecrets {
             fetcher: Arc::new(Fetcher { source, copies }),
             refreshers: Mutex::default(),
+            kept: Mutex::default(),
         }
     }
 
@@ -97,10 +108,35 @@ impl<S: Source> TaskSecrets<S> {
         spawn_blocking(move || copies.prune());
     }
 
+    /// Keeps the copies of a stored definition. Call it before [`TaskSecrets::recover`].
+    pub fn recover_definition(&self, name: &str, tasks: &[Arc<Assignment>]) {
+        self.keep(name, tasks);
+        for task in tasks {
+            self.track(task);
+            self.release(&task.key);
+        }
+    }
+
+    fn keep(&self, name: &str, tasks: &[Arc<Assignment>]) {
+        let mut kept = lock(&self.kept);
+        let mut former = kept.tasks.remove(name).unwrap_or_default();
+        former.retain(|it| kept.ended.remove(it));
+        if !tasks.is_empty() {
+            kept.tasks.insert(
+                name.to_owned(),
+                tasks.iter().map(|it| it.key.clone()).collect(),
+            );
+        }
+        drop(kept);
+        former.iter().for_each(|it| self.release(it));
+    }
+
     /// Follows the agent's checkpoint, in which tasks begin and end.
     pub fn observe(&self, record: &Record) {
         if let Record::Launched { assignment, .. } = record {
             self.track(assignment);
+        } else if let Record::Definition(name, tasks) = record {
+            self.keep(name, tasks);
         } else if let Record::Forgotten { task, .. } = record {
             self.release(task);
         } else if let Record::Updated(update) = record
@@ -111,6 +147,7 @@ impl<S: Source> TaskSecrets<S> {
     }
 
     fn track(&self, task: &Assignment) {
+        lock(&self.kept).ended.remove(&task.key);
         // The copy also holds the secrets of a previous release.
         let has_none = task.spec.secrets().next().is_none() && task.spec.fallback().is_none();
         if has_none || pin_of(task).is_some() {
@@ -126,7 +163,10 @@ impl<S: Source> TaskSecrets<S> {
     }
 
     fn release(&self, task: &TaskKey) {
-        if self.fetcher.copies.disallow(task) {
+        let mut kept = lock(&self.kept);
+        if kept.tasks.values().any(|it| it.contains(task)) {
+            kept.ended.insert(task.clone());
+        } else if self.fetcher.copies.disallow(task) {
             lock(&self.refreshers).remove(task);
             let (copies, task) = (Arc::clone(&self.fetcher.copies), task.clone());
             spawn_blocking(move || copies.remove(&task));
@@ -142,7 +182,13 @@ impl<S: Source> TaskSecrets<S> {
     /// # Errors
     /// There is no copy, and the masters refuse or do not answer.
     pub async fn load(&self, task: &Assignment, needed: &[Name]) -> Result<Values, String> {
-        let holder = pin_of(task).unwrap_or(&task.key);
+        let repeated = lock(&self.kept)
+            .tasks
+            .values()
+            .flatten()
+            .find(|it| task.key.repeats(it))
+            .cloned();
+        let holder = pin_of(task).or(repeated.as_ref()).unwrap_or(&task.key);
         let (copies, key) = (Arc::clone(&self.fetcher.copies), holder.clone());
         let copy = spawn_blocking(move || copies.read(&key)).await;
         let is_complete = |copy: &Values| needed.iter().all(|name| copy.expose(name).is_some());

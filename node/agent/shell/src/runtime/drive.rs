@@ -484,6 +484,9 @@ impl Driver {
 
     fn recover_secrets(&self) {
         if let Some(secrets) = &self.preparer.workshop.around.secrets {
+            self.agent
+                .definitions()
+                .for_each(|(name, tasks)| secrets.recover_definition(name, tasks));
             let tasks = self.agent.tasks();
             let live = tasks.filter(|(_, state, _)| !state.is_terminal());
             secrets.recover(live.filter_map(|(task, ..)| Some(&**self.agent.find_task(task)?.0)));

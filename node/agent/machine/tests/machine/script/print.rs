@@ -205,6 +205,7 @@ fn record(record: &Record) -> String {
         Record::SitePlan { fence: of, .. } => format!("site plan by {}", fence(*of)),
         Record::Lease { service, .. } => format!("lease {service}"),
         Record::Generations(_) => "generations".to_owned(),
+        Record::Definition(..) => "definition".to_owned(),
         Record::Override(_) | Record::Followed(..) => "override".to_owned(),
         Record::DoubtedMark { job, mark } => format!("doubted mark {job} {mark:?}"),
         Record::SiteMark { job, taken } => format!("site mark {job} {taken}"),
