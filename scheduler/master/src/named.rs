@@ -225,7 +225,9 @@ impl Join<'_> {
         let is_newer = services.hold().is_some();
         for task in tasks.filter(|it| it.row.holds() && it.row.standing == Standing::Orphan) {
             let spec = &task.row.assignment.spec;
-            for mount @ NamedMount { name, created, .. } in spec.named_volumes() {
+            // A standby's directory is empty unless a generation names it.
+            let mounts = spec.named_volumes().iter().filter(|_| !spec.is_standby());
+            for mount @ NamedMount { name, created, .. } in mounts {
                 let user = spec.user.as_deref().unwrap_or_default();
                 if !services.volumes.named.bind(name, agent, *created, &[user]) && is_newer {
                     services.volumes.named.rebind(name, agent, *created);

@@ -119,7 +119,12 @@ impl State {
         let refuse = |why| format!("agent {target} cannot take the volumes: {why}");
         let changes = self
             .services
-            .prepare_target(start, subjects, &fleet)
+            .prepare_target(
+                start,
+                subjects,
+                &self.standby_room(start.to, subjects),
+                &fleet,
+            )
             .map_err(refuse)?;
         let named = subjects
             .iter()

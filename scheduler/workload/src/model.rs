@@ -29,6 +29,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("post_start", 4),
     ("private_network.numbered_aliases", 4),
     ("project", 4),
+    ("snapshots.failover", 4),
     ("tmpfs.noexec", 4),
     ("volumes.anonymous", 4),
     ("volumes.bundle", 4),

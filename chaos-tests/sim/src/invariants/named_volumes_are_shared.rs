@@ -1,6 +1,7 @@
 //! Source: docs/how-to/volumes.md: all users of a named volume see one directory on one agent.
 //!
-//! Tasks that the ledger did not launch, is stopping or cannot reach may still have an earlier copy.
+//! Tasks that the ledger did not launch, is stopping or cannot reach may still have an earlier copy. A standby has a
+//! directory of its own, and `site_volumes_have_one_history` checks when it may write there.
 
 use shoal_offers::Standing;
 
@@ -19,7 +20,10 @@ impl Invariant for NamedVolumesAreShared {
             return Ok(());
         };
         for (agent, _) in state.offers.agents().filter(|(_, row)| row.is_connected()) {
-            let tasks = state.offers.held_on(agent).filter(|it| it.row.holds());
+            let tasks = state
+                .offers
+                .held_on(agent)
+                .filter(|it| it.row.holds() && !it.row.assignment.spec.is_standby());
             for task in
                 tasks.filter(|it| it.row.kill.is_none() && it.row.standing != Standing::Orphan)
             {

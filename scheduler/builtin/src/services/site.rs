@@ -198,6 +198,8 @@ pub struct Standby<'a> {
     pub index: u32,
     /// Makes its task id unique.
     pub serial: u64,
+    /// The `created` number of its own directories of named volumes. No other copy has it.
+    pub copy: u64,
     /// What it gets for local overrides.
     pub delegation: Option<super::Delegation<'a>>,
     /// Selects the current definition, or the one that an update replaces.
@@ -262,6 +264,10 @@ impl Standby<'_> {
                     .extend([(Arc::from("MESOS_EXECUTOR_ID"), Arc::from(&*name))]);
                 make_standby(task, &format!("{name}-{}", container.name))?;
             }
+        }
+        for task in super::fallback::tasks(&mut launch) {
+            let mounts = shoal_api::named::mounts_mut(&mut Arc::make_mut(task).demands);
+            mounts.iter_mut().for_each(|it| it.created = self.copy);
         }
         Some(launch)
     }

@@ -78,7 +78,7 @@ impl Missing {
         &self,
         state: &State,
         offer: &mut Offer,
-        serial: u64,
+        (serial, wall): (u64, shoal_api::Timestamp),
         avoided_ports: &FixedPorts<'_>,
     ) -> Option<Launch> {
         let launch = match self {
@@ -106,6 +106,7 @@ impl Missing {
                     service,
                     index,
                     serial,
+                    copy: wall.as_nanos().unsigned_abs().wrapping_add(serial),
                     avoided_ports,
                 };
                 standby.launch((offer.agent, &agent.info), &offer.resources)?
@@ -227,7 +228,8 @@ impl Master {
             let mut launches = Vec::new();
             for pin in missing.unwrap_or_default() {
                 let serial = offer.id.number;
-                let Some(launch) = pin.launch(&self.state, &mut offer, serial, &fixed) else {
+                let Some(launch) = pin.launch(&self.state, &mut offer, (serial, self.wall), &fixed)
+                else {
                     continue;
                 };
                 launches.push(launch);

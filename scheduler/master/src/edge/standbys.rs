@@ -168,7 +168,7 @@ impl<'a> Service<'a> {
         if goal.former.is_some() {
             return;
         }
-        let wanted = wanted(&goal.spec);
+        let wanted = self.wanted(deadlines);
         let (kept, mut surplus) = self.sort(wanted);
         let mut taken: Vec<AgentId> = kept.iter().map(agent_of).collect();
         let mut is_complete = kept
@@ -177,7 +177,9 @@ impl<'a> Service<'a> {
             .all(|one| one.row.reported != TaskState::Staging);
         while taken.len() < wanted {
             let Some(agent) = self.best_agent(&taken) else {
-                self.reclaim_ports(&taken, changes);
+                if taken.len() < self::wanted(self.spec) {
+                    self.reclaim_ports(&taken, changes);
+                }
                 break;
             };
             let pin = Missing::Standby {
@@ -196,6 +198,32 @@ impl<'a> Service<'a> {
         changes
             .kill
             .extend(surplus.iter().map(|one| one.key.clone()));
+    }
+
+    /// A service with snapshots gets a standby without asking, so that root can restore it in a dark site. That one gives
+    /// way to every instance that waits for room.
+    fn wanted(&self, deadlines: &mut Deadlines) -> usize {
+        let (services, declared) = (&self.state.services, wanted(self.spec));
+        let Some(subject) = self.state.restorable_volume(self.site, self.row) else {
+            return if self.spec.has_volumes() { 0 } else { declared };
+        };
+        let due = self
+            .site
+            .services
+            .iter()
+            .filter(|(_, row)| row.delay.until <= self.state.charter.time());
+        let instances = due.flat_map(|(_, row)| services.instances_of(row.number));
+        let since = instances.filter_map(|(_, one)| one.waits_since()).min();
+        let has_room = since.is_none_or(|it| !deadlines.has_elapsed(it, STANDBY_YIELD));
+        declared.max(usize::from(
+            has_room && services.volumes.transfers.has_snapshots(&subject),
+        ))
+    }
+
+    /// The agent that has the service's named volumes.
+    fn volume_agent(&self) -> Option<AgentId> {
+        let first = self.spec.named_volumes().next()?;
+        Some(self.state.services.volumes.named.get(&first.name)?.agent)
     }
 
     /// Frees the fixed ports of one more standby.
@@ -245,7 +273,8 @@ impl<'a> Service<'a> {
         for task in all {
             let own = task.row.assignment.spec.site_task();
             let is_current = own.is_some_and(|own| own.configured == self.row.goal.configured);
-            let is_misplaced = has_empty && is_beside(&task) && !is_serving(&task);
+            let is_misplaced = (has_empty && is_beside(&task) && !is_serving(&task))
+                || self.volume_agent() == Some(agent_of(&task));
             match is_current && !is_misplaced && kept.len() < wanted {
                 true => kept.push(task),
                 false => surplus.push(task),
@@ -264,7 +293,8 @@ impl<'a> Service<'a> {
     fn best_agent(&self, standbys: &[AgentId]) -> Option<AgentId> {
         let fleet = self.state.fleet();
         let members = self.site.members.iter().map(|(agent, _)| *agent);
-        let members = members.filter(|agent| fleet.is_schedulable(*agent));
+        let members = members
+            .filter(|agent| fleet.is_schedulable(*agent) && self.volume_agent() != Some(*agent));
         let mut all: Vec<_> = members.filter_map(|it| Target::of(&fleet, it)).collect();
         all.sort_by_key(|it| self.failures.on(it.agent));
         let found =
@@ -275,19 +305,25 @@ impl<'a> Service<'a> {
     /// The service's filter. Its constraints count `standbys` too.
     fn filter(&self, standbys: &[AgentId]) -> Filter<'a> {
         let placed = self.instances.iter().chain(standbys).copied();
-        Filter::new(Needs::service(self.spec), &self.state.fleet(), placed)
+        let mut needs = Needs::service(self.spec);
+        // A standby has its own directories.
+        needs.volumes.clear();
+        Filter::new(needs, &self.state.fleet(), placed)
     }
 
     /// Whether one more instance fits on an agent once `freed` is free.
     fn fits(&self, agent: AgentId, freed: &Resources) -> bool {
         let (fleet, filter) = (self.state.fleet(), self.filter(&[]));
-        let target = Target::of(&fleet, agent).filter(|_| fleet.is_schedulable(agent));
+        let target = Target::of(&fleet, agent).filter(|_| {
+            fleet.is_schedulable(agent) && self.volume_agent().is_none_or(|it| it == agent)
+        });
         target.is_some_and(|mut it| {
             it.free.add(freed).is_ok() && filter.fit(ANY_INSTANCE, &it).is_some()
         })
     }
 
-    /// An idle standby whose room a pending instance needs, because it fits nowhere else or keeps failing there.
+    /// An idle standby whose room a pending instance needs, because it fits nowhere else or keeps failing there. After a
+    /// failover the serving one gives way too, because the instance can run only on its agent.
     fn in_the_way(&self) -> Option<&TaskRef<'a>> {
         let members = self.site.members.iter().map(|(agent, _)| *agent);
         let open = Vec::from_iter(members.filter(|agent| self.fits(*agent, &Resources::new())));
@@ -305,7 +341,7 @@ impl<'a> Service<'a> {
                 .and_then(|key| self.state.offers.task(&key));
             let rows = self.containers(**task).map(|one| one.row).chain(executor);
             let held = rows.flat_map(|row| row.assignment.spec.resources.iter().cloned());
-            !is_serving(task)
+            (!is_serving(task) || self.spec.has_volumes())
                 && Resources::from_list(held).is_ok_and(|held| self.fits(agent_of(task), &held))
         })
     }

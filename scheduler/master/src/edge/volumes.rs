@@ -7,7 +7,7 @@ use prost::Message as _;
 use shoal_api::site_volumes::{
     GenerationReport, LEVEL, PlannedVolume, VolumeGeneration, VolumeGroup, VolumeMove,
 };
-use shoal_api::{AgentId, FormatLevel, ServiceSpec, TaskState};
+use shoal_api::{AgentId, FormatLevel, Resources, ServiceSpec, TaskState};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::ServiceRow;
 use shoal_builtin::services::transfers::{Subject, Transfer};
@@ -71,6 +71,34 @@ impl State {
     /// Whether the masters and all members of a site know generations.
     pub(super) fn delegates_volumes(&self, site: &Site<'_>) -> bool {
         self.level() >= LEVEL && site.members.iter().all(|(_, it)| is_upgraded(it))
+    }
+
+    /// A named volume of a service, if a standby can take over all its volumes: no other instance uses them.
+    pub(super) fn restorable_volume(&self, site: &Site<'_>, row: &ServiceRow) -> Option<Subject> {
+        let subject = Subject::Named(row.goal.spec.named_volumes().next()?.name.to_string());
+        let is_alone =
+            row.goal.instances == 1 && self.users_of(&self.moves_with(&subject)).len() == 1;
+        (is_alone && !row.goal.spec.is_resident() && self.delegates_volumes(site))
+            .then_some(subject)
+    }
+
+    /// What the standbys of a group's services hold on an agent. They give way to the instances.
+    pub(crate) fn standby_room(&self, agent: AgentId, group: &BTreeSet<Subject>) -> Resources {
+        let users = self.services.services_using(group.iter().cloned());
+        let specs = self
+            .offers
+            .held_on(agent)
+            .filter(|it| it.row.holds() && it.row.kill.is_none())
+            .map(|it| &it.row.assignment.spec);
+        let standbys = specs.filter(|spec| {
+            let row = spec
+                .site_task()
+                .filter(|it| it.is_standby)
+                .and_then(|it| self.services.service(&it.service));
+            self.level() >= LEVEL && row.is_some_and(|it| users.contains(&it.number))
+        });
+        Resources::from_list(standbys.flat_map(|it| it.resources.iter().cloned()))
+            .unwrap_or_default()
     }
 
     /// The completed move of a site's volume that no task on the target has confirmed. The source keeps its copy meanwhile,
@@ -180,7 +208,8 @@ impl State {
                 .flat_map(|_| group)
                 .map(|it| self.source_copy(it))
                 .collect(),
-            failover: false,
+            failover: self.delegates_volumes(site)
+                && matches!(users[..], [only] if policy(&only.goal.spec).is_some_and(|it| it.failover)),
             volumes: volumes.collect(),
             every_ms: every
                 .filter(|_| self.delegates_volumes(site))

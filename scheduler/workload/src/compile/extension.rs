@@ -56,7 +56,9 @@ impl Service {
         Extension {
             ports: ports.collect(),
             shutdown_delay_ms: self.shutdown_delay.map(|time| time.0).or(implied),
-            standby: self.standby,
+            standby: self
+                .standby
+                .or((self.fails_over() && self.site.is_some()).then_some(1)),
             takeover_after_ms: self.takeover_after.map(|time| time.0),
             ..hooks!(self)
         }
@@ -321,7 +323,10 @@ fn add_site(
 }
 
 fn standby_obstacle(spec: &ServiceSpec) -> Option<&'static str> {
-    if spec.has_volumes() {
+    if spec.has_volumes() && spec.is_exclusive() {
+        // `exclusive::check` requires `snapshots.failover`.
+        None
+    } else if spec.has_volumes() {
         Some("cannot be combined with a persistent volume, because a standby would lack its data")
     } else if spec.kind == ServiceKind::Everywhere {
         Some(

@@ -83,9 +83,19 @@ impl Service {
         }
     }
 
+    /// `snapshots.failover`.
+    pub fn fails_over(&self) -> bool {
+        self.snapshots.as_ref().is_some_and(|it| it.failover)
+    }
+
+    /// Whether it runs only under the lease of its site.
+    pub fn is_exclusive(&self) -> bool {
+        self.exclusive || self.fails_over()
+    }
+
     /// The defaults of `update.min_healthy` and `update.surge`.
     pub fn default_capacities(&self) -> (Percent, Percent) {
-        if self.is_single() || self.exclusive {
+        if self.is_single() || self.is_exclusive() {
             (Percent(0.0), Percent(0.0))
         } else if self.is_persistent() || self.writes_nfs() {
             (Percent(50.0), Percent(0.0))

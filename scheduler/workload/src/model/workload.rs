@@ -202,7 +202,7 @@ container! {
         pub unreachable: Unreachable,
         /// Lets the service preempt services of a lower priority, and be preempted by those of a higher one.
         pub priority: Option<Priority>,
-        /// Takes crash-consistent snapshots of its volumes, and keeps them on another agent. A change restarts nothing.
+        /// Takes crash-consistent snapshots of its volumes, and keeps them on another agent. Only a change of `failover` restarts it.
         pub snapshots: Option<Snapshots>,
         /// Which instances are stopped first when the service is scaled down. Default: `"youngest"`.
         pub kill_first: Option<KillFirst>,

@@ -157,12 +157,8 @@ fn service(
             () => "starting",
         };
         let own = placed.tasks(instance, id).first().map(ToString::to_string);
-        let ports = placed.ports.iter().copied();
-        tasks.add(
-            placed.agent,
-            task(own.unwrap_or_default(), false, word),
-            ports,
-        );
+        let own = task(own.unwrap_or_default(), false, word);
+        tasks.add(placed.agent, own, placed.ports.iter().copied());
     }
     for standby in site.standbys_of(id) {
         let is_checked = standby.row.assignment.spec.health_checks().next().is_some();
@@ -177,6 +173,10 @@ fn service(
         let ports = (assignment.spec.site_task().into_iter()).flat_map(|own| &own.ports);
         let ports = ports.map(|(_, port)| *port);
         tasks.add(assignment.agent, task(own, true, word), ports);
+    }
+    // Without `snapshots.failover`, which implies a standby, only root starts a standby with volumes.
+    if row.goal.spec.has_volumes() && row.goal.spec.site().is_some_and(|it| it.standby == 0) {
+        tasks.placement.idle.clear();
     }
     (tasks.listed).sort_by(|a, b| (a.standby, &a.agent).cmp(&(b.standby, &b.agent)));
     let (policy, overridden) = (row.goal.spec.site(), state.services.override_of(id));

@@ -24,10 +24,12 @@ impl Services {
         &self,
         start: &Start,
         subjects: &BTreeSet<Subject>,
+        reclaimable: &shoal_api::Resources,
         fleet: &dyn Fleet,
     ) -> Result<Vec<Change>, String> {
         let target = Target::of(fleet, start.to).filter(|_| fleet.is_schedulable(start.to));
         let mut target = target.ok_or("it is disconnected, cordoned or out of disk space")?;
+        target.free.add(reclaimable).map_err(|it| it.to_string())?;
         if !supports_level(target.info, FormatLevel(3)) {
             return Err("its version is too old; upgrade it first".to_owned());
         }
