@@ -13,7 +13,9 @@ use shoal_api::{
 use shoal_builtin::limits::{SUPERSEDED_COPIES, TRANSFERS};
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs};
 use shoal_builtin::services::kept;
-use shoal_builtin::services::transfers::{Phase, Start, Subject, Transfer, TransferCommand};
+use shoal_builtin::services::transfers::{
+    Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy,
+};
 use shoal_builtin::{Fleet, ServicesCommand};
 use shoal_ledger::Proto;
 use shoal_ledger::records::{Record, Records, Transaction};
@@ -341,7 +343,7 @@ impl Join<'_> {
             };
             if self.state.has_session(agent) && self.state.services.hold().is_none() && !is_needed()
             {
-                self.release_copy(agent, key, copy.volumes());
+                self.release_copy(agent, key, copy);
             }
         }
         self.publish_attempts();
@@ -361,7 +363,8 @@ impl Join<'_> {
     }
 
     /// Sends a superseded copy to the trash and frees its reservation, unless a task still holds it.
-    fn release_copy(&mut self, agent: AgentId, key: &str, mut volumes: Vec<OwnedVolume>) {
+    fn release_copy(&mut self, agent: AgentId, key: &str, copy: &VolumeCopy) {
+        let mut volumes = copy.volumes();
         let (services, home) = (&self.state.services, Subject::parse(key).home());
         // After a restore of the ledger, the agent can have a newer copy in the same reservation.
         let departed = home.filter(|it| services.home(*it).is_none_or(|row| row.agent != agent));
@@ -385,6 +388,7 @@ impl Join<'_> {
             return;
         }
         for volume in volumes {
+            self.keep_if_diverged(agent, copy, &volume);
             match home {
                 Some(_) => self.state.services.volumes.trash.discard(agent, volume),
                 None => self.send_to_trash(agent, volume),
@@ -402,6 +406,16 @@ impl Join<'_> {
         };
         self.change_agent(agent, freed, Change::Unreserve);
         self.state.services.release_copy(agent, key);
+    }
+
+    fn keep_if_diverged(&mut self, agent: AgentId, copy: &VolumeCopy, volume: &OwnedVolume) {
+        if copy.has_diverged {
+            self.state
+                .services
+                .volumes
+                .trash
+                .discard_diverged(agent, volume.clone());
+        }
     }
 
     fn send_to_trash(&mut self, agent: AgentId, volume: OwnedVolume) {
@@ -428,6 +442,7 @@ impl Join<'_> {
         for (former, key, copy) in self.state.services.volumes.transfers.clone().superseded() {
             if copy.agent_name == name && self.state.is_removed(former) {
                 for volume in copy.volumes() {
+                    self.keep_if_diverged(agent, copy, &volume);
                     self.send_to_trash(agent, volume);
                 }
                 self.state.services.release_copy(former, key);
