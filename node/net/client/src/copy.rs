@@ -78,6 +78,14 @@ pub struct Progress {
     pub frozen_ms: u64,
 }
 
+impl Progress {
+    /// Whether this early pass of a snapshot was so long that a second one shortens the freeze. Otherwise a second one
+    /// would only write the busy blocks once more.
+    pub fn was_bulk(&self) -> bool {
+        self.sent_bytes > self.total_bytes / 2
+    }
+}
+
 /// A crash-consistent copy of one or more volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -81,8 +81,8 @@ impl Copier {
     ) -> Result<Snapshot, CopyError> {
         about.id = format!("{:012x}", entropy::bits() >> 80);
         let from = (from.0, &Source::Volumes(from.1.to_vec()));
-        // The second pass sends what changed during the first, which shortens the freeze.
-        for pass in [Pass::Early, Pass::Early, Pass::Final] {
+        let mut passes = vec![Pass::Final, Pass::Early, Pass::Early];
+        while let Some(pass) = passes.pop() {
             if pass == Pass::Final {
                 about.serial = self.next_serial(from.0, holder, &about).await?;
             }
@@ -98,6 +98,7 @@ impl Copier {
                 .transfer(from, to, pass, Some(freeze), &mut progress)
                 .await?;
             (about.size_bytes, about.frozen_ms) = (done.total_bytes, done.frozen_ms);
+            passes.retain(|it| *it == Pass::Final || done.was_bulk());
         }
         Ok(about)
     }

@@ -220,10 +220,14 @@ impl Owner {
             let mut about = self.template.clone();
             about.id = format!("{:012x}", entropy::bits() >> 80);
             about.serial = floor;
-            // The second pass sends what changed during the first, which shortens the freeze.
-            for pass in [Pass::Early, Pass::Early, Pass::Final] {
-                let Err(error) = self.pass(member, &mut about, pass).await else {
-                    continue;
+            let mut passes = vec![Pass::Final, Pass::Early, Pass::Early];
+            while let Some(pass) = passes.pop() {
+                let error = match self.pass(member, &mut about, pass).await {
+                    Ok(done) => {
+                        passes.retain(|it| *it == Pass::Final || done.was_bulk());
+                        continue;
+                    }
+                    Err(error) => error,
                 };
                 errors.push(format!("{}: {error}", member.name));
                 // The freeze may have taken too long, and must not be repeated for each neighbour.
@@ -242,7 +246,12 @@ impl Owner {
         })
     }
 
-    async fn pass(&self, to: &Member, about: &mut Snapshot, pass: Pass) -> Result<(), CopyError> {
+    async fn pass(
+        &self,
+        to: &Member,
+        about: &mut Snapshot,
+        pass: Pass,
+    ) -> Result<Progress, CopyError> {
         let worker = self.api.copies(&self.window);
         if pass == Pass::Final {
             let (worker, floor) = (Arc::clone(worker), about.serial);
@@ -259,7 +268,7 @@ impl Owner {
             .ask(to, Action::Pull(Box::new(about.clone()), pass, ticket))
             .await?;
         (about.size_bytes, about.frozen_ms) = (done.total_bytes, done.frozen_ms);
-        Ok(())
+        Ok(done)
     }
 
     async fn delete(&self, from: Option<&Member>, id: String) -> Result<(), CopyError> {
