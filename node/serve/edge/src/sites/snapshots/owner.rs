@@ -118,6 +118,10 @@ impl Owner {
         if !self.has_resumed && !survey.candidates.is_empty() {
             self.has_resumed = true;
             let mut wait = self.every.after_restart(taken, now());
+            // A new service gets time to initialize its data.
+            if survey.held.is_empty() && self.template.generation == Default::default() {
+                wait = self.every.0.min(shoal_controllers::limits::SNAPSHOT_DELAY);
+            }
             if self.window.status.borrow().doubts_clock {
                 wait = wait.min(limits::SNAPSHOT_RETRY_MOST);
             }
