@@ -484,6 +484,7 @@ impl Node {
         let mut agent = agent.map_err(|error| refused(&error))?;
         shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
         shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
+        shoal_serve_edge::sites::control::takeover::start(&self.api, &agent.window);
         agent.compare_clocks(self.gossip.times());
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
         self.masters.follow_plans(&agent.window, &self.gossip);

@@ -62,9 +62,15 @@ pub struct LocalSnapshot {
     pub labels: Vec<String>,
     /// The snapshot.
     pub snapshot: VolumeSnapshot,
+    /// Sorts the snapshots of the same volumes from the oldest to the newest, whatever the clocks say.
+    #[serde(default)]
+    pub order: Vec<u64>,
+    /// For each label, a number that distinguishes the volume from earlier ones of its name. Empty if unknown.
+    #[serde(default)]
+    pub origins: Vec<u64>,
 }
 
-/// Returns volumes to a snapshot, on the agent that has them.
+/// Returns volumes to a snapshot, on the agent that has them or on one with a standby.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreLocally {
@@ -77,6 +83,12 @@ pub struct RestoreLocally {
     /// Only report what would be restored.
     #[serde(default)]
     pub dry_run: bool,
+    /// The agent to restore on. Default: the volumes' agent if it is up, and otherwise one with a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// Confirms that the volumes' agent, which does not answer, is switched off.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub machine_is_off: bool,
 }
 
 /// What a local restore does.

@@ -38,6 +38,11 @@ pub(crate) fn caller<Body>(
         None if door == Door::Agent => neighbour(api, &routed?.endpoint, request)?,
         None => return None,
     };
+    Some(on_node(&node, from))
+}
+
+/// The caller `root:NODE`. An agent also acts under that name by itself.
+pub fn on_node(node: &str, from: SocketAddr) -> Caller {
     let grant = Grant {
         id: GRANT.to_owned(),
         name: format!("root:{node}"),
@@ -50,11 +55,11 @@ pub(crate) fn caller<Body>(
         expires: None,
         version: (0, 0),
     };
-    Some(Caller {
+    Caller {
         principal: Principal::new(&grant.name).ok(),
         from,
         grant: Some(Arc::new(grant)),
-    })
+    }
 }
 
 /// The name of the member that signed a request. Its signature counts only where handlers reach nothing but the site's work.

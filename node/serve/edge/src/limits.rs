@@ -84,3 +84,7 @@ pub const SNAPSHOT_PAUSE: Duration = Duration::from_secs(1);
 pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(2);
 /// The longest wait after a failed snapshot, and after a restart with a doubtful clock. Ours.
 pub const SNAPSHOT_RETRY_MOST: Duration = Duration::from_secs(300);
+/// The snapshots that a failover tries, newest first. Ours: a later attempt starts with the newest again.
+pub const FAILOVER_SNAPSHOTS: usize = 3;
+/// How long a restore on another agent may take to begin, and to be stored after its copy. Longer: it is reported as failed.
+pub const TAKEOVER_STEP: Duration = Duration::from_secs(5);

@@ -134,10 +134,8 @@ pub(super) fn restore(
     flags: &RestoreFlags,
 ) -> Result<(), Failure> {
     let at_agent = || {
-        if flags.to.is_some() || flags.machine_is_off || flags.allow_empty || flags.options.detach {
-            return Err(local::needs_master(
-                "--to, --machine-is-off, --allow-empty or --detach",
-            ));
+        if flags.allow_empty || flags.options.detach {
+            return Err(local::needs_master("--allow-empty or --detach"));
         }
         let Selection { name, index } = flags.selection.clone();
         local::restore(
@@ -148,6 +146,8 @@ pub(super) fn restore(
                 index,
                 snapshot: flags.snapshot.clone(),
                 dry_run: !flags.yes,
+                to: flags.to.clone(),
+                machine_is_off: flags.machine_is_off,
             },
         )
     };

@@ -52,7 +52,7 @@ impl VolumeTrash {
         let exist = self
             .locate_all(volumes)?
             .iter()
-            .all(|it| it.directory.exists());
+            .all(|it| it.directory.exists() || self.sandboxes.known().is_missing(&it.directory));
         if !exist || !view().is_some_and(|view| is_at_rest(&view, volumes)) {
             return Err(TrashError::TargetInUse.into());
         }
@@ -61,6 +61,23 @@ impl VolumeTrash {
         shoal_disk::atomic_write(&journal, &serde_json::to_vec(&steps)?)
             .inspect_err(|_| drop(fs::remove_file(&journal)))?;
         Ok(self.complete(&steps))
+    }
+
+    /// Installs staged trees as copies that no generation names yet. No task can use those, so it needs no journal.
+    ///
+    /// # Errors
+    /// The disk's. No data is lost.
+    pub fn install_spares(&self, volumes: &[OwnedVolume], staged: &Staged) -> io::Result<()> {
+        let folders = self.sandboxes.folders.lock();
+        let _held = folders.unwrap_or_else(PoisonError::into_inner);
+        for (tree, volume) in staged.trees().zip(volumes) {
+            self.store_for(volume).replace(
+                &self.directory(volume)?,
+                &tree,
+                entry(volume, Reason::Diverged),
+            )?;
+        }
+        Ok(())
     }
 
     /// Completes a switch that a crash has interrupted.

@@ -6,6 +6,7 @@ mod jobs;
 pub mod report;
 mod restore;
 pub(super) mod services;
+pub mod takeover;
 mod volumes;
 
 use std::sync::Arc;

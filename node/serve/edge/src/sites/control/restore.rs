@@ -45,7 +45,8 @@ impl Control {
     async fn restore_volumes(&self, all: &LocalVolumes, wanted: &RestoreLocally) -> Outcome {
         allowed(self.caller.may_change(&wanted.name))?;
         let mounts = select_mounts(all, wanted)?;
-        let agent = mounts[0].agent.clone();
+        let takeover = self.takeover(all, mounts[0], wanted)?;
+        let agent = takeover.clone().unwrap_or_else(|| mounts[0].agent.clone());
         if agent != self.name() {
             return match self.is_direct() {
                 true => {
@@ -58,7 +59,20 @@ impl Control {
                 )),
             };
         }
-        let LocalSnapshot { labels, snapshot } = select_snapshot(all, &mounts, wanted)?;
+        let chosen = select_snapshot(all, &mounts, wanted)?;
+        match takeover {
+            Some(_) => self.take_over(mounts[0], &chosen.snapshot, wanted).await,
+            None => self.restore_in_place(chosen, wanted).await,
+        }
+    }
+
+    async fn restore_in_place(&self, chosen: &LocalSnapshot, wanted: &RestoreLocally) -> Outcome {
+        let (
+            LocalSnapshot {
+                labels, snapshot, ..
+            },
+            agent,
+        ) = (chosen, self.name());
         // A snapshot captures all volumes that share a user at one instant, so they return together.
         let mut own = self.own_mounts(&self.view().await?);
         own.retain(|(it, _)| labels.contains(&it.label));
@@ -107,6 +121,9 @@ impl Control {
     /// The tasks that use the volumes, if the caller may stop them all.
     async fn tasks_to_pause(&self, volumes: &[OwnedVolume]) -> Outcome<Vec<TaskKey>> {
         let view = self.view().await?;
+        for user in volumes.iter().flat_map(|it| &it.owner.users) {
+            allowed(self.caller.may_use_data_of(user))?;
+        }
         let keys = Vec::from_iter(volumes.iter().flat_map(|it| users(&view, it)).cloned());
         let tasks = view.tasks.iter().map(|it| &it.assignment);
         for task in tasks.filter(|it| keys.contains(&it.key) && !it.key.task.is_executor()) {
@@ -122,7 +139,7 @@ impl Control {
         Ok(keys)
     }
 
-    async fn fetch(
+    pub(super) async fn fetch(
         &self,
         snapshot: &VolumeSnapshot,
         positions: &str,
@@ -252,7 +269,8 @@ fn select_snapshot<'a>(
     let name = &wanted.name;
     let hint =
         format!("`shoal volumes snapshots {name}` lists the snapshots, and --snapshot selects one");
-    if let (None, Some(agent)) = (&wanted.snapshot, all.unreachable.first()) {
+    let silent = all.unreachable.iter().find(|it| **it != mounts[0].agent);
+    if let (None, Some(agent)) = (&wanted.snapshot, silent) {
         return Err(conflict(
             format!("agent {agent} does not answer, and may hold the newest snapshot"),
             &hint,

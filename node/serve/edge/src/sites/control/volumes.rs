@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use shoal_agent::AgentView;
+use shoal_api::site_volumes::VolumeGroup;
 use shoal_api::task::Assignment;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_auth::authorize::{Action, List, Object, user_of};
@@ -79,9 +80,48 @@ fn mounts_of(view: &AgentView, task: &Assignment, agent: &str) -> Vec<(LocalMoun
 
 impl Control {
     pub(super) fn own_mounts(&self, view: &AgentView) -> Vec<(LocalMount, OwnedVolume)> {
-        let live = view.tasks.iter().filter(|it| !it.state.is_terminal());
-        live.flat_map(|it| mounts_of(view, &it.assignment, &self.name()))
-            .collect()
+        let live = view
+            .tasks
+            .iter()
+            .filter(|it| !it.state.is_terminal() && !it.assignment.spec.is_standby());
+        let mut all =
+            Vec::from_iter(live.flat_map(|it| mounts_of(view, &it.assignment, &self.name())));
+        for group in &self.site.volumes {
+            let (current, is_own) = (
+                self.group_mounts(group),
+                group.owner() == Some(self.site.node),
+            );
+            for (label, volume) in group.contents() {
+                all.retain(|(mount, it)| {
+                    mount.label != label || (is_own && it.terms == volume.terms)
+                });
+            }
+            // A service that keeps crashing may have no task.
+            for (mount, volume) in current.into_iter().filter(|_| is_own) {
+                if all.iter().all(|(it, _)| it.label != mount.label) {
+                    all.push((mount, volume));
+                }
+            }
+        }
+        all
+    }
+
+    /// The current copies of a group, as mounts of its first service.
+    pub(super) fn group_mounts(&self, group: &VolumeGroup) -> Vec<(LocalMount, OwnedVolume)> {
+        let mounts = group.contents().into_iter().filter_map(|(label, it)| {
+            let mount = LocalMount {
+                volume: SnapshotVolume {
+                    name: it.owner.service.clone(),
+                    index: it.owner.index,
+                    path: label.split_once(':')?.1.to_owned(),
+                },
+                service: group.services.first()?.clone(),
+                agent: self.site.plan.name_of(group.owner()?).to_owned(),
+                label,
+            };
+            Some((mount, it))
+        });
+        mounts.collect()
     }
 
     /// The full name of a service, or else of a named volume. Each site has its own volume of a definition for many sites.
@@ -146,18 +186,51 @@ impl Control {
                 Err(name) => all.unreachable.push(name),
             }
         }
-        all.snapshots.sort_by_key(|it| it.snapshot.taken);
+        let lost = self.site.volumes.iter().filter(|it| {
+            it.owner()
+                .is_some_and(|node| self.member_up(node).is_none())
+        });
+        for (mount, volume) in lost.flat_map(|it| self.group_mounts(it)) {
+            if self.sees(&mount, &volume) && all.mounts.iter().all(|it| it.label != mount.label) {
+                all.mounts.push(mount);
+            }
+        }
+        // Agents of 0.3.0 state no order.
+        let is_ordered = all.snapshots.iter().all(|it| !it.order.is_empty());
+        all.snapshots.sort_by_key(|it| {
+            (
+                self.is_of_current_volumes(it),
+                is_ordered.then(|| it.order.clone()),
+                it.snapshot.taken,
+            )
+        });
         all.unreachable.sort();
         Ok(all)
     }
 
-    async fn own_volumes(&self) -> Outcome<LocalVolumes> {
+    /// Whether a snapshot is not of a removed volume whose name was used again.
+    pub(super) fn is_of_current_volumes(&self, snapshot: &LocalSnapshot) -> bool {
+        let current = |label: &String| self.site.plan.generation(label.split_once(':')?.0);
+        snapshot
+            .labels
+            .iter()
+            .zip(&snapshot.origins)
+            .all(|(label, origin)| current(label).is_none_or(|it| it.origin == *origin))
+    }
+
+    fn sees(&self, mount: &LocalMount, volume: &OwnedVolume) -> bool {
         let sight = self.api.policy.sight(&self.caller);
+        sight.covers(&mount.service)
+            && volume
+                .owner
+                .users
+                .iter()
+                .all(|user| sight.built_in(Some(user)))
+    }
+
+    async fn own_volumes(&self) -> Outcome<LocalVolumes> {
         let mut mounts = self.own_mounts(&self.view().await?);
-        mounts.retain(|(mount, it)| {
-            sight.covers(&mount.service)
-                && it.owner.users.iter().all(|user| sight.built_in(Some(user)))
-        });
+        mounts.retain(|(mount, it)| self.sees(mount, it));
         Ok(LocalVolumes {
             mounts: mounts.into_iter().map(|(mount, _)| mount).collect(),
             snapshots: self
@@ -217,7 +290,10 @@ impl Control {
             size_bytes: stored.size_bytes,
             frozen_ms: stored.frozen_ms,
         };
+        let (epoch, nonce, transfer) = stored.generation;
         LocalSnapshot {
+            order: vec![epoch, nonce, transfer, stored.serial],
+            origins: stored.origins.clone(),
             labels: stored.paths.clone(),
             snapshot,
         }
