@@ -270,6 +270,11 @@ pub const PLANTED: &[Planted] = {
             &[SITE_JOBS_KEEP_FIRING],
         ),
         planted(
+            World::SiteData,
+            Machine(shoal_api::Plant::IgnoreNeighbourGenerations),
+            &[crate::invariants::SITE_VOLUMES_HAVE_ONE_HISTORY],
+        ),
+        planted(
             World::Exclusive,
             KeeperIgnoresLeases,
             &[EXCLUSIVE_RUNS_ONCE],

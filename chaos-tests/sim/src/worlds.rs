@@ -29,6 +29,8 @@ pub enum World {
     Sites,
     /// The same with exclusive services, hung agents and drifting clocks.
     Exclusive,
+    /// The databases of a site through cuts, moves, updates and failovers.
+    SiteData,
     /// Masters that serve ZooKeeper clients.
     Kv,
     /// Masters that run rollouts across sites, restarts for secrets, and key rotations.
@@ -39,7 +41,7 @@ pub enum World {
 
 impl World {
     /// All of them.
-    pub const ALL: [World; 12] = [
+    pub const ALL: [World; 13] = [
         World::Replicas,
         World::Lanes,
         World::Floating,
@@ -49,6 +51,7 @@ impl World {
         World::Services,
         World::Sites,
         World::Exclusive,
+        World::SiteData,
         World::Kv,
         World::Controllers,
         World::Whole,
@@ -66,6 +69,7 @@ impl World {
             World::Services => "services",
             World::Sites => "sites",
             World::Exclusive => "exclusive",
+            World::SiteData => "site-data",
             World::Kv => "kv",
             World::Controllers => "controllers",
             World::Whole => "whole",
@@ -88,6 +92,7 @@ impl World {
             World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
             World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
             World::Exclusive => Cluster::of_exclusive(seed, faulty, plant).run(faulty),
+            World::SiteData => Cluster::of_site_data(seed, faulty, plant).run(faulty),
             World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
             World::Controllers => Cluster::of_controllers(seed, faulty, plant).run(faulty),
             World::Whole => Cluster::whole(seed, faulty, plant).run(faulty),

@@ -501,11 +501,8 @@ impl Cluster {
                 self.step_agent(host, Input::PostStarted(task.key.clone(), since, Ok(())))
             }
             Output::PreStop { task, .. } => self.step_agent(host, Input::PreStopped { task }),
-            Output::TrashVolume(volume, _) => {
-                self.access_volume(host, &volume.terms, crate::invariants::Access::Trash);
-                if let Some(key) = volume.terms.volume().map(shoal_api::trash::VolumeKey::of) {
-                    self.step_agent(host, Input::VolumeTrashed(key));
-                }
+            Output::TrashVolume(volume, disposal) => {
+                self.trash_volume(host, &volume.terms, disposal)
             }
             // No data is simulated, and nothing takes long to prepare.
             Output::RemoveVolume { .. }

@@ -56,6 +56,7 @@ pub(crate) mod serving_members_stay;
 mod sessions_keep_order;
 mod site_jobs_keep_firing;
 mod site_times_run_once;
+mod site_volumes_have_one_history;
 mod sites_heal;
 pub(crate) mod snapshots_are_retained;
 mod snapshots_read_back;
@@ -145,6 +146,7 @@ pub use secrets_restart_once::NAME as SECRETS_RESTART_ONCE;
 pub use sessions_keep_order::NAME as SESSIONS_KEEP_ORDER;
 pub use site_jobs_keep_firing::NAME as SITE_JOBS_KEEP_FIRING;
 pub use site_times_run_once::NAME as SITE_TIMES_RUN_ONCE;
+pub use site_volumes_have_one_history::NAME as SITE_VOLUMES_HAVE_ONE_HISTORY;
 pub use sites_heal::NAME as SITES_HEAL;
 pub use snapshots_read_back::NAME as SNAPSHOTS_READ_BACK;
 pub use standbys_start_when_needed::NAME as STANDBYS_START_WHEN_NEEDED;
@@ -392,6 +394,8 @@ pub enum Fact<'a> {
     },
     /// An agent accesses its copy of a volume.
     Volume(NodeId, &'a shoal_api::Volume, Access),
+    /// The same for the database of a site. Moving diverged data to the trash does not count.
+    SiteVolume(NodeId, &'a shoal_api::Volume, Access),
     /// The leader asks for the output of a run, at this true time.
     OutputRequested(JobRunId, Instant),
     /// The named channel receives a notification.
@@ -692,7 +696,8 @@ impl Watch {
     /// The invariants of sites with exclusive services.
     pub fn of_exclusive() -> Watch {
         let mut watch = Watch::of_replicas();
-        let own: [Box<dyn Invariant>; 7] = [
+        let own: [Box<dyn Invariant>; 8] = [
+            Box::new(site_volumes_have_one_history::SiteVolumesHaveOneHistory::default()),
             Box::new(offers_conserve::OffersConserve),
             Box::new(tasks_have_owners::TasksHaveOwners),
             Box::new(no_task_twice::NoTaskTwice::default()),

@@ -48,3 +48,15 @@ fn exclusive_services_move_and_never_run_twice() {
     }
     assert!(reports.iter().any(|it| count(it, "takeovers") > 0));
 }
+
+#[test]
+fn databases_survive_cuts_moves_and_failovers() {
+    let reports = [1, 2, 3, 4].map(|seed| World::SiteData.run(seed, FAULTY, None));
+    for report in &reports {
+        assert_eq!(report.violation, None, "seed {}", report.seed);
+    }
+    for wanted in ["failovers", "interim writes", "final passes"] {
+        let mut counts = reports.iter().flat_map(|it| &it.counts);
+        assert!(counts.any(|it| it.0 == wanted), "no seed has {wanted}");
+    }
+}

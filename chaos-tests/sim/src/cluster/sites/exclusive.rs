@@ -38,7 +38,7 @@ pub(super) fn make_exclusive(spec: &mut ServiceSpec) {
 }
 
 /// One member hangs or is cut off from the others, which may restart meanwhile.
-fn draw_faults(dice: &mut Dice, hosts: &[Host], end: Instant, plan: &mut Vec<Planned>) {
+pub(super) fn draw_faults(dice: &mut Dice, hosts: &[Host], end: Instant, plan: &mut Vec<Planned>) {
     let mut at = FIRST + between(dice, SECOND, 20 * SECOND);
     while at < end {
         let host = hosts[dice.below(hosts.len() as u64) as usize];

@@ -3,6 +3,7 @@
 //! Sites lose their uplink, their machines and their power while an operator deploys and scales. After the faults
 //! everything must converge to its definition. Then all of it is removed.
 
+mod data;
 mod exclusive;
 mod faults;
 mod manual;
@@ -61,6 +62,7 @@ pub(super) struct Sites {
     /// The acknowledged local commands.
     overrides: u64,
     has_lanes: bool,
+    databases: Option<data::Databases>,
     sickness: Option<sickness::Sickness>,
     log: Vec<(Instant, String)>,
     /// Present in the model of slow uplinks, which injects no faults.
@@ -118,6 +120,7 @@ impl Sites {
             takeovers: 0,
             overrides: 0,
             has_lanes: true,
+            databases: None,
             sickness: None,
             log: Vec::new(),
             uplink: None,
@@ -183,6 +186,7 @@ impl Sites {
             ("takeovers", self.takeovers),
             ("local commands", self.overrides),
         ];
+        counts.extend(self.databases.iter().flat_map(|it| it.counts.clone()));
         counts.extend(self.uplink.iter().flat_map(|uplink| uplink.results.clone()));
         counts
     }

@@ -86,6 +86,7 @@ impl Cluster {
         sites.takeovers += u64::from(task.spec.is_standby() && !task.is_sidecar());
         self.log(&format!("host {} starts {}", host.0, task.key.task));
         self.check_exclusive(task);
+        self.write_database(host, task);
         self.check_site(site, SiteEvent::Starts(member, task));
     }
 

@@ -96,6 +96,7 @@ impl Cluster {
         self.queue.push(now + SECOND, Event::Operate(Driver::Sites));
         let count = self.sites.as_ref().map_or(0, |sites| sites.all.len());
         self.spread_sickness();
+        self.operate_databases();
         for site in 0..count {
             self.check_site(site, SiteEvent::Tick);
             self.crash_a_process(site);
@@ -185,7 +186,9 @@ impl Cluster {
         for site in &self.sites.as_ref()?.all {
             let mut services = site.services.iter();
             let open = services.find_map(|service| self.unconverged_service(site, service));
-            let open = open.or_else(|| self.uncleared_override());
+            let open = open
+                .or_else(|| self.uncleared_override())
+                .or_else(|| self.unconverged_database());
             if let Some(what) = open.or_else(|| self.misplaced_pins(site)) {
                 return Some(what);
             }
