@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("agent", "api feed lanes site"),
     ("failpoint", ""),
     ("durable", ""),
+    ("repository", ""),
     ("disk", "api durable failpoint quorum"),
     ("keeper", "failpoint"),
     ("document", "api"),

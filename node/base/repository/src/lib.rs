@@ -1,0 +1,19 @@
+//! Encrypted, deduplicated backups in version 2 of restic's repository format, on S3 or in a directory.
+//!
+//! All functions block. The crate takes no locks, so the caller ensures that a repository has one writer.
+
+mod crypto;
+mod format;
+pub mod limits;
+mod maintenance;
+mod pack;
+mod repository;
+mod s3;
+mod store;
+#[cfg(test)]
+mod tests;
+pub mod wire;
+
+pub use format::{Backup, File};
+pub use repository::Repository;
+pub use store::{Store, Target};
