@@ -417,6 +417,11 @@ impl Node {
     fn start_master_tasks(&self, master: &drive::mailbox::Mailbox, stop: &Stop) {
         tokio::spawn(lanes::keep_guarded(Arc::clone(&self.api), master.clone()));
         crate::controllers::start(&self.api, &self.config, self.local.as_ref(), master, stop);
+        tokio::spawn(shoal_serve_native::v1::run_offsite_backups(
+            Arc::clone(&self.api),
+            master.clone(),
+            stop.clone(),
+        ));
         tokio::spawn(shoal_serve_native::v1::run_image_inspections(
             Arc::clone(&self.api),
             master.clone(),

@@ -45,6 +45,12 @@ conditions! {
         "A master cannot write its log.";
     BACKUP_FAILING = "backup_failing", "masters", Some("ShoalBackupFailing"),
         "A master's last scheduled backup failed.";
+    OFFSITE_STALE = "offsite_stale", "masters", Some(PROBLEM_ALERT),
+        "The latest off-site backup of an item failed, or is older than two intervals.";
+    OFFSITE_PAUSED = "offsite_paused", "masters", Some(PROBLEM_ALERT),
+        "The cluster does not write to its backup target, after a restore or `shoal backup pause`.";
+    OFFSITE_DAMAGED = "offsite_damaged", "masters", Some(PROBLEM_ALERT),
+        "The last verification or pruning of the backup target failed.";
     CONTROLLER_FAILING = "controller_failing", "masters", Some(PROBLEM_ALERT),
         "A controller of the leader has crashed in the last 30 seconds.";
     CERTIFICATE_EXPIRING = "certificate_expiring", "certificate", Some("ShoalCertificateExpiring"),

@@ -148,6 +148,8 @@ catalogue! {
         "Agents that services wait for after a restore; 0 when services are not on hold.";
     BACKUPS = Kind::Counter, "shoal_backups_total", ["result"],
         "Scheduled backups of this master, by result: ok or failed.";
+    OFFSITE_BACKUPS = Kind::Counter, "shoal_offsite_backups_total", ["result"],
+        "Off-site backups of the ledger, the images or a group of volumes, by result: ok or failed.";
     BACKUP_TAKEN = Kind::Gauge, "shoal_backup_last_success_timestamp_seconds", [],
         "Unix time of this master's latest successful scheduled backup.";
     FORWARD_SENT = Kind::Counter, "shoal_forward_sent_total", ["destination"],

@@ -184,6 +184,7 @@ fn disk() -> Row {
 }
 
 fn clients() -> Row {
+    let offsite = shown(&catalogue::OFFSITE_BACKUPS, &[]);
     let answers = rate(&catalogue::HTTP_REQUESTS, &[]);
     row(
         "Frameworks and agents",
@@ -229,6 +230,12 @@ fn clients() -> Row {
                     "(time() - {0}) * ({0} > bool 0)",
                     shown(&catalogue::BACKUP_TAKEN, &[])
                 ),
+            ),
+            lines(
+                "Off-site backups",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) (rate({offsite}[1h]))"),
             ),
             lines(
                 "HTTP responses by endpoint",

@@ -18,6 +18,7 @@ pub mod limits;
 mod machine;
 pub mod networks;
 pub mod notifications;
+pub mod offsite;
 pub mod outputs;
 pub mod prefetches;
 pub mod promotions;

@@ -206,3 +206,7 @@ pub const PROBED_UPDATES: usize = 8;
 pub const PROBED_INSTANCES: usize = 64;
 /// Old instances that a path must reach to count as working.
 pub const BASELINE_INSTANCES: usize = 2;
+/// The pause before a failed off-site backup is tried again, unless the next run comes first.
+pub const OFFSITE_RETRY: Duration = Duration::from_secs(300);
+/// How long an off-site backup may be older than two intervals. Longer: it is stale.
+pub const OFFSITE_GRACE: Duration = Duration::from_secs(60);

@@ -709,7 +709,10 @@ const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the sign
  invalid usage.";
 
 fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'static str])> {
-    EXAMPLES.iter().chain(super::examples_kv::EXAMPLES)
+    EXAMPLES
+        .iter()
+        .chain(super::examples_kv::EXAMPLES)
+        .chain(super::examples_backup::EXAMPLES)
 }
 
 /// The command line with its examples.

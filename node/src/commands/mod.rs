@@ -6,6 +6,7 @@ pub mod config;
 pub mod direct;
 pub mod doctor;
 pub mod examples;
+mod examples_backup;
 mod examples_kv;
 mod groups;
 mod hosting;

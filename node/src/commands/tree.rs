@@ -278,7 +278,7 @@ pub enum Command {
         #[command(subcommand)]
         command: KeyringCommand,
     },
-    /// Save the state of a running cluster to a file.
+    /// Save the ledger to a file, or manage off-site backups.
     Backup(BackupFlags),
     /// Restore a backup into an empty data directory.
     Restore(RestoreFlags),

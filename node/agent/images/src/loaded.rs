@@ -136,6 +136,12 @@ impl Images {
         }
     }
 
+    /// The blobs of an image, including its manifest. `None` if this agent lacks the manifest.
+    pub fn digests_of(&self, id: &Digest) -> Option<BTreeSet<Digest>> {
+        let parts = self.blobs_of(id)?.map(|it| it.digest);
+        Some(parts.chain([id.clone()]).collect())
+    }
+
     /// Deletes the blobs that none of these images has, except recent ones. Returns how many blobs are left.
     ///
     /// # Errors

@@ -24,7 +24,14 @@ use crate::response::read;
 /// # Errors
 /// What the API says, or the file system; then there is no file of that name.
 pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(), Failure> {
-    let file = &flags.file;
+    let file = match (&flags.file, &flags.command) {
+        (Some(file), None) => file,
+        (None, Some(command)) => return crate::offsite::run(client, form, command),
+        (Some(_), Some(_)) | (None, None) => {
+            let error = "name either a file or a subcommand".to_owned();
+            return Err(Failure::new(Exit::Usage, error, ""));
+        }
+    };
     let backup = store(client, file)?;
     let header = backup.header();
     let document = json!({

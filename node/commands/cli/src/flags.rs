@@ -270,9 +270,54 @@ pub struct EventsFlags {
 
 /// `shoal backup`.
 #[derive(Args, Clone, Debug)]
+#[command(subcommand_negates_reqs = true)]
 pub struct BackupFlags {
     /// The file to create. It must not exist.
-    pub file: PathBuf,
+    #[arg(required = true)]
+    pub file: Option<PathBuf>,
+    /// An operation on off-site backups.
+    #[command(subcommand)]
+    pub command: Option<BackupCommand>,
+}
+
+/// The subcommands of `shoal backup`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum BackupCommand {
+    /// Set the off-site target. A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    Set {
+        /// `s3:https://HOST/BUCKET/PREFIX`, or a directory that all masters share.
+        target: String,
+        /// The interval [default: unchanged, at first 1h].
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
+        every: Option<Duration>,
+        /// The backups to keep of each item [default: unchanged, at first 48].
+        #[arg(long, value_name = "COUNT")]
+        keep: Option<u32>,
+    },
+    /// Remove the target and its credentials. Its data stays.
+    Unset,
+    /// Show the latest off-site backup of the ledger, the images and each volume.
+    Status,
+    /// Take an off-site backup now, and wait for it.
+    Run,
+    /// Read and check all off-site backups.
+    Verify {
+        /// First delete damaged data, and take a backup.
+        #[arg(long)]
+        repair: bool,
+    },
+    /// Stop writing to the target.
+    Pause,
+    /// Write to the target and prune it, after a pause or a restore of the cluster.
+    Resume,
+    /// Restore the images that no agent has, and the volumes whose agents are gone.
+    Restore {
+        /// Restore only the volumes of this service, or this named volume.
+        name: Option<String>,
+        /// Skip this many of the newest backups, and those whose descriptions are damaged.
+        #[arg(long, value_name = "COUNT")]
+        skip: Option<usize>,
+    },
 }
 
 /// `shoal restore`.

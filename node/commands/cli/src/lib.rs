@@ -48,6 +48,7 @@ mod named_volumes;
 pub mod names;
 pub mod networks;
 pub mod offline;
+mod offsite;
 mod one_off;
 pub mod output;
 mod page;

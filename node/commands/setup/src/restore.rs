@@ -1,5 +1,7 @@
 //! `shoal cluster restore`: makes this machine the first master of a cluster that has lost all its masters.
 
+use std::fs::File;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -14,6 +16,7 @@ use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_host::{clock, text};
 use shoal_master::State;
 use shoal_master_shell::backups::file;
+use shoal_master_shell::backups::offsite::{self, Target, TargetRecord};
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
@@ -31,8 +34,14 @@ use crate::report::Report;
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub struct RestoreFlags {
-    /// A scheduled backup, or a file from `shoal backup`
+    /// A scheduled backup, a file from `shoal backup`, or the target of `shoal backup set`
     backup: PathBuf,
+    /// Evict all nodes of the backup, so that new machines replace them. Needs an off-site target
+    #[arg(long, conflicts_with = "join")]
+    all_machines_lost: bool,
+    /// Skip this many of the target's newest backups, and those whose descriptions are damaged
+    #[arg(long, value_name = "COUNT")]
+    skip: Option<usize>,
     /// The file with the recovery key that `shoal cluster init` wrote
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
@@ -48,8 +57,16 @@ pub struct RestoreFlags {
 /// # Errors
 /// The backup or the key is wrong, a master of the cluster is running, or this machine already has a node.
 pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
-    let (header, state) = file::read(&flags.backup).map_err(|error| failed(&error))?;
+    let download = download(flags)?;
+    let path = download.as_ref().map_or_else(
+        || flags.backup.clone(),
+        |(_, file)| format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
+    );
+    let (header, state) = file::read(&path).map_err(|error| failed(&error))?;
     let (authority, key) = unlock(flags, &state)?;
+    let target = download
+        .as_ref()
+        .map(|(target, _)| target_record(flags, target, &state, &key));
     let defaults = Defaults {
         roles: NodeRoles::of(&[NodeRole::Master, NodeRole::Agent]),
         address: None,
@@ -59,16 +76,72 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
     check_machine(&plan, &authority)?;
     plan.file.remove("bootstrap_expect");
     let seeds = seeds(flags, &state, &plan);
-    if !seeds.is_empty() {
+    if !seeds.is_empty() && !flags.all_machines_lost {
         let comment = "Gossip addresses of nodes that ran when the cluster was restored.";
         plan.file.set("join", seeds, comment);
     }
-    let trust = install(&mut plan, &flags.backup, key)?;
+    let trust = install(&mut plan, &path, key, target)?;
     let launch = Launch::choose(&flags.setup, &plan, &trust);
     launch.start(&plan, &trust)?;
     let report = Report::new(&plan, &trust, &plan.layout.admin_context());
-    Restored::new(report, launch, header.taken, &state).print(form, &state)?;
+    let mut restored = Restored::new(report, launch, header.taken, &state);
+    if flags.all_machines_lost {
+        restored.trusted_nodes.clear();
+    }
+    restored.print(form, &state)?;
     launch.exec(&plan)
+}
+
+/// Copies the ledger of an off-site target to a file in memory. `None` if the backup is a file.
+fn download(flags: &RestoreFlags) -> Result<Option<(Target, File)>, Failure> {
+    let mut location = flags.backup.clone();
+    if location.is_dir() {
+        location = std::path::absolute(&location).map_err(|it| failed(&it))?;
+    } else if !location.to_string_lossy().starts_with("s3:") {
+        if flags.all_machines_lost || flags.skip.is_some() {
+            let error = format!("{} is not an off-site target", location.display());
+            return Err(Failure::new(
+                Exit::Usage,
+                error,
+                "omit --all-machines-lost and --skip",
+            ));
+        }
+        return Ok(None);
+    }
+    let (target, path) = (
+        Target::from_environment(&location.to_string_lossy()),
+        &flags.recovery_key,
+    );
+    let text = text::read_file(path, limits::TOKEN_FILE_BYTES).map_err(cannot("read", path))?;
+    let key = ClusterKey::parse(&text).map_err(pki_failure)?;
+    let memory = rustix::fs::memfd_create("ledger", rustix::fs::MemfdFlags::CLOEXEC);
+    let mut file = File::from(memory.map_err(|it| failed(&it))?);
+    offsite::download(&target, &key, flags.skip, &mut file).map_err(|error| {
+        let hint = "nothing was changed; if the backup is damaged, --skip selects an older one";
+        Failure::new(
+            Exit::Failed,
+            format!("cannot download the ledger: {error}"),
+            hint,
+        )
+    })?;
+    Ok(Some((target, file)))
+}
+
+/// The backup's record of its target, with the location and the credentials that work now.
+fn target_record(
+    flags: &RestoreFlags,
+    target: &Target,
+    state: &State,
+    key: &ClusterKey,
+) -> TargetRecord {
+    let mut record = TargetRecord::of(&state.records).unwrap_or_default();
+    offsite::set_target(&mut record, target, key);
+    record.requested.clear();
+    if flags.all_machines_lost {
+        let nodes = state.records.list::<NodeRecord>();
+        record.lost_nodes = nodes.map(|(id, _)| id.to_owned()).collect();
+    }
+    record
 }
 
 /// Reads the recovery key, and checks that it decrypts this backup.
@@ -148,7 +221,12 @@ fn seeds(flags: &RestoreFlags, state: &State, plan: &Plan) -> Vec<String> {
 }
 
 /// Writes the ledger, the trust store, the configuration and the admin context.
-fn install(plan: &mut Plan, backup: &Path, key: ClusterKey) -> Result<TrustStore, Failure> {
+fn install(
+    plan: &mut Plan,
+    backup: &Path,
+    key: ClusterKey,
+    target: Option<TargetRecord>,
+) -> Result<TrustStore, Failure> {
     let data = plan.node.data.clone();
     files::create_directory(&data, 0o751)?;
     let state = shoal_cli::restore::write_directory(backup, &data, |_| Ok(()))?.state;
@@ -162,6 +240,9 @@ fn install(plan: &mut Plan, backup: &Path, key: ClusterKey) -> Result<TrustStore
     // The backup does not know which of them were used or revoked since.
     for (id, _) in state.records.list::<JoinTokenRecord>() {
         founding.seed.delete::<JoinTokenRecord>(id);
+    }
+    if let Some(target) = &target {
+        founding.seed.put("", target);
     }
     let record = NodeRecord {
         name: plan.node.name.to_string(),
@@ -235,13 +316,23 @@ impl Restored {
             rows.iter().map(row).collect()
         };
         let age = ago(Timestamp::from_seconds(self.taken), clock::calendar());
+        let nodes = match self.trusted_nodes.is_empty() {
+            true => "All nodes of the backup are evicted when this master starts.",
+            false => {
+                "These nodes are trusted again. Run `shoal cluster evict` for the lost masters, and for any node that you \
+                 evicted after the backup:"
+            }
+        };
+        let offsite = TargetRecord::of(&state.records).map_or("", |_| {
+            "When the agents have joined, `shoal backup restore` restores lost volumes and images.\n\
+             Off-site backups are paused until `shoal backup resume`.\n"
+        });
         let text = format!(
             "Restored the backup of {} ({age}): {}.\n  admin context  {}\n\n\
              These API tokens are valid again. Run `shoal token revoke` for any that you revoked after the backup:\n{}\n\
-             These nodes are trusted again. Run `shoal cluster evict` for the lost masters, and for any node that you \
-             evicted after the backup:\n{}\n\
+             {nodes}\n{}\n\
              Nodes that joined after the backup are trusted too, unless the CA was rotated. `shoal cluster nodes` lists them.\n\
-             All join tokens are void. To add masters, run `shoal cluster token create --roles master,agent`.\n{}\n{}\n",
+             All join tokens are void. To add masters, run `shoal cluster token create --roles master,agent`.\n{offsite}{}\n{}\n",
             calendar(Some(self.taken)),
             contents(state),
             self.report.context.display(),

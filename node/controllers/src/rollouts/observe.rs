@@ -18,6 +18,7 @@ use shoal_workload::defaults::UPDATE_WATCH;
 use super::decide::{Health, Object, Observation};
 use super::record::{Phase, Rollout};
 use crate::limits::SITE_START;
+use crate::offsite::DestroyedAgent;
 
 /// The sites that a selector matches, each with the agents that make it match.
 ///
@@ -36,8 +37,11 @@ pub fn select(state: &State, sites: &Sites, rollout: &Rollout) -> BTreeMap<Strin
         }
     }
     let can_return = |agent: &String| {
+        let awaits_successor = state.records.get::<DestroyedAgent>(agent).is_some();
         let agent = agent.parse::<AgentId>();
-        agent.is_ok_and(|agent| offers.agent(agent).is_none() && !offers.is_gone(agent))
+        agent.is_ok_and(|agent| {
+            offers.agent(agent).is_none() && (awaits_successor || !offers.is_gone(agent))
+        })
     };
     for (name, site) in &rollout.sites {
         if !selected.contains_key(name) && sites.matches(name) && site.agents.iter().any(can_return)

@@ -18,7 +18,7 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, State, View};
 
-pub use self::plan::Plan;
+pub use self::plan::{Plan, contents};
 use self::record::{FailureRecord, SnapshotRecord};
 use self::retention::Listing;
 use self::schedule::Schedule;

@@ -91,7 +91,7 @@ impl Plan {
 }
 
 /// The volumes of a group, and their descriptions in a snapshot.
-fn contents(state: &State, group: &BTreeSet<Subject>) -> (Vec<Part>, Vec<OwnedVolume>) {
+pub fn contents(state: &State, group: &BTreeSet<Subject>) -> (Vec<Part>, Vec<OwnedVolume>) {
     let (mut parts, mut volumes) = (Vec::new(), Vec::new());
     for one in group {
         for volume in state.services.volumes_of(one, &state.fleet()) {

@@ -1,6 +1,7 @@
 //! Scheduled backups: every master writes its own, so that each surviving disk has one.
 
 pub mod file;
+pub mod offsite;
 pub mod store;
 
 use std::path::PathBuf;

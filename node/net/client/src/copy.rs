@@ -213,6 +213,20 @@ pub enum Order {
     Pull(Box<Pull>),
     /// The result is a [`Snapshot::serial`] above this one, and above all that the agent has issued. Since level 4.
     NextSerial(u64),
+    /// The body lists the chunks that a backup repository has. The response has the others, at this many bytes per
+    /// second unless that is 0.
+    Upload(Upload, u64),
+    /// The body is tar archives of these sizes, which become a snapshot.
+    Download(Snapshot, Vec<u64>),
+}
+
+/// What an off-site backup reads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Upload {
+    /// Volumes, with a label for each.
+    Volumes(Source, Vec<String>),
+    /// The loaded image with this id.
+    Image(String),
 }
 
 /// The image whose configuration an agent reads.

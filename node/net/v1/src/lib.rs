@@ -25,6 +25,7 @@ pub mod member_events;
 pub mod members;
 pub mod named_volumes;
 pub mod networks;
+pub mod offsite;
 pub mod openapi;
 pub mod overview;
 pub mod placement;

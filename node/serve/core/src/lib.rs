@@ -31,6 +31,7 @@ pub mod limits;
 pub mod lines;
 pub mod listing;
 pub mod moment;
+pub mod offsite;
 pub mod origin;
 pub mod page;
 pub mod publishing;

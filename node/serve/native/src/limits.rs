@@ -193,3 +193,15 @@ pub const PROBE_WAIT: Duration = Duration::from_secs(8);
 
 /// How long `shoal status` warns of the writes that a failover has lost. Ours.
 pub const LOST_WRITES_WARNING: Duration = Duration::from_secs(24 * 3600);
+/// The interval of off-site backups, unless one is set.
+pub const OFFSITE_EVERY: Duration = Duration::from_secs(3600);
+/// The shortest interval of off-site backups. Shorter: refused.
+pub const OFFSITE_EVERY_LEAST: Duration = Duration::from_secs(10);
+/// The off-site backups of one item, unless a number is set. Older ones are deleted.
+pub const OFFSITE_KEEP: u32 = 48;
+/// How often a master with a backup target looks for a due job, or for the end of a restore.
+pub const OFFSITE_TICK: Duration = Duration::from_secs(1);
+/// Findings of one verification of the backup target. Further ones are dropped.
+pub const OFFSITE_FINDINGS: usize = 50;
+/// Bytes that a restore sends to an agent at once.
+pub const OFFSITE_PIECE_BYTES: usize = 64 * 1024;

@@ -83,7 +83,7 @@ impl State {
     }
 
     /// What the standbys of a group's services hold on an agent. They give way to the instances.
-    pub(crate) fn standby_room(&self, agent: AgentId, group: &BTreeSet<Subject>) -> Resources {
+    pub fn standby_room(&self, agent: AgentId, group: &BTreeSet<Subject>) -> Resources {
         let users = self.services.services_using(group.iter().cloned());
         let specs = self
             .offers

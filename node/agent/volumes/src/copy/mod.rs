@@ -3,6 +3,7 @@
 //! A pass has three steps: the target describes what it has, the source sends the difference, and the target receives
 //! it. The caller connects their streams. `docs/internals/volume-copies.md` has the design.
 
+mod archives;
 mod blocks;
 mod frame;
 mod manifest;

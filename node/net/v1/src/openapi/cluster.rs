@@ -3,6 +3,7 @@
 use super::Operation;
 use crate::backups::ScheduledBackups;
 use crate::maintenance::{MaintenanceChanged, MaintenanceList, NewMaintenanceWindow};
+use crate::offsite::{NewOffsiteTarget, OffsiteRestore, OffsiteRestored, OffsiteStatus};
 use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
 use crate::responses::{Empty, SlowResult};
 use crate::roles::{NewQuota, NewWeight, RoleList};
@@ -53,5 +54,34 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds_raw(200, "application/octet-stream"),
         Operation::get("backups", "List a master's scheduled backups")
             .returns::<ScheduledBackups>(),
+    ]
+    .into_iter()
+    .chain(offsite())
+    .collect()
+}
+
+fn offsite() -> Vec<Operation> {
+    vec![
+        Operation::get("offsite", "Get the state of off-site backups").returns::<OffsiteStatus>(),
+        Operation::post("offsite/set", "Set the target of off-site backups")
+            .takes::<NewOffsiteTarget>()
+            .returns::<SlowResult<OffsiteStatus>>(),
+        Operation::post("offsite/unset", "Remove the target, and keep its data")
+            .returns::<OffsiteStatus>(),
+        Operation::post("offsite/pause", "Stop writing to the target").returns::<OffsiteStatus>(),
+        Operation::post(
+            "offsite/resume",
+            "Allow this cluster to write to the target",
+        )
+        .returns::<OffsiteStatus>(),
+        Operation::post("offsite/run", "Take an off-site backup now")
+            .returns::<SlowResult<OffsiteStatus>>(),
+        Operation::post("offsite/verify", "Read and check all off-site backups")
+            .returns::<SlowResult<OffsiteStatus>>(),
+        Operation::post("offsite/repair", "Replace damaged off-site data")
+            .returns::<SlowResult<OffsiteStatus>>(),
+        Operation::post("offsite/restore", "Restore lost volumes and images")
+            .takes::<OffsiteRestore>()
+            .returns::<SlowResult<OffsiteRestored>>(),
     ]
 }

@@ -24,7 +24,7 @@ use shoal_agent::image::Digest;
 use shoal_agent_shell::runtime::Window;
 use shoal_agent_shell::runtime::trash::Source;
 use shoal_chaos::freeze::Freezer;
-use shoal_client::copy::{CopyError, Order, Pass, Report};
+use shoal_client::copy::{CopyError, FREEZE, Order, Pass, Report, Upload};
 use shoal_client::limits::{COPY_HEARTBEAT, COPY_STALL};
 use shoal_client::trash::Installed;
 use shoal_http::query::query;
@@ -111,6 +111,8 @@ async fn run(agent: Arc<Worker>, order: Order, request: Request<Incoming>) -> Re
         | Order::LoadBundle(_)
         | Order::Fingerprints(_)
         | Order::WriteFiles(..)
+        | Order::Upload(..)
+        | Order::Download(..)
         | Order::Import(_) => Format::Reports,
     };
     let (pieces, mut written) = mpsc::channel(limits::HTTP_STREAM_PIECES);
@@ -159,9 +161,8 @@ fn execute(
     let (window, freezer) = (&agent.window, &agent.freezer);
     let (trash, copies) = (&window.trash, &window.trash.copies);
     let view = || view(&Handle::current(), window.clone());
-    let (images, digest) = (window.images(), |text: &str| {
-        Digest::parse(text).map_err(io::Error::other)
-    });
+    let images = window.images();
+    let digest = |text: &str| Digest::parse(text).map_err(io::Error::other);
     match order {
         Order::LoadImages => done(out, images.load(body)?),
         Order::LoadBundle(name) => {
@@ -205,6 +206,10 @@ fn execute(
                 .try_for_each(|volume| trash.install(fence, volume, view))?;
             done(out, ())
         }
+        Order::Upload(it, rate) => upload(window, freezer, (&it, rate), body, out),
+        Order::Download(about, sizes) => copies
+            .import_all(&about, &sizes, body)
+            .and_then(|()| done(out, ())),
         Order::List => done(out, copies.snapshots.list()?),
         Order::Delete(id) => copies.snapshots.delete(&id).and_then(|()| done(out, ())),
         Order::Export(source, freeze) => {
@@ -216,6 +221,17 @@ fn execute(
             done(out, Installed { replaced })
         }
     }
+}
+
+fn upload(
+    window: &Window,
+    freezer: &Freezer,
+    order: (&Upload, u64),
+    body: &mut dyn Read,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let users = |source| Users::of(window, freezer, source, Some(FREEZE));
+    crate::offsite::upload(window, order, users, body, out)
 }
 
 fn send_range(

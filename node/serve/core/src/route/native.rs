@@ -26,7 +26,8 @@ use super::orders::{
 use super::rollouts::{RolloutRoute, RolloutVerb};
 use super::row::{Route, routes};
 use super::security::{
-    ClusterRoute, IngressRoute, JoinTokenRoute, SecretRoute, SecurityRoute, TeamRoute, TokenRoute,
+    ClusterRoute, IngressRoute, JoinTokenRoute, OffsiteRoute, SecretRoute, SecurityRoute,
+    TeamRoute, TokenRoute,
 };
 use super::services::{EditorRoute, ServiceVerb};
 use super::sites::{LocalRoute, SiteRoute};
@@ -307,6 +308,17 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "ingress/enable"  ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Enable;
         POST "ingress/disable" ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Disable;
         POST "ingress/renew"   ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Renew;
+    }
+    |it| security(SecurityRoute::Offsite(it)) => {
+        GET  "offsite"         ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Show;
+        POST "offsite/set"     ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Set;
+        POST "offsite/unset"   ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Unset;
+        POST "offsite/pause"   ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Pause;
+        POST "offsite/resume"  ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Resume;
+        POST "offsite/run"     ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Run;
+        POST "offsite/verify"  ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Verify;
+        POST "offsite/repair"  ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Repair;
+        POST "offsite/restore" ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Restore;
     }
     |it| security(SecurityRoute::Secrets(it)) => {
         GET  "secrets"                 VIEW   READ           Method Writes Node All "secrets" => SecretRoute::List;

@@ -19,6 +19,31 @@ pub enum SecurityRoute {
     Backups,
     /// The ingress and its certificates.
     Ingress(IngressRoute),
+    /// Off-site backups.
+    Offsite(OffsiteRoute),
+}
+
+/// The routes below `offsite`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OffsiteRoute {
+    /// The target and the latest backups.
+    Show,
+    /// Set the target of off-site backups.
+    Set,
+    /// Remove the target, and keep its data.
+    Unset,
+    /// Stop writing to the target.
+    Pause,
+    /// Allow this cluster to write to the target.
+    Resume,
+    /// Take an off-site backup now.
+    Run,
+    /// Read and check all off-site backups.
+    Verify,
+    /// Replace damaged off-site data.
+    Repair,
+    /// Restore lost volumes and images.
+    Restore,
 }
 
 /// The routes below `ingress`.

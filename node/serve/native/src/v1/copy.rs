@@ -289,7 +289,8 @@ impl Copier {
         self.send(agent, order, Empty::<Bytes>::new()).await
     }
 
-    async fn ask(
+    /// Sends an order, and returns its response unread.
+    pub async fn ask(
         &self,
         agent: AgentId,
         order: Order,

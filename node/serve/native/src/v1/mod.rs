@@ -17,6 +17,7 @@ pub mod logs;
 mod maintenance;
 mod names;
 mod networks;
+mod offsite;
 pub mod paging;
 pub mod projects;
 mod published;
@@ -74,6 +75,7 @@ use shoal_v1::responses::Empty;
 pub use images::leader::{run as run_image_inspections, run_images};
 pub use images::records::visible as loaded_images;
 use inside::Session;
+pub use offsite::leader::run as run_offsite_backups;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;

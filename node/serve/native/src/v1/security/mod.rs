@@ -10,6 +10,7 @@ mod teams;
 mod tokens;
 
 use http::StatusCode;
+use shoal_controllers::offsite::TargetRecord;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master_shell::records;
@@ -32,6 +33,7 @@ impl Call<'_> {
             SecurityRoute::Ingress(route) => self.ingress(route).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,
+            SecurityRoute::Offsite(route) => self.offsite(route).await,
         }
     }
 
@@ -42,8 +44,15 @@ impl Call<'_> {
             return;
         };
         let deadline = Instant::now() + limits::FIRST_RECORDS;
-        let is_starting =
-            || self.api.board.masters().is_empty() || matches!(trust.seed(), Ok(Some(_)));
+        let applied = self.api.board.watch_records();
+        let has_lost_nodes = || {
+            TargetRecord::of(&applied.borrow().records).is_some_and(|it| !it.lost_nodes.is_empty())
+        };
+        let is_starting = || {
+            self.api.board.masters().is_empty()
+                || matches!(trust.seed(), Ok(Some(_)))
+                || has_lost_nodes()
+        };
         while is_starting() && Instant::now() < deadline {
             tokio::time::sleep(limits::FIRST_RECORDS_POLL).await;
         }

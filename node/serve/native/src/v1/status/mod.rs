@@ -13,6 +13,7 @@ pub mod metrics;
 mod networks;
 mod nfs;
 mod nodes;
+mod offsite;
 mod paths;
 mod plan;
 mod services;
@@ -156,6 +157,9 @@ impl<'a> Inspector<'a> {
             overview.problems.extend(self.expiring_credentials(api));
             overview.problems.extend(self.unmanaged_tasks());
             overview.problems.extend(self.upgrade_problem());
+            overview
+                .problems
+                .extend(offsite::problems(&self.view.state));
             overview.problems.extend(self.network_problems(api));
             overview.problems.extend(self.forwarding_problems(api));
             overview.problems.extend(self.nfs_problems(api));

@@ -13,7 +13,7 @@ use super::super::{Call, allowed};
 use super::{invalid, not_found};
 
 /// A name with one leading slash.
-pub(super) fn full_name(name: &str) -> String {
+pub fn full_name(name: &str) -> String {
     format!("/{}", name.trim_matches('/'))
 }
 

@@ -61,6 +61,7 @@ export function Masters() {
           <${Ledger} ...${data} />
           ${can("GET backups") && html`<${Backups} />`}
         </div>
+        ${can("GET offsite") && html`<${Offsite} />`}
       `}<//>
     <//>
   `;
@@ -111,6 +112,22 @@ function Backups() {
           ]} />
         </div>
       `}<//>
+    <//>
+  `;
+}
+
+function Offsite() {
+  /** @type {Resource<Api<"OffsiteStatus">>} */
+  const { data } = useResource("offsite", {}, SLOW);
+  if (!data?.location) return null;
+  const problem = data.damage[0] ?? data.prune_error;
+  const items = data.items.map(({ name, taken, stale, error }) => [name, html`<${Time} at=${taken ?? 0} /> ${error ?? (stale ? "stale" : "")}`]);
+  return html`
+    <${Card} title="Off-site backups">
+      <div class="stack">
+        ${problem && html`<${Notice} tone="bad" title="The target has a problem">${problem}<//>`}
+        <${Facts} items=${[["Target", data.location], ["Interval", data.paused ? "paused" : duration(data.every_seconds)], ...items]} />
+      </div>
     <//>
   `;
 }

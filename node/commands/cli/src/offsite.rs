@@ -1,0 +1,129 @@
+//! The subcommands of `shoal backup`, which manage off-site backups.
+
+use serde_json::Value;
+use shoal_client::client::Client;
+use shoal_host::failure::{Exit, Failure};
+use shoal_repository::Target;
+use shoal_v1::offsite::{
+    NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteRestored, OffsiteStatus, PATH,
+};
+use shoal_v1::responses::Empty;
+
+use crate::flags::BackupCommand;
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say};
+use crate::response::{parse_slow, to_json};
+
+const COLUMNS: [ColumnOf<OffsiteItem>; 4] = [
+    ColumnOf::new("NAME", |row| row.name.clone()),
+    ColumnOf::new("REPOSITORY", |row| row.repository.clone()),
+    ColumnOf::new("TAKEN", |row| calendar(row.taken.map(|it| it as f64))),
+    ColumnOf::new("STATE", |row| {
+        let state = if row.stale { "stale" } else { "ok" };
+        row.error.as_deref().unwrap_or(state).to_owned()
+    }),
+];
+
+pub(crate) fn run(
+    client: &Client,
+    form: OutputForm,
+    command: &BackupCommand,
+) -> Result<(), Failure> {
+    let post = |verb: &str, body: Value| client.post(&format!("{PATH}/{verb}"), &body);
+    let order = |verb: &str| post(verb, to_json(&Empty {}));
+    let document = match command.clone() {
+        BackupCommand::Set {
+            target,
+            every,
+            keep,
+        } => {
+            let Target {
+                location,
+                region,
+                access_key,
+                secret_key,
+            } = Target::from_environment(&target);
+            let every_seconds = every.map(|it| it.as_secs());
+            post(
+                "set",
+                to_json(&NewOffsiteTarget {
+                    location,
+                    region,
+                    access_key,
+                    secret_key,
+                    every_seconds,
+                    keep,
+                }),
+            )?
+        }
+        BackupCommand::Unset => order("unset")?,
+        BackupCommand::Pause => order("pause")?,
+        BackupCommand::Resume => order("resume")?,
+        BackupCommand::Status => return list(form, &client.get(PATH)?).map(drop),
+        BackupCommand::Run => return succeeded(&list(form, &order("run")?)?.items, ""),
+        BackupCommand::Verify { repair } => {
+            return verified(form, &order(if repair { "repair" } else { "verify" })?);
+        }
+        BackupCommand::Restore { name, skip } => {
+            let document = post("restore", to_json(&OffsiteRestore { name, skip }))?;
+            let OffsiteRestored { items } = parse_slow(document.clone())?;
+            if items.is_empty() {
+                return confirm(form, &document, "no image or volume needs a restore\n");
+            }
+            print_rows(form, &document, &items, &COLUMNS)?;
+            return succeeded(
+                &items,
+                "repeat the command when the cause is fixed; --skip selects an older backup",
+            );
+        }
+    };
+    let status: OffsiteStatus = parse_slow(document.clone())?;
+    confirm(form, &document, &(summary(&status) + "\n"))
+}
+
+fn summary(status: &OffsiteStatus) -> String {
+    let (seconds, keep) = (status.every_seconds, status.keep);
+    match status.location.as_deref().map(printable) {
+        None => "no backup target is set".to_owned(),
+        Some(to) if status.paused => {
+            format!("backups to {to} are paused; `shoal backup resume` starts them")
+        }
+        Some(to) => format!("backups go to {to} every {seconds} s, and {keep} are kept"),
+    }
+}
+
+fn list(form: OutputForm, document: &Value) -> Result<OffsiteStatus, Failure> {
+    let status: OffsiteStatus = parse_slow(document.clone())?;
+    say(summary(&status));
+    for problem in status.damage.iter().chain(&status.prune_error) {
+        say(printable(problem));
+    }
+    print_rows(form, document, &status.items, &COLUMNS)?;
+    Ok(status)
+}
+
+fn verified(form: OutputForm, document: &Value) -> Result<(), Failure> {
+    let OffsiteStatus { damage, .. } = parse_slow(document.clone())?;
+    if damage.is_empty() {
+        return confirm(form, document, "all backups are intact\n");
+    }
+    let lines = Vec::from_iter(damage.iter().map(|it| format!("{}\n", printable(it))));
+    confirm(form, document, &lines.concat())?;
+    let hint = "--repair uploads again the damaged data that the cluster still has";
+    Err(Failure::new(
+        Exit::Failed,
+        "the verification failed".to_owned(),
+        hint,
+    ))
+}
+
+fn succeeded(items: &[OffsiteItem], hint: &str) -> Result<(), Failure> {
+    match items.iter().filter(|it| it.error.is_some()).count() {
+        0 => Ok(()),
+        failed => Err(Failure::new(
+            Exit::Failed,
+            format!("{failed} of {} items failed", items.len()),
+            hint,
+        )),
+    }
+}

@@ -1,0 +1,258 @@
+//! `/shoal/v1/offsite`: backups of the ledger, the volumes and the loaded images outside the cluster.
+//!
+//! Only the leader writes to the target, one job at a time. Other masters request a job through the ledger.
+
+pub mod leader;
+mod restore;
+mod session;
+mod upload;
+
+use std::io;
+
+use http::StatusCode;
+use shoal_api::site_volumes::LEVEL;
+use shoal_builtin::services::transfers::Subject;
+use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord};
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::{Records, Transaction};
+use shoal_master::{Refused, State};
+use shoal_master_shell::backups::offsite::set_target;
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::records::{AppliedRecords, read, update};
+use shoal_pki::ClusterKey;
+use shoal_repository::{Repository, Target};
+use shoal_serve_core::route::security::OffsiteRoute;
+use shoal_v1::offsite::{NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteStatus};
+use tokio::task::spawn_blocking;
+
+use self::session::Session;
+use super::trash::patiently;
+use super::volume_data::records::now;
+use super::{Call, Outcome, refusal};
+use crate::limits::{OFFSITE_EVERY, OFFSITE_EVERY_LEAST, OFFSITE_KEEP};
+
+const NO_TARGET: &str = "no backup target is set; run `shoal backup set`";
+const PAUSED: &str =
+    "off-site backups are paused; run `shoal backup resume` if no other cluster uses the target";
+
+impl Call<'_> {
+    pub(super) async fn offsite(&self, route: OffsiteRoute) -> Outcome {
+        let state = read(self.master).await.map_err(|it| refusal(&it))?;
+        if route != OffsiteRoute::Show && state.level() < LEVEL {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        }
+        let incarnation = state.incarnation().0;
+        let changed = match route {
+            OffsiteRoute::Show => Ok(()),
+            OffsiteRoute::Pause => change(self.master, |it, _, _| it.writer = 0).await,
+            OffsiteRoute::Resume => change(self.master, |it, _, _| it.writer = incarnation).await,
+            OffsiteRoute::Unset => unset(self.master).await,
+            OffsiteRoute::Set => {
+                let key = self
+                    .api
+                    .trust
+                    .get()
+                    .and_then(|it| it.cluster_key())
+                    .cloned();
+                let key = key.ok_or_else(|| {
+                    conflict("off-site backups need the recovery key of a cluster with TLS")
+                })?;
+                return patiently(set(self.master.clone(), key, self.json()?, incarnation)).await;
+            }
+            OffsiteRoute::Run => return self.request_offsite_job(&state, Job::Run).await,
+            OffsiteRoute::Verify => return self.request_offsite_job(&state, Job::Verify).await,
+            OffsiteRoute::Repair => return self.request_offsite_job(&state, Job::Repair).await,
+            OffsiteRoute::Restore => {
+                let wanted: OffsiteRestore = self.json()?;
+                let session = Session::new(self.api, self.master)
+                    .await
+                    .map_err(conflict)?;
+                return patiently(async move {
+                    let restored = blocking(move || restore::run(&session, &wanted)).await;
+                    Ok(reply::json(StatusCode::OK, &restored.map_err(conflict)?))
+                })
+                .await;
+            }
+        };
+        changed.map_err(conflict)?;
+        show(self.master).await
+    }
+
+    /// Returns when a leader has done the job.
+    async fn request_offsite_job(&self, state: &State, job: Job) -> Outcome {
+        let incarnation = state.incarnation();
+        let is_blocked = move |it: &TargetRecord| job != Job::Verify && it.is_paused(incarnation);
+        let (master, mut applied) = (self.master.clone(), self.api.board.watch_records());
+        let mut basis = 0;
+        let requesting = change(&master, |it, records, _| {
+            basis = records.revision();
+            if !is_blocked(it) {
+                it.requested.insert(job.name().to_owned(), basis);
+            }
+        });
+        requesting.await.map_err(conflict)?;
+        let end = move |applied: &AppliedRecords| match TargetRecord::of(&applied.records) {
+            _ if applied.records.revision() <= basis => None,
+            None => Some(Err(NO_TARGET)),
+            Some(it) if is_blocked(&it) => Some(Err(PAUSED)),
+            Some(it) => (!it.requested.contains_key(job.name())).then_some(Ok(())),
+        };
+        patiently(async move {
+            loop {
+                let ended = end(&applied.borrow_and_update());
+                if let Some(ended) = ended {
+                    ended.map_err(conflict)?;
+                    return show(&master).await;
+                }
+                applied.changed().await.map_err(conflict)?;
+            }
+        })
+        .await
+    }
+}
+
+/// Checks a target and records it. Only a cluster's first use of a target starts without a pause.
+async fn set(master: Mailbox, key: ClusterKey, new: NewOffsiteTarget, incarnation: u64) -> Outcome {
+    let NewOffsiteTarget {
+        location,
+        region,
+        access_key,
+        secret_key,
+        every_seconds,
+        keep,
+    } = new;
+    if keep == Some(0) || every_seconds.is_some_and(|it| it < OFFSITE_EVERY_LEAST.as_secs()) {
+        let why =
+            format!("keep at least 1 backup, at an interval of at least {OFFSITE_EVERY_LEAST:?}");
+        return Err(Box::new(reply::problem(
+            StatusCode::BAD_REQUEST,
+            why,
+            "",
+            "",
+        )));
+    }
+    let target = Target {
+        location,
+        region,
+        access_key,
+        secret_key,
+    };
+    let (probed, secret) = (target.clone(), key.text());
+    let probing = blocking(move || {
+        let ledger = Repository::create(&probed.open()?, LEDGER, &secret)?;
+        Ok(ledger.backups().next().is_none())
+    });
+    let is_empty = probing.await.map_err(conflict)?;
+    let updating = update(&master, |records, writes| {
+        let mut record = TargetRecord::of(records).unwrap_or_else(|| TargetRecord {
+            every_seconds: OFFSITE_EVERY.as_secs(),
+            keep: OFFSITE_KEEP,
+            repositories: vec![LEDGER.to_owned()],
+            ..TargetRecord::default()
+        });
+        if is_empty {
+            (record.writer, record.finished, record.verified) = (incarnation, 0, None);
+            (record.damage, record.repositories) = (Vec::new(), vec![LEDGER.to_owned()]);
+            for (name, item) in records.list::<ItemRecord>() {
+                writes.put(
+                    name,
+                    &ItemRecord {
+                        taken: None,
+                        ..item
+                    },
+                );
+            }
+        } else if record.location != target.location {
+            record.writer = 0;
+        }
+        record.every_seconds = every_seconds.unwrap_or(record.every_seconds);
+        record.keep = keep.unwrap_or(record.keep);
+        set_target(&mut record, &target, &key);
+        writes.put("", &record);
+        Ok::<(), Box<Reply>>(())
+    });
+    updating.await.map_err(|it| refusal(&it))??;
+    show(&master).await
+}
+
+/// The records of items stay, because they locate the backups if the target is set again.
+async fn unset(master: &Mailbox) -> io::Result<()> {
+    let updating = update(master, |_, writes| {
+        writes.delete::<TargetRecord>("");
+        Ok(())
+    });
+    updating.await.map_err(failure)?
+}
+
+async fn change(
+    master: &Mailbox,
+    mut edit: impl FnMut(&mut TargetRecord, &Records, &mut Transaction),
+) -> io::Result<()> {
+    let updating = update(master, |records, writes| -> io::Result<()> {
+        let mut target = TargetRecord::of(records).ok_or_else(|| failure(NO_TARGET))?;
+        edit(&mut target, records, writes);
+        writes.put("", &target);
+        Ok(())
+    });
+    updating.await.map_err(failure)?
+}
+
+async fn show(master: &Mailbox) -> Outcome {
+    let state = read(master).await.map_err(|it| refusal(&it))?;
+    Ok(reply::json(StatusCode::OK, &describe(&state)))
+}
+
+/// The state of the backups. A new volume appears with the next run.
+pub(super) fn describe(state: &State) -> OffsiteStatus {
+    let Some(target) = TargetRecord::of(&state.records) else {
+        return OffsiteStatus::default();
+    };
+    let mut all = std::collections::BTreeMap::from_iter(state.records.list::<ItemRecord>());
+    all.entry(LEDGER).or_default();
+    all.retain(|key, _| {
+        [LEDGER, IMAGES].contains(key) || state.services.agent_of(&Subject::parse(key)).is_some()
+    });
+    let items = Vec::from_iter(all.into_iter().map(|(key, it)| OffsiteItem {
+        name: item_name(state, &Subject::parse(key)),
+        stale: target.is_stale(&it, now()),
+        repository: it.repository,
+        taken: it.taken,
+        error: it.error,
+    }));
+    OffsiteStatus {
+        paused: target.is_paused(state.incarnation()),
+        location: Some(target.location),
+        every_seconds: target.every_seconds,
+        keep: target.keep,
+        items,
+        prune_error: target.prune_error,
+        verified: target.verified,
+        damage: target.damage,
+    }
+}
+
+fn item_name(state: &State, subject: &Subject) -> String {
+    match state.services.name_of(subject) {
+        (name, Some(index)) => format!("{name}[{index}]"),
+        (name, None) => name,
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await.map_err(failure)?
+}
+
+fn failure(why: impl ToString) -> io::Error {
+    io::Error::other(why.to_string())
+}
+
+fn conflict(why: impl ToString) -> Box<Reply> {
+    Box::new(reply::problem(
+        StatusCode::CONFLICT,
+        why.to_string(),
+        "",
+        "",
+    ))
+}
