@@ -38,6 +38,9 @@ pub struct Binding {
     pub is_locked: bool,
 }
 
+/// Set in the number of a directory that a transfer has filled. The other bits are the transfer's id.
+pub const TRANSFERRED: u64 = 1 << 62;
+
 /// Locates a named volume on its agent. Nothing can be reserved for the role `*`, so no framework can forge these terms.
 pub fn terms(name: &str, created: u64) -> Terms {
     let volume = Volume {

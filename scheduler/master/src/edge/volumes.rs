@@ -164,8 +164,10 @@ impl State {
         let moving = running
             .or_else(|| self.unconfirmed_move(first))
             .filter(|it| it.snapshot.is_none());
-        let is_stopped =
-            self.offers.is_down(agent) || (self.drains.get(agent).is_some() && moving.is_none());
+        // A failover must not overtake a restore that an operator has ordered.
+        let is_stopped = running.is_some_and(|it| it.snapshot.is_some())
+            || self.offers.is_down(agent)
+            || (self.drains.get(agent).is_some() && moving.is_none());
         let wanted = site.services.iter().filter(|(_, row)| {
             let mut homes = group
                 .iter()

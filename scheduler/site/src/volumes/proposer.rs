@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::site_volumes::{Loss, VolumeGeneration, VolumeGroup};
-use shoal_api::{Dice, Instant, NodeId};
+use shoal_api::{Dice, Instant, NodeId, named};
 
 use super::register::Register;
 use super::{MountState, Output, Scene};
@@ -108,12 +108,14 @@ impl Proposer {
         match result {
             Err(why) => self.fail(scene, &own.group, &why),
             Ok(_) if !own.is_wanted(scene, register) => {
-                outputs.extend(
-                    own.group
-                        .contents()
-                        .into_iter()
-                        .map(|it| Output::Discard(it.1)),
-                );
+                let is_current = own.group.generations.iter().any(|new| {
+                    register
+                        .state
+                        .find(&new.subject)
+                        .is_some_and(|it| (it.owner, it.copy) == (new.owner, new.copy))
+                });
+                let unused = own.group.contents().into_iter().filter(|_| !is_current);
+                outputs.extend(unused.map(|it| Output::Discard(it.1)));
             }
             Ok((snapshot, taken)) => {
                 for loss in own.group.generations.iter_mut().flat_map(|it| &mut it.loss) {
@@ -232,9 +234,11 @@ fn accepted<'a>(
 fn spare_copy(scene: &Scene<'_>, group: &VolumeGroup, subject: &VolumeGeneration) -> Option<u64> {
     let is_free =
         subject.is_named() && scene.mounts(group).all(|it| it.state != MountState::Active);
-    let waiting = scene
-        .mounts(group)
-        .filter(|it| it.state == MountState::Waiting && !it.service.is_empty());
+    // A launch can arrive before the plan that makes its copy the current one. That copy must not be overwritten.
+    let newest_known = named::TRANSFERRED | group.generation(&subject.subject)?.transfer;
+    let waiting = scene.mounts(group).filter(|it| {
+        it.state == MountState::Waiting && !it.service.is_empty() && it.copy <= newest_known
+    });
     waiting
         .max_by_key(|it| it.subject == subject.subject)
         .filter(|_| is_free)

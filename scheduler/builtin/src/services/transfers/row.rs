@@ -173,9 +173,9 @@ impl Transfer {
         self.phase().is_active() && (self.is_in_doubt || self.phase() != Phase::Copying)
     }
 
-    /// The number of the target directory of a named volume. The high bit keeps it apart from those of new volumes.
+    /// The number of the target directory of a named volume.
     pub(super) fn created(&self) -> u64 {
-        self.id | (1 << 62)
+        self.id | shoal_api::named::TRANSFERRED
     }
 }
 
