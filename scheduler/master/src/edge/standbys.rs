@@ -226,6 +226,20 @@ impl<'a> Service<'a> {
         Some(self.state.services.volumes.named.get(&first.name)?.agent)
     }
 
+    /// Whether a standby has served, and another agent has taken over since. Its copy is released only after it has ended.
+    fn has_superseded_copy(&self, task: &TaskRef<'a>) -> bool {
+        let all = self.state.services.volumes.transfers.superseded();
+        let mut volumes = all
+            .filter(|it| it.0 == agent_of(task))
+            .flat_map(|it| it.2.volumes());
+        volumes.any(|volume| {
+            let mut used = self
+                .containers(*task)
+                .flat_map(|it| it.row.assignment.spec.volume_terms());
+            used.any(|it| it == volume.terms)
+        })
+    }
+
     /// Frees the fixed ports of one more standby.
     fn reclaim_ports(&self, standbys: &[AgentId], changes: &mut Changes) {
         let filter = self.filter(standbys);
@@ -274,7 +288,8 @@ impl<'a> Service<'a> {
             let own = task.row.assignment.spec.site_task();
             let is_current = own.is_some_and(|own| own.configured == self.row.goal.configured);
             let is_misplaced = (has_empty && is_beside(&task) && !is_serving(&task))
-                || self.volume_agent() == Some(agent_of(&task));
+                || self.volume_agent() == Some(agent_of(&task))
+                || self.has_superseded_copy(&task);
             match is_current && !is_misplaced && kept.len() < wanted {
                 true => kept.push(task),
                 false => surplus.push(task),
