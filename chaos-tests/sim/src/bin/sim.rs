@@ -52,7 +52,7 @@ const HELP: &str = "Runs seeds of the simulator, with M minutes of faults each, 
      With --uplinks it measures the traffic of that many idle sites behind slow uplinks.\n";
 
 const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] \
-     [--world replicas|lanes|floating|feed|cluster|alone|services|sites|exclusive|kv|controllers|whole] \
+     [--world replicas|lanes|floating|feed|cluster|alone|services|sites|site-data|exclusive|kv|controllers|whole] \
      [--plant BUG]\n       sim --lane-agents N [--seed S]\n       \
      sim --uplinks SITES [--seed S] [--minutes M]";
 
