@@ -72,6 +72,8 @@ pub const SITE_RECOVERY: Duration = Duration::from_secs(30);
 /// How long a dark site must keep a connected agent before that gets temporary standbys. In a cut, the sessions of a
 /// site end within one ping interval.
 pub const SITE_RESCUE_AFTER: Duration = Duration::from_secs(12);
+/// How long a site's agent may take to report the generations of its volumes after it has connected.
+pub const GENERATION_REPORT: Duration = Duration::from_secs(60);
 /// How long an instance waits for room before an idle standby of its service is killed for it.
 pub const STANDBY_YIELD: Duration = Duration::from_secs(3);
 /// How long idle standbys stay after `standby` is lowered. By then each agent has reported, or has lost its session.

@@ -49,6 +49,13 @@ fn exclusive_services_move_and_never_run_twice() {
     assert!(reports.iter().any(|it| count(it, "takeovers") > 0));
 }
 
+/// The target of an undone move reboots, and its failed task is reported before the site's generation.
+#[test]
+fn an_undone_move_keeps_its_source() {
+    let report = World::SiteData.run(87, 3 * FAULTY, None);
+    assert_eq!(report.violation, None);
+}
+
 #[test]
 fn databases_survive_cuts_moves_and_failovers() {
     let reports = [1, 2, 3, 4].map(|seed| World::SiteData.run(seed, FAULTY, None));

@@ -7,17 +7,18 @@ use prost::Message as _;
 use shoal_api::site_volumes::{
     GenerationReport, LEVEL, PlannedVolume, VolumeGeneration, VolumeGroup, VolumeMove,
 };
-use shoal_api::{AgentId, FormatLevel, Resources, ServiceSpec, TaskState};
+use shoal_api::{AgentId, FormatLevel, Resources, ServiceSpec, TaskState, Timestamp};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::ServiceRow;
 use shoal_builtin::services::transfers::{Subject, Transfer};
 use shoal_ledger::Proto;
-use shoal_offers::AgentRow;
+use shoal_offers::{AgentRow, Presence};
 use shoal_workload::Decoded;
 use shoal_workload::defaults::SNAPSHOTS_KEPT;
 use shoal_workload::model::Snapshots;
 
 use super::Site;
+use crate::limits::GENERATION_REPORT;
 use crate::master::Master;
 use crate::state::{LedgerCommand, State};
 
@@ -27,6 +28,17 @@ fn policy(spec: &ServiceSpec) -> Option<Snapshots> {
 
 fn is_upgraded(agent: &AgentRow) -> bool {
     FormatLevel::of_agent(&agent.info.version) >= LEVEL
+}
+
+/// By when an agent has reported its generations in its current session.
+fn reported_by(agent: &AgentRow) -> Option<Timestamp> {
+    match agent.presence {
+        Presence::Connected { since, .. }
+        | Presence::Full { since, .. }
+        | Presence::ReadOnly { since, .. }
+        | Presence::ShuttingDown { since, .. } => Some(since + GENERATION_REPORT),
+        Presence::Disconnected { .. } | Presence::Unreachable { .. } => None,
+    }
 }
 
 impl State {
@@ -105,17 +117,18 @@ impl State {
     /// so that the site can undo the move if the launch does not arrive.
     pub(crate) fn unconfirmed_move(&self, subject: &Subject) -> Option<&Transfer> {
         let last = self.services.volumes.transfers.reversible_move(subject)?.0;
+        // The site may have undone the move during a cut, so neither a later stop nor a failure before its report counts.
+        let reported = self.offers.agent(last.from()).and_then(reported_by);
+        let is_conclusive =
+            |failed| Some(failed) >= last.ended() && reported.is_some_and(|it| it <= failed);
         let is_awaited = |row: &&ServiceRow| {
             let mut placed = self
                 .services
                 .instances_of(row.number)
                 .filter_map(|(_, it)| it.placed());
             row.goal.spec.site().is_some()
-                && row.goal.instances > 0
-                && row
-                    .failure
-                    .as_ref()
-                    .is_none_or(|it| Some(it.at) < last.ended())
+                && (row.goal.instances > 0 || Some(row.goal.version) > last.ended())
+                && !row.failure.as_ref().is_some_and(|it| is_conclusive(it.at))
                 && !placed.any(|it| it.agent == last.to() && it.state == TaskState::Running)
         };
         let is_current =
