@@ -57,6 +57,12 @@ fn an_undone_move_keeps_its_source() {
 }
 
 #[test]
+fn a_move_is_undone_if_only_its_target_loses_the_masters() {
+    let report = World::SiteData.run(230, 3 * FAULTY, None);
+    assert_eq!(report.violation, None);
+}
+
+#[test]
 fn databases_survive_cuts_moves_and_failovers() {
     let reports = [1, 2, 3, 4].map(|seed| World::SiteData.run(seed, FAULTY, None));
     for report in &reports {

@@ -4,7 +4,7 @@
 //! of the last task that ran, and repeats it as an *interim task*. That task is never reported. It stops before a launch
 //! that replaces it or needs its resources, so masters remain the only allocator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::container::Setting;
@@ -33,6 +33,8 @@ pub(crate) struct Interim {
     /// At most [`limits::TASKS`], in the order of their arrival.
     deferred: Vec<(Fence, Arc<Assignment>)>,
     not_before: Instant,
+    /// By definition: since when masters have moved its volumes away, without a task on the target.
+    moved: BTreeMap<String, Instant>,
 }
 
 impl Interim {
@@ -45,6 +47,7 @@ impl Interim {
                 .cloned()
                 .collect(),
             deferred: Vec::new(),
+            moved: BTreeMap::new(),
             not_before: now + limits::INTERIM_AFTER,
         }
     }
@@ -192,6 +195,7 @@ impl Agent {
             agent.wanted_group(it).is_none() || agent.is_concluded(it)
         });
         self.store_definitions();
+        self.track_moves();
         for task in self.interim.tasks.clone() {
             if !self
                 .definitions()
@@ -233,6 +237,18 @@ impl Agent {
                 );
             }
         }
+    }
+
+    fn track_moves(&mut self) {
+        let node = self.config.info.node;
+        let has_left = |group: &VolumeGroup| {
+            group.owner() != Some(node) && self.site.volumes().may_have_left(group, node)
+        };
+        let moved = self
+            .definitions()
+            .filter(|(_, it)| self.wanted_group(it).is_some_and(has_left));
+        let since = |name| self.interim.moved.get(name).copied().unwrap_or(self.now);
+        self.interim.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
     }
 
     /// Stores a definition only once it has run, because it may have converted the data for its version.
@@ -349,9 +365,12 @@ impl Agent {
         Some(!names.contains(name) && names.len() < wanted as usize)
     }
 
-    /// The volumes of the definitions that should run.
+    /// The volumes of the definitions that should run. A move also stalls if only its target has lost the masters.
     pub(crate) fn interrupted_mounts(&self) -> impl Iterator<Item = Mount> {
+        let moved = self.interim.moved.iter();
+        let stalled = moved.filter(|(_, since)| **since + limits::MOVE_STALLED <= self.now);
         self.interrupted()
+            .chain(stalled.filter_map(|(name, _)| self.book.definitions.get(name)))
             .flat_map(|it| mounts("", copies_in(it), MountState::Interrupted))
     }
 

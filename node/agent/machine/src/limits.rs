@@ -169,3 +169,6 @@ pub const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long an agent has had no master before it starts an interim task, and the pause after one has ended. Ours: it
 /// outlasts an election.
 pub const INTERIM_AFTER: Duration = Duration::from_secs(10);
+
+/// How long the source of a completed move waits for a task on the target before it proposes to undo the move.
+pub const MOVE_STALLED: Duration = Duration::from_secs(45);
