@@ -158,19 +158,19 @@ impl Bridge {
         Ok(starts)
     }
 
-    /// Inserts the iptables rules that the bridge lacks, after `note` has recorded that they must be removed with it.
-    /// Returns whether any was missing.
+    /// Puts the bridge's iptables rules in place, after `note` has recorded that they must be removed with it.
+    /// Returns whether any was missing or misplaced.
     ///
     /// # Errors
     /// `note` or `iptables` failed.
     pub fn open(&mut self, note: impl Fn(&Bridge) -> Result<(), String>) -> Result<bool, String> {
-        let missing = iptables::missing(&self.device, self.forwards_dns);
-        if !missing.is_empty() && !self.opens {
+        let changes = iptables::changes(&self.device, self.forwards_dns);
+        if !changes.is_empty() && !self.opens {
             self.opens = true;
             note(self).inspect_err(|_| self.opens = false)?;
         }
-        missing.iter().try_for_each(iptables::Missing::insert)?;
-        Ok(!missing.is_empty())
+        changes.iter().try_for_each(iptables::Change::apply)?;
+        Ok(!changes.is_empty())
     }
 
     /// Whether it is there, and not one of somebody else.
