@@ -1,6 +1,6 @@
 //! What an agent needs to make networks for its tasks.
 
-use shoal_agent_shell::runtime::network;
+use shoal_agent_shell::runtime::network::{self, forwarding};
 use shoal_config::node::NodeConfig;
 
 use super::{Finding, note, ok};
@@ -26,6 +26,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
             )
         }
     });
+    findings.extend(routing().into_iter().chain(firewalld()));
     let told = &config.isolation.networks;
     let folders = told.configs.iter().chain(&told.plugins.0);
     let absent = folders.filter(|folder| !folder.is_dir());
@@ -37,4 +38,36 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
             "see network_cni_config_dir and network_cni_plugins_dir",
         ));
     }
+}
+
+fn routing() -> Option<Finding> {
+    let to_route = "if it should route, set net.ipv4.ip_forward=1 in /etc/sysctl.d";
+    if forwarding::is_restricted() {
+        let found =
+            format!("the host forwards only for containers and virtual machines; {to_route}");
+        return Some(ok("forwarding", found));
+    }
+    let remedy = format!(
+        "run `sysctl net.ipv4.ip_forward=0`, and the agent turns it on again for its containers only; {to_route}"
+    );
+    forwarding::is_open().then(|| {
+        note(
+            "forwarding",
+            "the host routes between all its networks",
+            remedy,
+        )
+    })
+}
+
+fn firewalld() -> Option<Finding> {
+    let uplink = forwarding::unzoned_uplink()?;
+    Some(note(
+        "firewall",
+        format!(
+            "firewalld has {uplink} in no zone, and so rejects the outbound traffic of containers"
+        ),
+        format!(
+            "run `firewall-cmd --permanent --add-interface={uplink}` and `firewall-cmd --reload`"
+        ),
+    ))
 }

@@ -112,34 +112,21 @@ impl Bridge {
              link set {device} up\n"
         );
         run("ip", &["-batch", "-"], &orders)?;
-        self.enable_routing().map(drop)
+        self.route_loopback().map(drop)
     }
 
-    /// Sets the sysctls that the bridge needs. Returns whether one had to change.
+    /// Lets the host reach mapped ports through 127.0.0.1. Returns whether the sysctl had to change.
     ///
     /// # Errors
-    /// A sysctl cannot be written.
-    pub fn enable_routing(&self) -> Result<bool, String> {
-        let (device, mut changed) = (&self.device, false);
-        for (file, why) in [
-            (
-                "ip_forward".to_owned(),
-                "packets from tasks are not forwarded",
-            ),
-            (
-                format!("conf/{device}/route_localnet"),
-                "tasks are not reachable through 127.0.0.1",
-            ),
-        ] {
-            let path = Path::new("/proc/sys/net/ipv4").join(file);
-            if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
-                continue;
-            }
-            fs::write(&path, "1")
-                .map_err(|error| format!("cannot set {}, so {why}: {error}", path.display()))?;
-            changed = true;
+    /// It cannot be written.
+    pub fn route_loopback(&self) -> Result<bool, String> {
+        let path = format!("/proc/sys/net/ipv4/conf/{}/route_localnet", self.device);
+        if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
+            return Ok(false);
         }
-        Ok(changed)
+        fs::write(&path, "1").map(|()| true).map_err(|error| {
+            format!("cannot set {path}, so tasks are not reachable through 127.0.0.1: {error}")
+        })
     }
 
     /// Sets `forwards_dns` if the host's name servers need it, and has `note` record that. Returns whether it changed.
@@ -391,7 +378,7 @@ pub fn subnets(routes: &str) -> Vec<Subnet> {
 }
 
 /// The device by which everything else is reached.
-fn way_out(routes: &str) -> Option<String> {
+pub fn way_out(routes: &str) -> Option<String> {
     let mut routes = routes.lines().filter_map(route);
     let found = routes.find(|(_, _, mask)| *mask == 0);
     found.map(|(device, ..)| device.to_owned())

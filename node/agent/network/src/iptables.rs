@@ -121,6 +121,11 @@ pub fn changes(device: &str, forwards_dns: bool) -> Vec<Change> {
     })
 }
 
+/// Whether a back end drops forwarded packets by default.
+pub fn drops_by_default() -> bool {
+    !changes("shoal-unused", false).is_empty()
+}
+
 /// Deletes the rules of a bridge, and returns the result of each deletion.
 pub fn remove(device: &str) -> Vec<Result<(), String>> {
     let all = plan(device, true, |table, chain, own| {

@@ -13,6 +13,7 @@ mod bridge;
 mod conntrack;
 mod firewall;
 mod forwarder;
+pub mod forwarding;
 mod iptables;
 mod lease;
 pub mod limits;
@@ -42,6 +43,7 @@ use tokio::sync::Notify;
 
 use bridge::Bridge;
 use firewall::{Firewall, Repair};
+use forwarding::Forwarding;
 use lease::{Lease, Member, Part};
 use plugins::{End, Plan};
 use private::Router;
@@ -75,6 +77,8 @@ struct Leases {
     bridge: Mutex<Option<Bridge>>,
     /// Locked after `bridge`.
     firewall: Mutex<Firewall>,
+    /// Locked after `bridge`.
+    forwarding: Mutex<Forwarding>,
     /// Wakes the reconciliation of the router.
     changed: Notify,
 }
@@ -89,6 +93,7 @@ impl Networks {
     pub fn of(data: &Path, node: NodeId, told: Networking) -> io::Result<Networks> {
         let [.., a, b, c, d, e] = (node.0 ^ node.0 >> 64).to_be_bytes();
         let leases = Leases::read(&folder(data))?;
+        lock(&leases.forwarding).has_plugins = told.configs.is_some();
         Ok(Networks {
             router: Router::new(node, &leases),
             leases,
@@ -179,6 +184,7 @@ impl Networks {
         interface: &str,
     ) -> Result<(), String> {
         bridge::check_free(&network.ports)?;
+        lock(&self.leases.forwarding).enable()?;
         let is_way_out = lease.parts.is_empty();
         let (bridge, address) = {
             let mut held = lock(&self.leases.bridge);
@@ -357,7 +363,7 @@ pub async fn watch_firewall(networks: Weak<Networks>) {
         let Some(networks) = networks.upgrade() else {
             return;
         };
-        if lock(&networks.leases.all).is_empty() {
+        if lock(&networks.leases.all).is_empty() && !forwarding::is_marked() {
             continue;
         }
         let repaired = tokio::task::spawn_blocking(move || networks.leases.repair()).await;
@@ -440,6 +446,7 @@ impl Leases {
             all: Mutex::new(all),
             bridge: Mutex::new(bridge),
             firewall: Mutex::default(),
+            forwarding: Mutex::default(),
             changed: Notify::new(),
         };
         // The agent may have been killed between the last task's end and that of the bridge.
@@ -527,6 +534,11 @@ impl Leases {
 
     /// Restores what a firewall reload has removed.
     fn repair(&self) -> Result<(), String> {
+        let restricted = lock(&self.forwarding).restrict();
+        self.repair_bridge().and(restricted)
+    }
+
+    fn repair_bridge(&self) -> Result<(), String> {
         let mut bridge = lock(&self.bridge);
         let Some(bridge) = bridge.as_mut().filter(|bridge| bridge.is_there()) else {
             return Ok(());
@@ -535,7 +547,8 @@ impl Leases {
         if bridge.open(|bridge| self.note(bridge))? {
             Repair::Iptables.report(&bridge.device);
         }
-        if bridge.enable_routing()? {
+        let was_off = lock(&self.forwarding).enable()?;
+        if bridge.route_loopback()? || was_off {
             Repair::Sysctl.report(&bridge.device);
         }
         Ok(())
