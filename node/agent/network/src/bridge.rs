@@ -115,6 +115,70 @@ impl Bridge {
         self.route_loopback().map(drop)
     }
 
+    /// Restores the device, its address and route, and the ports of these addresses. Returns whether any was missing.
+    ///
+    /// # Errors
+    /// `ip` failed, or another program has taken the bridge's name or subnet.
+    pub fn restore_links(&self, addresses: &[Ipv4Addr]) -> Result<bool, String> {
+        let (device, subnet) = (&self.device, self.subnet());
+        let routes = fs::read_to_string(ROUTES_FILE)
+            .map_err(|error| format!("cannot read the routes: {error}"))?;
+        let own = (
+            device.as_str(),
+            subnet.first.to_bits(),
+            Subnet::mask(self.prefix),
+        );
+        let is_routed = routes.lines().any(|it| route(it) == Some(own));
+        let is_taken = !is_routed && subnets(&routes).contains(&subnet);
+        if is_taken || (is_device(device) && !self.is_there()) {
+            return Err(format!("another program has taken {device} or {subnet}"));
+        }
+        let mut orders = Vec::new();
+        if !is_device(device) {
+            self.set_up(&routes)?;
+        } else if !is_routed {
+            orders.push(format!(
+                "address replace {}/{} dev {device}\n",
+                self.gateway, self.prefix
+            ));
+            orders.push(format!(
+                "link set {device} up\nroute replace {subnet} dev {device}\n"
+            ));
+        }
+        let attached = run(
+            "ip",
+            &["-brief", "link", "show", "up", "master", device],
+            "",
+        )?;
+        let attached = BTreeSet::from_iter(attached.lines().filter_map(|it| it.split('@').next()));
+        let ports = addresses.iter().map(|it| self.port_of(*it));
+        let detached = ports.filter(|it| !attached.contains(it.as_str()) && is_device(it));
+        orders.extend(detached.map(|it| self.attachment(&it)));
+        if !orders.is_empty() {
+            run("ip", &["-batch", "-"], &orders.concat())?;
+        }
+        Ok(!is_routed || !orders.is_empty())
+    }
+
+    /// The host's end of the link to an address.
+    fn port_of(&self, address: Ipv4Addr) -> String {
+        format!(
+            "{}-{}",
+            self.device,
+            address.to_bits() & !Subnet::mask(self.prefix)
+        )
+    }
+
+    /// The commands of `ip` that attach a port.
+    fn attachment(&self, port: &str) -> String {
+        format!(
+            "link set {port} master {}\n\
+             link set {port} type bridge_slave hairpin on\n\
+             link set {port} up\n",
+            self.device
+        )
+    }
+
     /// Lets the host reach mapped ports through 127.0.0.1. Returns whether the sysctl had to change.
     ///
     /// # Errors
@@ -220,18 +284,15 @@ impl Bridge {
             prefix,
             ..
         } = self;
-        let place = address.to_bits() & !Subnet::mask(*prefix);
-        let port = format!("{device}-{place}");
+        let port = self.port_of(address);
         if is_device(&port) {
             // Somebody had this address who is about to be gone.
             let _gone = run("ip", &["link", "delete", &port], "");
         }
         let size = size_of(device).map_or_else(String::new, |size| format!("mtu {size} "));
         let orders = format!(
-            "link add name {port} {size}type veth peer name {interface} {size}netns {space}\n\
-             link set {port} master {device}\n\
-             link set {port} type bridge_slave hairpin on\n\
-             link set {port} up\n"
+            "link add name {port} {size}type veth peer name {interface} {size}netns {space}\n{}",
+            self.attachment(&port)
         );
         run("ip", &["-batch", "-"], &orders)?;
         let mut orders = format!(

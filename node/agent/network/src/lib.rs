@@ -532,7 +532,7 @@ impl Leases {
             .map_or(Ok(()), |bridge| self.reconcile(bridge))
     }
 
-    /// Restores what a firewall reload has removed.
+    /// Restores what a firewall reload or a network restart has removed.
     fn repair(&self) -> Result<(), String> {
         let restricted = lock(&self.forwarding).restrict();
         self.repair_bridge().and(restricted)
@@ -540,9 +540,21 @@ impl Leases {
 
     fn repair_bridge(&self) -> Result<(), String> {
         let mut bridge = lock(&self.bridge);
-        let Some(bridge) = bridge.as_mut().filter(|bridge| bridge.is_there()) else {
+        let Some(bridge) = bridge.as_mut() else {
             return Ok(());
         };
+        let addresses = Vec::from_iter(
+            lock(&self.all)
+                .values()
+                .filter(|it| it.is_whole)
+                .flat_map(Lease::bridge_addresses),
+        );
+        if bridge.restore_links(&addresses)? {
+            tracing::warn!(
+                device = bridge.device,
+                "restored the bridge after an external change"
+            );
+        }
         self.reconcile(bridge)?;
         if bridge.open(|bridge| self.note(bridge))? {
             Repair::Iptables.report(&bridge.device);
