@@ -68,7 +68,8 @@ impl Bridge {
             .map_err(|error| format!("cannot lock {TURN}: {error}"))?;
         let routes = fs::read_to_string(ROUTES_FILE).unwrap_or_default();
         let taken = subnets(&routes);
-        let mut parts = pool.parts(limits::BRIDGE_PREFIX);
+        let pools = [pool].into_iter().chain(pool.fallback());
+        let mut parts = pools.flat_map(|it| it.parts(limits::BRIDGE_PREFIX));
         let free = parts.find(|part| !taken.iter().any(|route| route.overlaps(*part)));
         let free = free.ok_or_else(|| {
             format!(

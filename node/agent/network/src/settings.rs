@@ -65,6 +65,11 @@ impl Subnet {
         Subnet { first, prefix }
     }
 
+    /// What replaces the default where the host's routes cover it. Docker's pools include the default, but not this.
+    pub fn fallback(self) -> Option<Subnet> {
+        (self == Subnet::default()).then(|| Subnet::around(Ipv4Addr::new(10, 214, 128, 0), 17))
+    }
+
     /// The bits that are the same, if there are so many.
     pub fn mask(prefix: u8) -> u32 {
         let others = 32 - u32::from(prefix.min(32));
