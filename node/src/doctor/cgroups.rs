@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use shoal_agent_shell::runtime::ENABLE_MEMORY_CGROUP;
 use shoal_agent_shell::runtime::scope::Scope;
 use shoal_host::cgroups::{DISKS, Sharing, controllers, hierarchies};
 
@@ -55,8 +56,15 @@ pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
         list(&closed),
         list(&disks.concat())
     );
+    let is_mounted = |it| {
+        controllers(it, &it.place)
+            .iter()
+            .any(|name| name == "memory")
+    };
+    let has_memory = mounts.iter().any(is_mounted);
     findings.push(match missing.is_empty() {
         true => ok("cgroups", what),
+        false if !has_memory => note("cgroups", what, ENABLE_MEMORY_CGROUP),
         false => note(
             "cgroups",
             what,

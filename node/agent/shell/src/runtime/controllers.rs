@@ -18,6 +18,10 @@ pub(super) const MEBIBYTE: u64 = 1024 * 1024;
 /// The time in which a quota is counted, in microseconds. Source: Mesos.
 pub(super) const PERIOD: u64 = 100_000;
 
+/// The remedy for a kernel that boots without the memory controller.
+pub const ENABLE_MEMORY_CGROUP: &str = "add cgroup_enable=memory to the kernel's command line \
+    (on Raspberry Pi OS, in /boot/firmware/cmdline.txt), and reboot";
+
 /// A controller that holds them.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
@@ -126,9 +130,11 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
         mount.unified && known.iter().any(|word| word == name)
     };
     let Some(mount) = mounted.iter().find(has) else {
-        return Err(format!(
-            "the cgroup controller '{controller}' is not mounted"
-        ));
+        let why = format!("the cgroup controller '{controller}' is not mounted");
+        return Err(match controller {
+            "memory" => format!("{why}; {ENABLE_MEMORY_CGROUP}"),
+            _ => why,
+        });
     };
     // Not below the agent's own: a group with processes has none with limits below it.
     let top = Scope::own().map_or_else(|| mount.place.clone(), Scope::cgroup);

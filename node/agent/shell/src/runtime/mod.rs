@@ -114,6 +114,7 @@ use tokio::task::JoinHandle;
 
 use crate::limits;
 
+pub use controllers::ENABLE_MEMORY_CGROUP;
 pub use isolation::Isolation;
 pub use keeper::{Ends, KeeperProgram};
 pub use lanes::Lanes;
