@@ -27,6 +27,8 @@ after_install() {
     useradd --system --gid shoal-task --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin \
       --comment "Shoal tasks" shoal-task
   }
+  # The profile opens nothing by itself. It outlasts the package, because rules may name it.
+  [ -e /etc/ufw/applications.d/shoal ] || install -D -m 644 /usr/share/shoal/ufw /etc/ufw/applications.d/shoal
   for file in /usr/local/bin/shoal /usr/local/lib/systemd/system/shoal.service /etc/systemd/system/shoal.service; do
     if [ -f "$file" ] && [ ! -L "$file" ]; then
       echo "warning: $file takes precedence over this package's file; remove it and restart the node" >&2
@@ -74,6 +76,9 @@ after_removal() {
   fi
   if [ -e /etc/shoal ] || [ -e /var/lib/shoal ]; then
     echo "Shoal's keys and data remain in /etc/shoal and /var/lib/shoal. Running tasks were not stopped."
+  fi
+  if grep -rqs 'service name="shoal' /etc/firewalld --include='*.xml'; then
+    echo "warning: /etc/firewalld names Shoal's services, which no longer exist; remove them before firewalld reloads" >&2
   fi
 }
 

@@ -38,6 +38,9 @@ if [ "$1" = 0 ]; then after_removal; fi
 %files
 /usr/bin/shoal
 /usr/lib/systemd/system/shoal.service
+/usr/lib/firewalld/services/shoal*.xml
+/usr/lib/NetworkManager/conf.d/90-shoal.conf
+/usr/share/shoal
 /usr/share/bash-completion/completions/shoal
 /usr/share/fish/vendor_completions.d/shoal.fish
 /usr/share/zsh/site-functions/_shoal
