@@ -77,6 +77,9 @@ after_removal() {
   if [ -e /etc/shoal ] || [ -e /var/lib/shoal ]; then
     echo "Shoal's keys and data remain in /etc/shoal and /var/lib/shoal. Running tasks were not stopped."
   fi
+  if nft list tables 2>/dev/null | grep -q ' shoal'; then
+    echo "The tasks' links and firewall rules (shoal*) remain, and IP forwarding stays on. A reboot removes them."
+  fi
   if grep -rqs 'service name="shoal' /etc/firewalld --include='*.xml'; then
     echo "warning: /etc/firewalld names Shoal's services, which no longer exist; remove them before firewalld reloads" >&2
   fi
