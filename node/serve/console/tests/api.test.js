@@ -217,6 +217,20 @@ apiTest("the coordination store", plainCluster, async (cluster) => {
   await cluster.post("kv/delete", { path: "/api", recursive: true });
 });
 
+apiTest("off-site backups to a directory", secureCluster, async (cluster) => {
+  const location = mkdtempSync(`${tmpdir()}/offsite-`);
+  await cluster.post("offsite/set", { location });
+  await cluster.post("offsite/pause");
+  assert.equal((await cluster.get("offsite")).paused, true);
+  for (const verb of ["resume", "run", "verify", "repair"]) await cluster.post(`offsite/${verb}`);
+  const { items, damage } = await cluster.get("offsite");
+  assert.ok(items.find(({ name }) => name === "ledger").taken);
+  assert.deepEqual(damage, []);
+  assert.deepEqual((await cluster.post("offsite/restore", {})).items, []);
+  await cluster.post("offsite/unset");
+  rmSync(location, { recursive: true });
+});
+
 apiTest("loaded images and the range of private networks", secureCluster, async (cluster) => {
   const cwd = mkdtempSync(`${tmpdir()}/image-`);
   writeFileSync(`${cwd}/manifest.json`, JSON.stringify([{ Config: "config", RepoTags: ["empty:1"], Layers: [] }]));
