@@ -3,7 +3,7 @@
 //! role has.
 //!
 //! A folder is made with the first task that uses the volume, and removed when the ledger says that the
-//! volume was destroyed, never because it is missing from a list. A folder that has disappeared is not made again.
+//! volume was destroyed, never because it is missing from a list. A missing volume directory is never recreated.
 
 use std::fs::{self, DirBuilder};
 use std::io;
