@@ -140,6 +140,29 @@ pub(super) struct Actions {
     pub(super) start: Vec<(u32, Generation)>,
 }
 
+impl Actions {
+    /// Keeps old instances that do not serve while a new one is still being judged. They may recover, and the update
+    /// may fail. Without such a new instance they stop, because it may need their resources.
+    pub(super) fn keep_until_replaced(&mut self, members: &[Member]) {
+        let new = || {
+            members
+                .iter()
+                .filter(|it| it.generation == Generation::Newest)
+        };
+        if !new().any(|it| matches!(it.progress, Progress::Placed | Progress::Watched)) {
+            return;
+        }
+        let available = new().filter(|it| it.progress == Progress::Available);
+        let replaced = BTreeSet::from_iter(available.map(|it| it.index));
+        let kept = members.iter().filter(|it| {
+            (it.generation, it.progress) == (Generation::Former, Progress::Placed)
+                && !replaced.contains(&it.index)
+        });
+        let kept = BTreeSet::from_iter(kept.map(|it| it.id));
+        self.stop.retain(|id| !kept.contains(id));
+    }
+}
+
 /// One pass over the indexes of a service.
 pub(super) struct Rollout<'a> {
     pub(super) goal: &'a Goal,

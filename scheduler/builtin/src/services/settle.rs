@@ -128,6 +128,9 @@ impl Services {
             actions.start.clear();
             actions.stop.clear();
         }
+        if self.verifications.contains(&service) {
+            actions.keep_until_replaced(&members);
+        }
         let mut active = self.indexes_of(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}

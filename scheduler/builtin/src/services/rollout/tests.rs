@@ -347,6 +347,23 @@ fn an_old_instance_stays_until_the_paths_that_worked_reach_the_new_one() {
 }
 
 #[test]
+fn an_old_instance_that_fails_a_check_stays_until_its_replacement_is_verified() {
+    let (mut world, mut result) = verifying(vec![Path::default()]);
+    let both = instances(&world);
+    world.services.instances.update(&both[0], |it| {
+        if let super::super::Stage::Placed(placed) = &mut it.stage {
+            (placed.checked, placed.healthy) = (true, Some(false));
+        }
+    });
+    verify(&mut world, result.clone());
+    assert_eq!(instances(&world), both);
+    result.reached = vec![both[1].number];
+    verify(&mut world, result);
+    world.pass(WATCH);
+    assert_eq!(instances(&world), both[1..]);
+}
+
+#[test]
 fn a_defect_rolls_back_once() {
     let (mut world, mut result) = verifying(vec![Path::default()]);
     let old = instances(&world)[0];
