@@ -39,6 +39,8 @@ struct Look {
     good: Option<bool>,
     /// Failures in the grace period.
     early_failures: u32,
+    /// Failures since the last success that were checked again before any counted.
+    rechecks: u32,
     /// The settings of the image's check, which replace the task's.
     timing: Option<HealthTiming>,
 }
@@ -60,6 +62,7 @@ impl Agent {
                 // Which of several was bad is not known after a restart: each has to be good again.
                 good: healthy,
                 early_failures: 0,
+                rechecks: 0,
                 timing: None,
             }
         });
@@ -151,8 +154,26 @@ impl Agent {
         match kind {
             CheckKind::State => self.state_found(task, found, why),
             CheckKind::Health(place) if found.is_good() => self.health_good(task, place, why),
+            CheckKind::Health(place) if self.needs_recheck(task, place) => {
+                self.look(task, place).rechecks += 1;
+                let at = self.now + wait.min(limits::HEALTH_RECHECK_WAIT);
+                self.timers.set(Timer::Check(task.clone(), kind), at);
+            }
             CheckKind::Health(place) => self.health_bad(task, place, why),
         }
+    }
+
+    /// Whether a failure must be confirmed before it counts. Docker tolerates single failures, so the checks of Compose
+    /// files have short timeouts, and one stall of a host would take all its instances out of the routes.
+    fn needs_recheck(&mut self, task: &TaskKey, place: u8) -> bool {
+        let look = *self.look(task, place);
+        self.book.tasks[task]
+            .assignment
+            .spec
+            .settings()
+            .docker_rules
+            && look.good == Some(true)
+            && look.rechecks < limits::HEALTH_RECHECKS
     }
 
     /// The agent could not run a check. The task keeps its health and its count of failures.
@@ -215,7 +236,7 @@ impl Agent {
     fn health_good(&mut self, task: &TaskKey, place: u8, warning: &str) {
         let findings = self.findings(task);
         let look = self.look(task, place);
-        (look.failures, look.good) = (0, Some(true));
+        (look.failures, look.rechecks, look.good) = (0, 0, Some(true));
         let healthy = self.healthy(task);
         if healthy == Some(true) && findings.healthy != healthy {
             let findings = Findings {

@@ -37,6 +37,11 @@ pub const KILL_AGAIN: Duration = Duration::from_secs(5);
 pub const CHECK_WAIT_MIN: Duration = Duration::from_millis(100);
 /// A check that the agent could not run is retried after this time, or after its interval if that is shorter. Ours.
 pub const CHECK_RETRY: Duration = Duration::from_secs(5);
+/// How often a healthy container with Docker's rules is checked again before a failure counts. With the first failure,
+/// this gives Docker's default of three.
+pub const HEALTH_RECHECKS: u32 = 2;
+/// The time before each of those checks. Ours: a broken instance must not get traffic for several intervals.
+pub const HEALTH_RECHECK_WAIT: Duration = Duration::from_secs(1);
 /// The longest check delay, check grace period or task run time limit; a longer one is reduced to this. Ours.
 pub const CHECK_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Window over which a task's peak usage is measured for oversubscription. Its unused resources are offered

@@ -17,6 +17,10 @@ const RESTART: Rule = Rule::RestartSidecars(Backoff {
 
 /// A healthy instance. Its main container has a readiness check, and its sidecar a health check unless `rule` is about readiness.
 fn running(rule: &Rule) -> World {
+    running_with(rule, &[])
+}
+
+fn running_with(rule: &Rule, more: &[Demand]) -> World {
     let mut world = World::new();
     for mut assignment in pod() {
         let is_main = assignment.key == key();
@@ -32,6 +36,7 @@ fn running(rule: &Rule) -> World {
             }
         }
         demands.push(rule.clone().into());
+        demands.extend_from_slice(more);
         world.command(MasterMessage::Launch {
             fence: fence(5),
             assignment,
@@ -53,6 +58,25 @@ fn an_instance_without_a_master_is_unready_after_consecutive_failures() {
         (false, 4, State::Healthy),
         (false, 3, State::Unhealthy),
         (true, 3, State::Healthy),
+    ] {
+        world.passes_check = passes;
+        world.expect(seconds, &[], TaskState::Running);
+        assert_eq!(world.announced(), state);
+    }
+}
+
+#[test]
+fn a_failed_check_of_a_compose_container_counts_once_it_is_confirmed() {
+    let rules = Demand::Container(vec![shoal_api::container::Setting::DockerRules]);
+    // The main container's readiness check fails at the same times, and must not decide.
+    let (statuses, failures) = (vec![200], u32::MAX);
+    let readiness = Rule::Readiness(ContinuousReadiness { statuses, failures });
+    let mut world = running_with(&RESTART, &[rules, readiness.into()]);
+    for (passes, seconds, state) in [
+        (false, 2, State::Healthy),
+        (true, 1, State::Healthy),
+        (false, 2, State::Healthy),
+        (false, 2, State::Unhealthy),
     ] {
         world.passes_check = passes;
         world.expect(seconds, &[], TaskState::Running);
