@@ -436,11 +436,18 @@ pub async fn run_in(window: &runtime::Window, task: &TaskKey, line: &str) -> (St
     let (near, far) = tokio::io::duplex(1024);
     let program = Path::new(env!("CARGO_BIN_EXE_shoal"));
     let heard = async {
+        let (near, mut input) = tokio::io::split(near);
         let (mut frames, mut written) = (Frames::new(near, &[]), Vec::new());
         loop {
             match frames.next().await.unwrap().unwrap() {
                 Frame::Output(bytes) | Frame::Errors(bytes) => written.extend_from_slice(&bytes),
-                Frame::Ended(outcome) => return (String::from_utf8(written).unwrap(), outcome),
+                Frame::Ended(outcome) => {
+                    let late = Frame::Input(vec![0; 4096].into());
+                    shoal_client::exec::write(&mut input, &late)
+                        .await
+                        .expect("the agent accepts late input");
+                    return (String::from_utf8(written).unwrap(), outcome);
+                }
                 Frame::Alive | Frame::Taken => {}
                 other => panic!("no agent says {other:?}"),
             }

@@ -193,6 +193,8 @@ pub const CONTAINERS: usize = 1024;
 
 /// How long a command may take to exit after its client disconnects. Longer: it is killed. Ours.
 pub const EXEC_GRACE: Duration = Duration::from_secs(2);
+/// How long input is discarded after a command has ended, until its client disconnects. Ours.
+pub const EXEC_LINGER: Duration = Duration::from_secs(10);
 /// How often the agent checks whether a command's task has ended, if no cgroup stops both together.
 pub const EXEC_WATCH: Duration = Duration::from_millis(250);
 /// How often the agent checks whether a command's remaining processes have exited.

@@ -35,7 +35,20 @@ pub async fn attend<S>(program: &Path, entry: Entry, size: Option<Size>, stream:
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (reader, mut writer) = tokio::io::split(stream);
+    let (mut reader, writer) = tokio::io::split(stream);
+    relay(program, entry, size, &mut reader, writer).await;
+    // Input that reaches a closed socket resets the connection, and a reset discards the exit status in transit.
+    let mut sink = tokio::io::sink();
+    drop(timeout(limits::EXEC_LINGER, tokio::io::copy(&mut reader, &mut sink)).await);
+}
+
+async fn relay(
+    program: &Path,
+    entry: Entry,
+    size: Option<Size>,
+    reader: impl AsyncRead + Unpin,
+    mut writer: impl AsyncWrite + Unpin,
+) {
     let task = entry.task;
     let begun = match begin(program, entry, size).await {
         Ok(begun) => begun,
