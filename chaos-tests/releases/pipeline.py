@@ -35,6 +35,8 @@ def program(listen: str = "8000", health: str = "pidof httpd", first: str = "tru
     return {"Cmd": ["sh", "-c", script]}
 
 
+# Fails once every few seconds, in all instances at about the same time, as on a host that stalls.
+STALLING = "pidof httpd && ! mkdir /tmp/stall-$(($(date +%s) / 7)) 2>/dev/null"
 # Each with a part of the expected error.
 BROKEN = [
     (program(listen="127.0.0.1:8000"), "is unreachable"),
@@ -119,7 +121,7 @@ def main() -> None:
             pipeline = Pipeline(cluster, registry, truth)
             for position, (config, error) in enumerate(BROKEN[:2] if arguments.short else BROKEN):
                 if position > 0 and not arguments.short:
-                    pipeline.release(program())
+                    pipeline.release(program(health=STALLING) if position % 3 == 0 else program())
                 pipeline.release(config, error)
             pipeline.operate()
             truth.repaired()
