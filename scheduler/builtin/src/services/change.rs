@@ -79,7 +79,7 @@ impl Services {
         let carries = self.plan_carries(checked, version, now.fleet)?;
         self.check_volumes(checked, now)?;
         let mut layers = self.layers(&changes, &groups)?;
-        layers.extend(self.stop_layers(&changes));
+        layers.extend(self.stop_layers(&changes, now.level));
         let locked = self.admit(&changes, others)?;
         self.give_ports(&mut changes)?;
         let why = undoes.clone().unwrap_or_else(|| superseded(now.level));

@@ -16,3 +16,8 @@ pub(super) fn lacks_release_checks(level: FormatLevel) -> bool {
 pub(super) fn lacks_generations(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether a removal stops services without regard to their dependencies.
+pub(super) fn stops_all_at_once(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

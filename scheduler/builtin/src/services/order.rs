@@ -1,4 +1,4 @@
-//! Stops services with `Rule::Ordered` before the dependencies that the same deployment removes.
+//! Stops native services before the dependencies that the same deployment removes.
 //!
 //! All rows are removed at once. The instances of a dependency *linger* until its step begins, or the deployment is
 //! cancelled. The order of starts is in `gates`.
@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
 
 use super::{Action, ActionKind, Consequence, ServiceChange, Services, Wanted};
 
@@ -14,16 +14,29 @@ pub(super) fn is_ordered(spec: &ServiceSpec) -> bool {
     spec.supervision().ordered.is_some()
 }
 
+/// A definition in Marathon's format keeps Marathon's rules, in which dependencies order only deployments.
+fn stops_in_order(spec: &ServiceSpec) -> bool {
+    is_ordered(spec)
+        || spec
+            .definition
+            .starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes())
+}
+
 impl Services {
     /// For each removed service, the length of the longest chain of dependents that stop before it.
-    pub(super) fn stop_layers(&self, changes: &[ServiceChange]) -> BTreeMap<ServiceId, usize> {
+    pub(super) fn stop_layers(
+        &self,
+        changes: &[ServiceChange],
+        level: FormatLevel,
+    ) -> BTreeMap<ServiceId, usize> {
         let removed = changes.iter().filter(|it| it.wanted == Wanted::Nothing);
         let removed =
             removed.filter_map(|it| Some((&it.service, &self.service(&it.service)?.spec)));
         // A site's agents follow its plan, which has no removed service.
         let removed = removed.filter(|(_, spec)| spec.site().is_none());
         let mut layers = BTreeMap::from_iter(removed.clone().map(|(id, _)| (id.clone(), 0)));
-        let dependents = removed.filter(|(_, spec)| is_ordered(spec));
+        let dependents = removed
+            .filter(|(_, spec)| stops_in_order(spec) && !super::level3::stops_all_at_once(level));
         let mut dependents = Vec::from_iter(dependents.map(|(id, _)| (id, self.upstream(id))));
         // A service has more upstream services than each of its dependencies, so this order is topological.
         dependents.sort_by_key(|(_, upstream)| Reverse(upstream.len()));

@@ -168,3 +168,18 @@ fn apply_and_restart_start_a_server_that_has_exited() {
         }
     }
 }
+
+#[test]
+fn a_native_service_without_the_rule_stops_first_from_level_4() {
+    let (mut world, mut web) = (world(), spec(1, 1));
+    web.definition = crate::extension::WORKLOAD_PREFIX.into();
+    web.dependencies = vec![Arc::from("/db")];
+    world.set(&[("/db", spec(1, 1)), ("/web", web)]).unwrap();
+    let changes = ["/db", "/web"].map(|path| ServiceChange {
+        service: id(path),
+        known: None,
+        wanted: Wanted::Nothing,
+    });
+    let layer = |level| world.services.stop_layers(&changes, FormatLevel(level))[&id("/db")];
+    assert_eq!([3, 4].map(layer), [0, 1]);
+}
