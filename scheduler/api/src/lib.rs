@@ -43,6 +43,7 @@ pub mod check;
 pub mod constraint;
 pub mod container;
 mod demands;
+pub mod dependencies;
 pub mod dice;
 mod environment;
 pub mod executor;

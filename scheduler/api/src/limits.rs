@@ -2,6 +2,8 @@
 
 /// Bytes in an id chosen by a client. Source: Mesos, task and executor ids.
 pub const ID_BYTES: usize = 255;
+/// Direct and indirect dependencies of the services on one agent; further ones do not order its shutdown or boot. Ours.
+pub const AGENT_DEPENDENCIES: usize = 2_048;
 /// Bytes in a node's name. Ours.
 pub const NAME_BYTES: usize = 128;
 /// Bytes in a role name. Ours; Mesos has no bound of its own.

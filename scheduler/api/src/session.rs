@@ -276,6 +276,13 @@ pub enum MasterMessage {
         /// The volume and its owner.
         volume: Box<OwnedVolume>,
     },
+    /// Replaces the dependencies of the agent's services.
+    Dependencies {
+        /// Checked before anything else.
+        fence: Fence,
+        /// An encoded [`crate::dependencies::Dependencies`].
+        graph: Bytes,
+    },
 }
 
 impl MasterMessage {
@@ -296,9 +303,9 @@ impl MasterMessage {
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
             MasterMessage::TrashVolume { .. } | MasterMessage::SitePlan { .. } => Protocol(2),
-            MasterMessage::SitePlanUpdate { .. } | MasterMessage::TrashDiverged { .. } => {
-                Protocol(4)
-            }
+            MasterMessage::SitePlanUpdate { .. }
+            | MasterMessage::TrashDiverged { .. }
+            | MasterMessage::Dependencies { .. } => Protocol(4),
         }
     }
 }

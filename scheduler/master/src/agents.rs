@@ -268,6 +268,7 @@ impl Master {
                 fence,
             },
         );
+        self.send_dependencies(agent, epoch);
         let desired: Vec<Desired> = self.state.offers.desired(agent).collect();
         for desired in desired {
             self.want(agent, epoch, desired);
@@ -326,6 +327,7 @@ impl Master {
                     return;
                 }
                 session.ask(self.now);
+                self.send_dependencies_of(&assignment, epoch);
                 MasterMessage::Launch { fence, assignment }
             }
             Desired::Kill {

@@ -14,6 +14,7 @@ mod built_in;
 pub mod charter;
 mod compaction;
 pub mod config;
+mod dependencies;
 pub mod drains;
 mod edge;
 pub mod event;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// How long a migration waits for capacity before it counts as infeasible. Ours: long enough for a preemption.
 pub const PLACEMENT_PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
+/// The shortest time between two searches for changed dependencies of services. Ours.
+pub const DEPENDENCY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the rebalance of a service may go without a finished move before its remaining moves are
 /// cancelled. Ours.
 pub const MOVE_STALL: std::time::Duration = std::time::Duration::from_secs(600);

@@ -49,6 +49,7 @@ pub struct Master {
     pub(crate) sessions: Sessions,
     pub(crate) starts: Starts,
     pub(crate) plans: crate::edge::SentPlans,
+    pub(crate) dependencies: crate::dependencies::DependencyWatch,
     pub(crate) protocols: Protocols,
     pub(crate) streams: Streams,
     pub(crate) reads: Reads,
@@ -152,6 +153,7 @@ impl Master {
             sessions: Sessions::default(),
             starts: Starts::new(),
             plans: crate::edge::SentPlans::default(),
+            dependencies: Default::default(),
             protocols: Protocols::default(),
             streams: Streams::default(),
             reads: Reads::default(),
@@ -516,6 +518,7 @@ impl Master {
         self.keep_sessions();
         self.check_starts();
         self.send_site_plans();
+        self.watch_dependencies();
         self.keep_streams();
         self.announce();
         self.watch_voters();

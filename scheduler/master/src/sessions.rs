@@ -57,6 +57,8 @@ pub struct Session {
     pub phase: Phase,
     /// Tasks that the agent knows: it reported them or was told to launch them.
     pub known: Known,
+    /// The dependencies that were sent last.
+    pub dependencies: Option<shoal_api::dependencies::Dependencies>,
     node: NodeId,
     /// Whether the agent is in a remote site: outside the gossip, behind a slow and metered link.
     is_remote: bool,
@@ -155,6 +157,7 @@ impl Sessions {
         let session = Session {
             phase: Phase::Opening,
             known,
+            dependencies: None,
             node: agent.node,
             is_remote: agent.is_confined(),
             heard: now,

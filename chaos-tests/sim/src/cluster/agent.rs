@@ -119,6 +119,7 @@ fn update_in(record: &Record) -> Option<UpdateId> {
         | Record::Followed(..)
         | Record::Definition(..)
         | Record::Generations(_)
+        | Record::Dependencies(_)
         | Record::Lease { .. }
         | Record::Time(_) => None,
     }

@@ -31,6 +31,7 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
         | MasterMessage::SitePlanUpdate { fence, .. }
         | MasterMessage::TrashVolume { fence, .. }
         | MasterMessage::TrashDiverged { fence, .. }
+        | MasterMessage::Dependencies { fence, .. }
         | MasterMessage::RemoveVolume { fence, .. } => Some(fence),
         MasterMessage::Welcome { .. }
         | MasterMessage::Refused(_)

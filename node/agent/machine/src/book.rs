@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
+use shoal_api::dependencies::Dependencies;
 use shoal_api::local::Progress;
 use shoal_api::task::Assignment;
 use shoal_api::{
@@ -46,6 +48,8 @@ pub(crate) struct Book {
     pub generations: Option<Bytes>,
     /// See [`Record::Definition`].
     pub definitions: BTreeMap<String, Vec<Arc<Assignment>>>,
+    /// See [`Record::Dependencies`].
+    pub dependencies: Dependencies,
 }
 
 /// One task that is not forgotten.
@@ -196,6 +200,7 @@ impl Book {
             Record::Followed(task, restart, back) => self.set_followed(task, *restart, *back),
             Record::Generations(bytes) => self.generations = Some(bytes.clone()),
             Record::Definition(name, tasks) => self.set_definition(name, tasks),
+            Record::Dependencies(bytes) => self.set_dependencies(bytes),
             Record::Time(time) => self.time = Some(*time),
             Record::SitePlan { fence, plan } => self.set_site_plan(*fence, plan),
             Record::DoubtedMark { job, mark } => _ = self.doubted_marks.insert(job.clone(), *mark),
@@ -313,6 +318,15 @@ impl Book {
         };
     }
 
+    fn set_dependencies(&mut self, bytes: &[u8]) {
+        self.dependencies = Dependencies::decode(bytes).unwrap_or_default();
+    }
+
+    /// Empty without dependencies.
+    pub fn encoded_dependencies(&self) -> Bytes {
+        self.dependencies.encode_to_vec().into()
+    }
+
     fn set_lease(&mut self, service: &str, state: &Bytes) {
         match state.is_empty() {
             true => self.leases.remove(service),
@@ -368,6 +382,8 @@ impl Book {
         let definitions = self.definitions.clone().into_iter();
         image.extend(definitions.map(|(name, tasks)| Record::Definition(name, tasks)));
         image.extend(self.generations.clone().map(Record::Generations));
+        let graph = Some(self.encoded_dependencies()).filter(|it| !it.is_empty());
+        image.extend(graph.map(Record::Dependencies));
         image
     }
 

@@ -253,8 +253,13 @@ impl Agent {
         }
     }
 
-    /// How a task starts. `None` parks it instead.
+    /// How a task starts. `None` means that it is parked, or waits for a dependency.
     pub(crate) fn admit_start(&mut self, task: &TaskKey, start: Start) -> Option<Start> {
+        let start = self.start_or_park(task, start)?;
+        (!self.hold_for_dependencies(task, start)).then_some(start)
+    }
+
+    fn start_or_park(&mut self, task: &TaskKey, start: Start) -> Option<Start> {
         let is_standby = self.is_standby(task);
         if !self.followers.contains_key(task) || (is_standby && start == Start::First) {
             return Some(start);

@@ -15,6 +15,7 @@
 
 mod advice;
 mod book;
+mod boot_order;
 mod callers;
 mod clock;
 mod config;
@@ -50,6 +51,7 @@ mod site;
 mod site_jobs;
 mod site_plan;
 mod standby;
+mod stop_order;
 mod text;
 mod timer;
 mod turn;

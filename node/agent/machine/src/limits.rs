@@ -142,6 +142,12 @@ pub const HOOK_SLACK: Duration = Duration::from_secs(1);
 pub const MACHINE_SHUTDOWN: Duration = Duration::from_secs(25 * 60);
 /// How long a shutdown waits for a process after its last deadline. Longer: it continues. Ours.
 pub const SHUTDOWN_SLACK: Duration = Duration::from_secs(15);
+/// How long dependents may delay a service whose own stop could take all of [`MACHINE_SHUTDOWN`]. Ours.
+pub const SHUTDOWN_HEAD_START: Duration = Duration::from_secs(60);
+/// How long a service waits for a dependency after a reboot. Longer: it starts without it. Ours.
+pub const BOOT_DEPENDENCY: Duration = Duration::from_secs(300);
+/// As [`BOOT_DEPENDENCY`], if the dependency has no task on the agent or in its site. Ours: time for its launch.
+pub const BOOT_ABSENT_DEPENDENCY: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for masters to confirm the last updates. Longer: they follow after the boot. Ours.
 pub const SHUTDOWN_REPORT: Duration = Duration::from_secs(3);
 /// Layers in one image; an image with more is refused. Source: Docker, which builds at most 127.

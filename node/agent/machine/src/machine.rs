@@ -95,6 +95,8 @@ pub struct Agent {
     pub(crate) evicted: bool,
     /// Set once the machine shuts down.
     pub(crate) shutdown: Option<Shutdown>,
+    pub(crate) stop_order: crate::stop_order::StopOrder,
+    pub(crate) boot_order: crate::boot_order::BootOrder,
     /// Whether it can write to its disk.
     pub(crate) room: Room,
     pub(crate) lanes: Lanes,
@@ -164,6 +166,8 @@ impl Agent {
             interim: crate::interim::Interim::recovered(now, &book),
             volumes: Default::default(),
             exclusive: Exclusive::recovered(now, &config, &book),
+            boot_order: crate::boot_order::BootOrder::recovered(&book, config.boot),
+            stop_order: Default::default(),
             book,
             allocated,
             running,
@@ -269,6 +273,7 @@ impl Agent {
     /// Advances everything that any input may have unblocked.
     fn finish_step(&mut self) {
         self.leave_if_evicted();
+        self.advance_boot();
         self.advance_shutdown();
         self.advance_pause();
         self.stop_waiting_sidecars();
@@ -490,8 +495,8 @@ impl Agent {
                 break;
             };
             match timer {
-                // The end of the step wakes the worker.
-                Timer::Lanes => {}
+                // The end of the step handles these.
+                Timer::Lanes | Timer::BootOrder | Timer::StopOrder => {}
                 Timer::Shutdown => self.shutdown = Some(Shutdown::Done),
                 Timer::Dial => self.dial(),
                 Timer::Attempt => self.attempt_timed_out(),

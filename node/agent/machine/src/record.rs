@@ -155,6 +155,8 @@ pub enum Record {
     Generations(Bytes),
     /// The tasks that last ran an instance with volumes in a site, by its service and index. An empty list removes them.
     Definition(String, Vec<Arc<Assignment>>),
+    /// An encoded [`shoal_api::dependencies::Dependencies`].
+    Dependencies(Bytes),
 }
 
 /// Why bytes are not a record. The log is damaged or of a newer version.
@@ -196,6 +198,7 @@ impl Record {
             | Record::Followed(..)
             | Record::Definition(..)
             | Record::Generations(_)
+            | Record::Dependencies(_)
             | Record::Lease { .. }
             | Record::PortTaken { .. } => true,
         }

@@ -439,6 +439,11 @@ impl Agent {
                     self.update_site_plan(connection, fence, update);
                 }
             }
+            MasterMessage::Dependencies { fence, graph } => {
+                if self.obeys(connection, fence) {
+                    self.store_dependencies(graph);
+                }
+            }
             MasterMessage::TrashVolume { fence, volume } => {
                 self.trash(connection, fence, volume, Disposal::Removed);
             }
@@ -517,6 +522,7 @@ impl Agent {
             | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::TrashDiverged { .. }
+            | MasterMessage::Dependencies { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.counters.ignored += 1;
                 self.output(Output::Close { connection });

@@ -3,9 +3,9 @@
 //! The agent first marks each running task as *interrupted*, with a RUNNING update whose reason is `AgentRestarted`.
 //! The update takes the instance out of the routes. Once it is on disk, the task stops as for a kill, and its exit code
 //! no longer counts. Pins, standbys and tasks with `Offline::Restart` do not end, so they resume after a boot without
-//! a master.
+//! a master. A service keeps running, and stays in the routes, while [`StopOrder`] lets it wait for its dependents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::standing::Offline;
@@ -15,6 +15,8 @@ use crate::limits;
 use crate::machine::{Agent, Keeper};
 use crate::port::Output;
 use crate::process::{Kill, Stage};
+use crate::record::Record;
+use crate::stop_order::StopOrder;
 use crate::timer::Timer;
 use crate::updates::Minted;
 
@@ -54,15 +56,57 @@ impl Agent {
         }
         let cancelled = BTreeSet::new();
         self.shutdown = Some(Shutdown::Stopping { cancelled });
+        let mut stop_times = BTreeMap::<String, Duration>::new();
+        for task in self.with_process() {
+            if let Some(service) = self.service_name(task) {
+                let longest = stop_times.entry(service).or_default();
+                *longest = self.stop_time(task).max(*longest);
+            }
+        }
+        self.stop_order = StopOrder::new(self.now, &self.book.dependencies, &stop_times);
+        let last_turn = self.stop_order.deadlines().max().unwrap_or(self.now);
         let longest = self.with_process().map(|task| self.stop_time(task)).max();
         let wait = longest
             .unwrap_or_default()
+            .saturating_add(last_turn.since(self.now))
             .saturating_add(limits::SHUTDOWN_SLACK);
         self.timers.set(
             Timer::Shutdown,
             self.now + wait.min(limits::MACHINE_SHUTDOWN),
         );
         self.tell_room();
+    }
+
+    /// Stores the dependencies from a master. During a shutdown they lack the stopped services, which the boot needs.
+    pub(crate) fn store_dependencies(&mut self, graph: bytes::Bytes) {
+        if !self.is_shutting_down() && graph != self.book.encoded_dependencies() {
+            self.record(Record::Dependencies(graph));
+        }
+    }
+
+    /// The id of a task's service.
+    pub(crate) fn service_name(&self, task: &TaskKey) -> Option<String> {
+        Some(self.book.tasks[task].assignment.service_id()?.to_string())
+    }
+
+    /// Whether a task keeps running in a shutdown because its dependents have not stopped.
+    pub(crate) fn awaits_dependents(&self, task: &TaskKey) -> bool {
+        self.service_name(task)
+            .is_some_and(|it| self.stop_order.is_waiting(&it))
+    }
+
+    fn advance_stop_order(&mut self) {
+        // A task whose launch is being written ends in this step.
+        let tasks = self
+            .with_process()
+            .filter(|it| self.runtime[*it].stage != Stage::Writing);
+        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.service_name(it)));
+        self.stop_order
+            .advance(self.now, &self.book.dependencies, &live);
+        match self.stop_order.deadlines().min() {
+            Some(at) => self.timers.set(Timer::StopOrder, at),
+            None => self.timers.stop(&Timer::StopOrder),
+        }
     }
 
     /// The longest time that a graceful stop of a task takes.
@@ -94,6 +138,7 @@ impl Agent {
         if !self.is_shutting_down() || self.is_stopping() || self.keeper != Keeper::Known {
             return;
         }
+        self.advance_stop_order();
         for task in self.with_process().cloned().collect::<Vec<_>>() {
             self.interrupt(&task);
         }
@@ -134,6 +179,7 @@ impl Agent {
                     self.output(Output::GiveUp { task: task.clone() });
                 }
             }
+            Stage::Running if self.awaits_dependents(task) => {}
             Stage::Running if self.is_standby(task) => self.stand_down(task),
             Stage::Running if !self.is_interrupted(task) => {
                 self.release(task);

@@ -252,7 +252,10 @@ impl Agent {
         let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
-            Stage::Running | Stage::Dormant if self.is_shutting_down() => State::Stopping,
+            Stage::Dormant if self.is_shutting_down() => State::Stopping,
+            Stage::Running if self.is_shutting_down() && !self.awaits_dependents(task) => {
+                State::Stopping
+            }
             Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,
             Stage::Dormant if can_start => State::Idle,
             Stage::Dormant => State::Preparing,

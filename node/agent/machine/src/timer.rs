@@ -40,6 +40,10 @@ pub(crate) enum Timer {
     Leases,
     /// The downloads of a site job are tried again, by its pin.
     JobDownload(TaskKey),
+    /// A service stops waiting for its dependencies after a reboot.
+    BootOrder,
+    /// A service stops waiting for its dependents in a shutdown.
+    StopOrder,
 }
 
 /// Deadlines by what they are for, and in order.

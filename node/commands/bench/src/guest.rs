@@ -237,6 +237,7 @@ impl Played {
                 | MasterMessage::SitePlanUpdate { .. }
                 | MasterMessage::TrashVolume { .. }
                 | MasterMessage::TrashDiverged { .. }
+                | MasterMessage::Dependencies { .. }
                 | MasterMessage::RemoveVolume { .. } => {}
             }
         }

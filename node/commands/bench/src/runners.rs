@@ -85,6 +85,7 @@ async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<()
             | MasterMessage::SitePlanUpdate { .. }
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::TrashDiverged { .. }
+            | MasterMessage::Dependencies { .. }
             | MasterMessage::RemoveVolume { .. } => continue,
         };
         say(&mut connection, &reply).await?;

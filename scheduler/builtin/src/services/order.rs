@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use shoal_api::dependencies::Edge;
 use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
 
 use super::{Action, ActionKind, Consequence, ServiceChange, Services, Wanted};
@@ -23,6 +24,36 @@ fn stops_in_order(spec: &ServiceSpec) -> bool {
 }
 
 impl Services {
+    /// The direct and indirect dependencies by which agents order a service. One-shots do not run again after a reboot,
+    /// so only their own dependencies count.
+    pub fn dependency_edges(&self, id: &ServiceId) -> Vec<Edge> {
+        if !self.service(id).is_some_and(|it| stops_in_order(&it.spec)) {
+            return Vec::new();
+        }
+        let rules = |id: &ServiceId| {
+            self.service(id)
+                .map(|it| it.spec.supervision())
+                .unwrap_or_default()
+        };
+        let (mut found, mut next) = (BTreeMap::<&ServiceId, bool>::new(), vec![id]);
+        while let Some(one) = next.pop() {
+            let starts = rules(one).ordered.unwrap_or_default();
+            for (path, other) in self.direct_upstream(one) {
+                if !found.contains_key(other) {
+                    next.push(other);
+                }
+                *found.entry(other).or_insert(true) &= starts.iter().any(|it| **it == *path);
+            }
+        }
+        found.retain(|other, _| *other != id && !rules(other).is_oneshot);
+        let edges = found.into_iter().map(|(other, is_start_enough)| Edge {
+            dependent: id.to_string(),
+            dependency: other.to_string(),
+            is_start_enough,
+        });
+        edges.collect()
+    }
+
     /// For each removed service, the length of the longest chain of dependents that stop before it.
     pub(super) fn stop_layers(
         &self,

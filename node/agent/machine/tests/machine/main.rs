@@ -1,5 +1,6 @@
 //! Tests of the agent state machine through its inputs and outputs.
 
+mod dependencies;
 mod local_jobs;
 mod script;
 mod standbys;

@@ -183,3 +183,23 @@ fn a_native_service_without_the_rule_stops_first_from_level_4() {
     let layer = |level| world.services.stop_layers(&changes, FormatLevel(level))[&id("/db")];
     assert_eq!([3, 4].map(layer), [0, 1]);
 }
+
+#[test]
+fn edges_lead_through_a_oneshot_and_keep_the_stricter_condition() {
+    let (mut world, mut migrate) = (world(), after(&[], &["/db"]));
+    migrate.demands.push(Rule::Oneshot.into());
+    let web = after(&["/cache", "/db"], &["/migrate"]);
+    world
+        .set(&[
+            ("/cache", spec(1, 1)),
+            ("/db", spec(1, 1)),
+            ("/migrate", migrate),
+            ("/web", web),
+        ])
+        .unwrap();
+    let edges = world.services.dependency_edges(&id("/web"));
+    let found = edges
+        .iter()
+        .map(|it| (it.dependency.as_str(), it.is_start_enough));
+    assert_eq!(Vec::from_iter(found), [("/cache", true), ("/db", false)]);
+}

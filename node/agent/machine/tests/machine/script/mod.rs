@@ -13,6 +13,7 @@ use shoal_agent::{
 };
 use shoal_api::check::{Check, CheckKind, Found, HealthCheck, Pace, Probe};
 use shoal_api::container::{Hook, Setting};
+use shoal_api::dependencies::{Dependencies, Edge};
 use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as Said};
 use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
@@ -306,6 +307,19 @@ fn found(words: &Words<'_>) -> Input {
     }
 }
 
+/// `depends CONNECTION DEPENDENT DEPENDENCY`.
+fn depends(words: &Words<'_>) -> MasterMessage {
+    let edges = vec![Edge {
+        dependent: words.plain[1].to_owned(),
+        dependency: words.plain[2].to_owned(),
+        is_start_enough: false,
+    }];
+    MasterMessage::Dependencies {
+        fence: words.fence(),
+        graph: prost::Message::encode_to_vec(&Dependencies { edges }).into(),
+    }
+}
+
 fn master_message(command: &str, words: &Words<'_>) -> MasterMessage {
     let task = || key(words.plain[1]);
     match command {
@@ -355,6 +369,7 @@ fn master_message(command: &str, words: &Words<'_>) -> MasterMessage {
             executor: ExecutorId::new(words.plain[1]).unwrap(),
             data: Bytes::from_static(b"hello"),
         }),
+        "depends" => depends(words),
         "ping" => MasterMessage::Ping,
         "move" => MasterMessage::Move {
             peer: HostPort::new(words.plain[1], 7947),
@@ -565,7 +580,9 @@ fn key(text: &str) -> TaskKey {
     };
     let framework = match task.split_once('-') {
         Some(("run", _)) => shoal_api::job::FRAMEWORK_ID,
-        Some(("web", _)) => shoal_api::framework::SERVICES_FRAMEWORK,
+        Some(("web" | "app.instance" | "db.instance", _)) => {
+            shoal_api::framework::SERVICES_FRAMEWORK
+        }
         Some(_) | None => "f",
     };
     TaskKey {

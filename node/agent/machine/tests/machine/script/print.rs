@@ -204,6 +204,7 @@ fn record(record: &Record) -> String {
         Record::Time(time) => format!("time {time}"),
         Record::SitePlan { fence: of, .. } => format!("site plan by {}", fence(*of)),
         Record::Lease { service, .. } => format!("lease {service}"),
+        Record::Dependencies(_) => "dependencies".to_owned(),
         Record::Generations(_) => "generations".to_owned(),
         Record::Definition(..) => "definition".to_owned(),
         Record::Override(_) | Record::Followed(..) => "override".to_owned(),

@@ -18,7 +18,7 @@ impl Inspector<'_> {
         instances.find_map(|(id, one)| self.check_failure(service, id, one.placed()?))
     }
 
-    /// The failing check or the restarting sidecar of an instance, with the output that its agent reported.
+    /// The failing check, the restarting sidecar or the awaited dependency of an instance, as its agent reported it.
     pub(super) fn check_failure(
         &self,
         service: &ServiceId,
@@ -28,6 +28,18 @@ impl Inspector<'_> {
         let state = &self.view.state;
         if placed.serves() {
             return None;
+        }
+        let wait = placed.tasks(id, service).first().and_then(|task| {
+            let found = state
+                .offers
+                .find_task(&services_framework(), &TaskId::new(task).ok()?)?;
+            let message = &found.row.statuses.last()?.message;
+            message
+                .starts_with(shoal_api::dependencies::DEPENDENCY_WAIT)
+                .then(|| message.to_string())
+        });
+        if wait.is_some() {
+            return wait;
         }
         if let Some(health) = state.services.health(id).filter(|it| it.failures > 0) {
             return Some(health.cause.to_string());

@@ -1,0 +1,101 @@
+//! Sends each agent the dependencies of its services.
+//!
+//! They are not part of a task, so they also cover tasks that an older release launched.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use shoal_api::dependencies::{Dependencies, Edge};
+use shoal_api::limits::AGENT_DEPENDENCIES;
+use shoal_api::session::MasterMessage;
+use shoal_api::task::Assignment;
+use shoal_api::{AgentId, Epoch, FormatLevel, Instant};
+use shoal_ledger::StateHash;
+
+use crate::limits::DEPENDENCY_INTERVAL;
+use crate::master::Master;
+
+/// Below this level an agent may return to a binary that cannot read the record.
+const LEVEL: FormatLevel = FormatLevel(4);
+
+/// Detects changes of any service's dependencies.
+#[derive(Debug, Default)]
+pub(crate) struct DependencyWatch {
+    definitions: Option<StateHash>,
+    edges: Vec<Edge>,
+    next: Instant,
+}
+
+impl Master {
+    /// Updates all agents after a change of `depends_on`, or after an upgrade is finalized.
+    pub(crate) fn watch_dependencies(&mut self) {
+        let (services, watch) = (&self.state.services, &mut self.dependencies);
+        let definitions = Some(services.definitions_hash());
+        if self.state.level() < LEVEL || self.now < watch.next || watch.definitions == definitions {
+            return;
+        }
+        (watch.definitions, watch.next) = (definitions, self.now + DEPENDENCY_INTERVAL);
+        let edges = Vec::from_iter(
+            services
+                .services()
+                .flat_map(|(id, _)| services.dependency_edges(id)),
+        );
+        if edges == watch.edges {
+            return;
+        }
+        watch.edges = edges;
+        for (agent, _) in Vec::from_iter(self.sessions.open()) {
+            if let Some(epoch) = self.commanded(agent) {
+                self.send_dependencies(agent, epoch);
+            }
+        }
+    }
+
+    /// Sends the dependencies of a task's service before its launch.
+    pub(crate) fn send_dependencies_of(&mut self, task: &Assignment, epoch: Epoch) {
+        let Some((id, (_, session))) = task.service_id().zip(self.sessions.of(task.agent, epoch))
+        else {
+            return;
+        };
+        let edges = self.state.services.dependency_edges(&id);
+        let sent = session
+            .dependencies
+            .iter()
+            .flat_map(|it| it.of(id.as_str()));
+        if !sent.eq(&edges) {
+            self.send_dependencies(task.agent, epoch);
+        }
+    }
+
+    /// Sends an agent its dependencies, unless it has them.
+    pub(crate) fn send_dependencies(&mut self, agent: AgentId, epoch: Epoch) {
+        let (state, fence) = (&self.state, self.fence(epoch));
+        let Some((row, (conn, session))) = state
+            .offers
+            .agent(agent)
+            .zip(self.sessions.of(agent, epoch))
+        else {
+            return;
+        };
+        if state.level() < LEVEL
+            || FormatLevel::of_agent(&row.info.version) < LEVEL
+            || !self.protocols.allows(conn, LEVEL.protocol())
+        {
+            return;
+        }
+        let tasks = state.offers.held_on(agent);
+        let ids = BTreeSet::from_iter(tasks.filter_map(|it| it.row.assignment.service_id()));
+        let edges = ids
+            .iter()
+            .flat_map(|id| state.services.dependency_edges(id));
+        let wanted = Dependencies {
+            edges: edges.take(AGENT_DEPENDENCIES).collect(),
+        };
+        if ids.is_empty() || session.dependencies.as_ref() == Some(&wanted) {
+            return;
+        }
+        let graph = wanted.encode_to_vec().into();
+        session.dependencies = Some(wanted);
+        self.tell_agent(conn, MasterMessage::Dependencies { fence, graph });
+    }
+}
