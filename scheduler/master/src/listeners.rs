@@ -21,6 +21,7 @@ pub fn of(spec: &ServiceSpec) -> BTreeMap<String, Listener> {
                 udp: port.published_protocol() != Protocol::Tcp,
                 omits_tcp: port.published_protocol() == Protocol::Udp,
                 address: port.publish_address.clone().unwrap_or_default(),
+                loopback: service.is_in_project && port.publish_address.is_none(),
                 proxy_protocol: match port.proxy_protocol {
                     None => 0,
                     Some(ProxyProtocol::V1) => 1,

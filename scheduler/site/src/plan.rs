@@ -241,6 +241,9 @@ pub struct Listener {
     /// The version of the PROXY protocol, or 0 for none.
     #[prost(uint32, tag = "4")]
     pub proxy_protocol: u32,
+    /// Whether the agent also listens on 127.0.0.1, if the port is free there.
+    #[prost(bool, tag = "106")]
+    pub loopback: bool,
 }
 
 impl Listener {

@@ -41,6 +41,8 @@ pub struct Summary {
     pub tls_secrets: BTreeMap<String, String>,
     /// The key `notify`.
     pub notify: Vec<ServiceEvent>,
+    /// Whether the key `project` is set.
+    pub is_in_project: bool,
     /// The key `owner`.
     pub owner: Option<String>,
     /// The key `snapshots`.
@@ -122,6 +124,7 @@ impl Summary {
                 .map(|(port, name)| (port.to_owned(), name.to_owned()))
                 .collect(),
             notify: service.notify.clone(),
+            is_in_project: service.project.is_some(),
             owner: service.owner.clone(),
             snapshots: service.snapshots.clone(),
         }

@@ -46,6 +46,7 @@ impl Service {
         self.ports.iter().chain(of_sidecars).filter(|(_, port)| {
             port.publish.is_some()
                 && (port.published_protocol() != Protocol::Tcp
+                    || self.project.is_some()
                     || port.publish_address.is_some()
                     || port.proxy_protocol.is_some())
         })

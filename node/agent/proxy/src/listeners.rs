@@ -1,6 +1,6 @@
 //! The sockets of an agent's published ports. They live in its data plane process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
@@ -82,16 +82,22 @@ impl Config {
         let own = crate::floating::listen_on(&own, self.floating.map(Ipv4Addr::from));
         let listener = route.listener.clone().unwrap_or_default();
         let ips = listener.address_on(&own).map_or(own, |ip| vec![ip]);
-        let addresses = ips
-            .into_iter()
-            .filter_map(|ip| Some(SocketAddr::new(ip, route.number()?)));
-        let both = |it| {
-            [
-                (!listener.omits_tcp).then_some(Binding::Tcp(it)),
-                listener.udp.then_some(Binding::Udp(it)),
-            ]
+        Binding::all(route, ips)
+    }
+
+    /// The optional sockets of a route on 127.0.0.1. A wildcard includes that address, and agents with only loopback
+    /// addresses may share a host.
+    fn loopback_bindings(&self, route: &Route) -> Vec<Binding> {
+        let own = || {
+            self.addresses
+                .iter()
+                .filter_map(|it| it.parse::<IpAddr>().ok())
         };
-        addresses.flat_map(both).flatten().collect()
+        let is_wanted = route.listener.as_ref().is_some_and(|it| it.loopback)
+            && !own().any(|it| it.is_unspecified())
+            && !own().all(|it| it.is_loopback());
+        let ip = is_wanted.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        Binding::all(route, Vec::from_iter(ip))
     }
 }
 
@@ -117,6 +123,20 @@ enum Binding {
 }
 
 impl Binding {
+    fn all(route: &Route, ips: Vec<IpAddr>) -> Vec<Binding> {
+        let listener = route.listener.clone().unwrap_or_default();
+        let addresses = ips
+            .into_iter()
+            .filter_map(|ip| Some(SocketAddr::new(ip, route.number()?)));
+        let both = |it| {
+            [
+                (!listener.omits_tcp).then_some(Binding::Tcp(it)),
+                listener.udp.then_some(Binding::Udp(it)),
+            ]
+        };
+        addresses.flat_map(both).flatten().collect()
+    }
+
     /// Its name in messages, and in a handover to another release.
     fn name(self) -> String {
         match self {
@@ -213,6 +233,8 @@ impl Slots {
 #[derive(Debug)]
 pub struct Listeners {
     sockets: BTreeMap<Binding, Socket>,
+    /// The optional sockets that another program held. A retry could take one while that program restarts.
+    ceded: BTreeSet<Binding>,
     connections: Slots,
     flows: Slots,
     listening: usize,
@@ -234,6 +256,7 @@ impl Listeners {
     pub(crate) fn with_limits(connections: usize, flows: usize) -> Listeners {
         Listeners {
             sockets: BTreeMap::new(),
+            ceded: BTreeSet::new(),
             connections: Slots::new(connections),
             flows: Slots::new(flows),
             listening: 0,
@@ -247,27 +270,55 @@ impl Listeners {
         let mut old = std::mem::take(&mut self.sockets);
         self.failures.clear();
         self.probes.set(&config.probed, &config.suspected);
-        for route in &config.routes {
-            let mut result = Ok(());
-            for binding in config.bindings(route) {
-                let socket = if self.sockets.contains_key(&binding) {
-                    Err("an older service publishes the same port".to_owned())
+        let mut open =
+            |this: &mut Listeners, binding: Binding, route: &Route| -> Result<(), String> {
+                let socket = if this.sockets.contains_key(&binding) {
+                    return Err("an older service publishes the same port".to_owned());
                 } else if let Some(mut socket) = old.remove(&binding) {
                     socket.service.clone_from(&route.service);
                     configure(&socket.pool, &socket.proxy_protocol, route);
-                    Ok(socket)
+                    socket
                 } else {
                     let bound = inherited
                         .remove(&binding.name())
                         .map_or_else(|| binding.bind(config.floating), Ok);
                     bound
-                        .and_then(|it| self.start(binding, it, route))
-                        .map_err(|error| binding.explain(&error))
+                        .and_then(|it| this.start(binding, it, route))
+                        .map_err(|error| binding.explain(&error))?
                 };
-                result = result.and(socket.map(|it| drop(self.sockets.insert(binding, it))));
+                this.sockets.insert(binding, socket);
+                Ok(())
+            };
+        let mut optional: Vec<(Binding, &Route)> = Vec::new();
+        for route in &config.routes {
+            let mut result = Ok(());
+            for binding in config.bindings(route) {
+                result = result.and(open(self, binding, route));
             }
-            self.failures
-                .extend(result.err().map(|error| route.failure(error)));
+            match result {
+                Ok(()) => optional.extend(
+                    config
+                        .loopback_bindings(route)
+                        .into_iter()
+                        .map(|it| (it, route)),
+                ),
+                Err(error) => self.failures.push(route.failure(error)),
+            }
+        }
+        self.ceded
+            .retain(|it| optional.iter().any(|(own, _)| own == it));
+        for (binding, route) in optional {
+            if !self.sockets.contains_key(&binding)
+                && !self.ceded.contains(&binding)
+                && let Err(error) = open(self, binding, route)
+            {
+                tracing::warn!(
+                    service = route.service,
+                    error,
+                    "cannot publish a port on loopback"
+                );
+                self.ceded.insert(binding);
+            }
         }
         self.listening = config.routes.len() - self.failures.len();
     }
@@ -383,5 +434,41 @@ async fn accept(
             relay::serve(client, &pool, version).await;
             drop(slot);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::Listener;
+
+    #[test]
+    fn loopback_is_added_only_beside_a_specific_external_address() {
+        for (own, loopback, expected) in [
+            ("10.0.0.1", true, "127.0.0.1:80"),
+            ("10.0.0.1", false, ""),
+            ("127.0.0.2", true, ""),
+            ("0.0.0.0", true, ""),
+        ] {
+            let listener = Some(Listener {
+                loopback,
+                ..Listener::default()
+            });
+            let port = Listener::encode_port(80, listener.as_ref());
+            let route = Route {
+                port,
+                listener,
+                ..Route::default()
+            };
+            let config = Config {
+                addresses: vec![own.to_owned()],
+                ..Config::default()
+            };
+            let names = config
+                .loopback_bindings(&route)
+                .into_iter()
+                .map(Binding::name);
+            assert_eq!(String::from_iter(names), expected, "{own}");
+        }
     }
 }

@@ -262,7 +262,7 @@ fn udp_on(address: &str) -> Listener {
         udp: true,
         omits_tcp: true,
         address: address.to_owned(),
-        proxy_protocol: 0,
+        ..Listener::default()
     }
 }
 
