@@ -368,9 +368,34 @@ fn offered(settings: &Settings, data: &Path, isolation: &Holding) -> Result<Reso
     }
     let resources = match configured {
         Some(resources) => resources,
-        None => detect(data)?.share(0, 1),
+        None => detect(data)?.offer(0, 1),
     };
+    let resources =
+        shoal_api::host_ports::exclude(resources, own_ports(settings)).ok_or_else(|| {
+            let error = "the reserved `host_ports` include a port of this node or of `ports`";
+            Failure::new(
+                Exit::Usage,
+                error,
+                "remove that port from `host_ports` in `resources`",
+            )
+        })?;
     gpus::offered(resources, &isolation.gpus)
+}
+
+/// The ports on which the node listens.
+fn own_ports(settings: &Settings) -> Vec<u16> {
+    let optional = [
+        settings.dns,
+        settings.zookeeper,
+        settings.zookeeper_tls_address,
+        settings.plain_http,
+        settings.serf_rpc,
+    ];
+    let all = optional.into_iter().flatten().chain(settings.http.all());
+    let all = all.chain([settings.gossip, settings.peer, settings.agent_http]);
+    all.map(|it| it.port())
+        .chain([settings.wireguard_port.0])
+        .collect()
 }
 
 fn holding(settings: &Settings) -> Holding {

@@ -221,7 +221,7 @@ fn share(flags: &DevFlags, machine: Machine, at: u32) -> Resources {
         disk: machine.disk * u64::from(copies),
     };
     let given = flags.resources.clone();
-    given.unwrap_or_else(|| machine.share(at, agents))
+    given.unwrap_or_else(|| machine.offer(at, agents))
 }
 
 /// The site of the node with this name.

@@ -50,6 +50,7 @@ pub mod executor;
 pub mod extension;
 pub mod framework;
 pub mod holding;
+pub mod host_ports;
 pub mod id;
 pub mod image;
 pub mod isolation;

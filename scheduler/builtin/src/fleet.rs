@@ -27,6 +27,11 @@ pub trait Fleet {
         all.all(|info| *info.http.host != *value)
     }
 
+    /// Whether the format level lets tasks use the resource `host_ports`.
+    fn has_host_ports(&self) -> bool {
+        true
+    }
+
     /// Which agents have the named volumes.
     fn volumes(&self) -> Option<&crate::services::NamedVolumes> {
         None

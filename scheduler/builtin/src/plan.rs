@@ -7,7 +7,7 @@ use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
 use shoal_api::secret::Secret;
 use shoal_api::task::Demand;
-use shoal_api::{OfferId, Resources, Role, Slot, TaskSpec};
+use shoal_api::{OfferId, Resources, Role, Slot, TaskSpec, host_ports};
 
 use crate::fleet::Fleet;
 use crate::limits::PLACEMENTS_PER_PLAN;
@@ -62,7 +62,11 @@ impl<'a, Claim> Open<'a, Claim> {
         fleet: &'a dyn Fleet,
     ) -> Vec<Self> {
         let open = offers.into_iter().filter_map(|offer| {
-            let (agent, free) = (offer.agent, offer.resources.clone());
+            let agent = offer.agent;
+            let free = match fleet.has_host_ports() {
+                true => offer.resources.clone(),
+                false => host_ports::without(&offer.resources),
+            };
             let info = fleet.agent(agent)?;
             Some(Open {
                 role: &offer.role,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use shoal_api::call::FrameworkUpdate;
 use shoal_api::constraint::OfferConstraints;
-use shoal_api::{AgentId, AgentInfo, Capability, FormatLevel, InstanceId, Resources, TaskKey};
+use shoal_api::{
+    AgentId, AgentInfo, Capability, FormatLevel, InstanceId, Resources, TaskKey, host_ports,
+};
 use shoal_builtin::services::{Consequence, Context, NamedVolumes};
 use shoal_builtin::{Fleet, Services};
 use shoal_offers::{Offers, OffersCommand};
@@ -69,7 +71,14 @@ impl Fleet for Agents<'_> {
             // Parts of one agent do not overlap, so adding them cannot fail.
             let _ = free.add(part);
         }
-        free
+        match self.has_host_ports() {
+            true => free,
+            false => host_ports::without(&free),
+        }
+    }
+
+    fn has_host_ports(&self) -> bool {
+        self.level >= host_ports::LEVEL
     }
 
     fn is_stopping(&self, id: AgentId, service: u64) -> bool {

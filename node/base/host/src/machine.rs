@@ -4,13 +4,8 @@ use std::io;
 use std::num::NonZero;
 use std::path::Path;
 
+use shoal_api::host_ports::DYNAMIC as PORTS;
 use shoal_api::{Amount, Range, Resource, Resources, Value};
-
-/// Ports that an agent offers unless told otherwise. Source: Mesos.
-const PORTS: Range = Range {
-    begin: 31_000,
-    end: 32_000,
-};
 
 /// What a machine has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +36,16 @@ impl Machine {
             mem: memory(&std::fs::read_to_string("/proc/meminfo")?)?,
             disk: disk.f_blocks.saturating_mul(disk.f_frsize) >> 20,
         })
+    }
+
+    /// As [`Machine::share`], and the first agent has the machine's `host_ports`.
+    pub fn offer(self, at: u32, agents: u32) -> Resources {
+        let mut all = self.share(at, agents);
+        if at == 0 {
+            let added = all.add(&shoal_api::host_ports::standard());
+            added.expect("a share has no host ports");
+        }
+        all
     }
 
     /// The share of one of so many agents, number `at` of them; some memory and disk stays for the

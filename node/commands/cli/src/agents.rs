@@ -27,8 +27,8 @@ pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<
         column("NAME", |row| row.name.clone()),
         column("STATUS", standing),
         column("HTTP", |row| row.http.clone()),
-        column("RESOURCES", |row| sums(&row.resources)),
-        column("FREE", |row| sums(&row.free)),
+        column("RESOURCES", |row| brief(&row.resources)),
+        column("FREE", |row| brief(&row.free)),
         column("TASKS", |row| row.tasks.to_string()),
         column("ID", |row| row.id.clone()),
     ];
@@ -144,4 +144,11 @@ pub(crate) fn confirmed(
     };
     let question = format!("{before} {what} {after}? If you confirm, {follows}. Type its name: ");
     ask::ask(&question, &name)
+}
+
+/// Resources without `host_ports`, which is the same long list on nearly every agent.
+fn brief(resources: &str) -> String {
+    let all = sums(resources);
+    let shown = all.split("; ").filter(|it| !it.starts_with("host_ports:"));
+    Vec::from_iter(shown).join("; ")
 }

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use shoal_api::extension::Exposure;
-use shoal_api::network::Outside;
-use shoal_api::{AgentInfo, ServiceId, ServiceSpec};
+use shoal_api::network::{Outside, Transport};
+use shoal_api::{AgentInfo, ServiceId, ServiceSpec, host_ports};
+use shoal_builtin::placement::FixedPorts;
 use shoal_master::listeners::{self, Listener};
 
 use crate::exposure::{Exposures, Location, Selection, exposures, is_hostname};
@@ -71,7 +72,8 @@ impl Cluster<'_> {
         let new = changed
             .iter()
             .filter_map(|(id, spec)| Some((*id, (*spec)?)));
-        let claims = kept.chain(new).flat_map(|(service, spec)| {
+        let all: Vec<(&ServiceId, &ServiceSpec)> = kept.chain(new).collect();
+        let claims = all.iter().copied().flat_map(|(service, spec)| {
             let ports = exposures(spec).into_iter();
             let mut listeners = listeners::of(spec);
             ports.map(move |(name, exposure)| Claim {
@@ -96,6 +98,10 @@ impl Cluster<'_> {
                     old.publish != Some(port) || old.publish_on != claim.exposure.publish_on;
                 if is_new || has_moved || old_listener.unwrap_or_default() != claim.listener {
                     self.check_port(claim, port, others())?;
+                    if all.iter().any(|(_, spec)| self.collides(claim, spec, port)) {
+                        let why = "a service uses it as a host port on the same agents";
+                        return Err(claim.cannot_publish(port, why, OTHER_PORT));
+                    }
                 }
             }
             for hostname in &claim.exposure.hostnames {
@@ -104,7 +110,72 @@ impl Cluster<'_> {
                 }
             }
         }
+        let mut new = all.iter().filter(|(id, _)| changed.contains_key(id));
+        new.try_for_each(|(id, spec)| self.check_fixed_ports(id, spec, &claims))
+    }
+
+    /// Checks the host ports that a definition adds.
+    fn check_fixed_ports(
+        &self,
+        id: &ServiceId,
+        spec: &ServiceSpec,
+        claims: &[Claim<'_>],
+    ) -> Result<(), Conflict> {
+        let old = self.services.get(id).copied();
+        let kept = Vec::from_iter(old.into_iter().flat_map(FixedPorts::of));
+        for port in FixedPorts::of(spec).filter(|it| !kept.contains(it)) {
+            let hosts = self.hosts(spec, port);
+            let why = if let Some(agent) = hosts.first()
+                && hosts.iter().all(|it| it.own_ports.contains(&port))
+            {
+                format!("Shoal itself listens on it on {}", agent.info.name)
+            } else if let Some(claim) = claims.iter().find(|it| self.collides(it, spec, port)) {
+                format!("{} publishes it on the same agents", self.owner(claim))
+            } else {
+                continue;
+            };
+            let error = format!("{id} cannot use host port {port}: {why}");
+            let hint = "use another host port";
+            return Err(Conflict { error, hint });
+        }
         Ok(())
+    }
+
+    /// The agents that may run a service, and do not offer `port` as a dynamic port.
+    fn hosts(&self, spec: &ServiceSpec, port: u16) -> Vec<&Agent<'_>> {
+        let allows = shoal_builtin::agent_filter(&spec.task.constraints);
+        let agents = self
+            .agents
+            .iter()
+            .filter(|it| reaches(spec, it.info) && allows(it.info));
+        agents
+            .filter(|it| !host_ports::includes(&it.info.resources, "ports", port))
+            .collect()
+    }
+
+    /// Whether `claim` publishes `port` on an agent where an instance of `spec` may take it from `host_ports`.
+    fn collides(&self, claim: &Claim<'_>, spec: &ServiceSpec, port: u16) -> bool {
+        let is_published = |it: &Transport| match it {
+            Transport::Tcp => !claim.listener.omits_tcp,
+            Transport::Udp => claim.listener.udp,
+        };
+        let fixed = spec
+            .ports
+            .iter()
+            .filter(|it| it.outside() == Outside::Number(port));
+        let mut mappings = fixed.map(|it| it.mapping.as_ref());
+        if claim.exposure.publish != Some(port)
+            || !mappings.any(|it| it.is_none_or(|it| it.transports.iter().any(is_published)))
+        {
+            return false;
+        }
+        let selection = Selection::of(&claim.exposure.publish_on);
+        let (selects, hosts) = (selection.filter(), self.hosts(spec, port));
+        hosts.iter().map(|it| it.info).any(|it| {
+            host_ports::includes(&it.resources, host_ports::NAME, port)
+                && claim.reaches(it)
+                && selects(it)
+        })
     }
 
     fn check_port<'c>(
@@ -208,14 +279,18 @@ fn site_of(spec: &ServiceSpec) -> Option<&str> {
     spec.site().map(|policy| &*policy.site)
 }
 
+fn reaches(spec: &ServiceSpec, agent: &AgentInfo) -> bool {
+    match site_of(spec) {
+        Some(site) => agent.site().as_deref() == Some(site),
+        None => !agent.is_confined(),
+    }
+}
+
 impl Claim<'_> {
     /// Whether `publish_on` can select an agent. A site service is published only within its site, and a confined
     /// agent publishes nothing else.
     fn reaches(&self, agent: &AgentInfo) -> bool {
-        match site_of(self.spec) {
-            Some(site) => agent.site().as_deref() == Some(site),
-            None => !agent.is_confined(),
-        }
+        reaches(self.spec, agent)
     }
 
     fn cannot_publish(&self, port: u16, why: &str, hint: &'static str) -> Conflict {

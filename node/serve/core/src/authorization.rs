@@ -11,12 +11,13 @@ use shoal_api::service::DeploymentId;
 use shoal_api::task::Demand;
 use shoal_api::{
     FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceId,
-    ServiceSpec, TaskId, TaskSpec, Weight,
+    ServiceSpec, TaskId, TaskSpec, Weight, host_ports,
 };
 use shoal_auth::audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
 use shoal_auth::grant::SecretUse;
 use shoal_auth::workload::Workload;
+use shoal_builtin::placement::FixedPorts;
 use shoal_builtin::{Jobs, Services};
 use shoal_master::State;
 use shoal_mesos::resources::asked_about;
@@ -234,10 +235,44 @@ pub fn define(
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
     publish(caller, new, old)?;
+    let kept = Vec::from_iter(old.into_iter().flat_map(FixedPorts::of));
+    let mut added = FixedPorts::of(new).filter(|it| !kept.contains(it));
+    added.try_for_each(|port| host_port(caller, state, port))?;
     for name in tls_secrets(new).values() {
         caller.may_use_secret(SecretUse::Mount, name)?;
     }
     crate::teams::may_define(caller, state, new, old)
+}
+
+/// Whether the caller may use the host ports of a job, apart from those that `old` has.
+///
+/// # Errors
+/// [`Denied`].
+pub fn job_ports(
+    caller: &Caller,
+    state: &State,
+    new: &JobSpec,
+    old: Option<&JobSpec>,
+) -> Result<(), Denied> {
+    let is_kept =
+        |port| old.is_some_and(|it| host_ports::includes(&it.task.resources, "ports", port));
+    host_ports::ranges(&new.task.resources, "ports")
+        .flat_map(|it| (it.begin..=it.end).map_while(|port| u16::try_from(port).ok()))
+        .filter(|port| !is_kept(*port))
+        .try_for_each(|port| host_port(caller, state, port))
+}
+
+/// A fixed host port needs a grant, unless any task could receive it as a dynamic port.
+fn host_port(caller: &Caller, state: &State, port: u16) -> Result<(), Denied> {
+    let is_in = |name: &str| {
+        let mut agents = state.offers.agents();
+        agents.any(|(_, row)| host_ports::includes(&row.info.resources, name, port))
+    };
+    caller.may_publish(port, None).or_else(|denied| {
+        let is_guarded = state.level() >= host_ports::LEVEL && is_in(host_ports::NAME);
+        let is_open = !is_guarded && (host_ports::is_dynamic(port) || is_in("ports"));
+        is_open.then_some(()).ok_or(denied)
+    })
 }
 
 /// Whether the caller may publish the ports of a definition, apart from those that `old` has on the same agents.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use shoal_api::member::Member;
 use shoal_api::{FormatLevel, NodeId, ServiceId, ServiceSpec};
 use shoal_auth::authorize::Caller;
+use shoal_builtin::placement::FixedPorts;
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_gossip_shell::tags;
 use shoal_master::State;
@@ -63,7 +64,7 @@ pub fn check_as(
         }
     }
     let mut specs = changes.iter().filter_map(|change| change.wanted.spec());
-    if specs.all(|spec| exposures(spec).is_empty()) {
+    if specs.all(|spec| exposures(spec).is_empty() && FixedPorts::of(spec).next().is_none()) {
         return Ok(());
     }
     check_level(state, changes)?;

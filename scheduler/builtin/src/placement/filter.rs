@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, AgentInfo, Amount, InstanceId};
+use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, host_ports};
 
 use super::search::Progress;
 use super::volumes::VolumeAffinity;
@@ -32,6 +32,7 @@ pub struct Filter<'a> {
     /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
     /// constraints that exclude that agent.
     follows_move: bool,
+    has_host_ports: bool,
     pub(crate) is_system: bool,
     /// Whether each instance has its own agent. Apply has then enforced UNIQUE and MAX_PER already.
     pub(crate) is_pinned: bool,
@@ -56,6 +57,7 @@ impl<'a> Filter<'a> {
             follows_move: needs.service.is_some()
                 && needs.volumes.iter().any(|it| was_moved(&it.name)),
             is_system: (needs.service).is_some_and(|spec| spec.kind == ServiceKind::Everywhere),
+            has_host_ports: fleet.has_host_ports(),
             is_pinned: false,
             occupied: BTreeSet::new(),
             loads: BTreeMap::new(),
@@ -95,6 +97,10 @@ impl<'a> Filter<'a> {
         match self.needs.fit(&target.free, instance) {
             Some(fit) if found.is_empty() => return Ok(fit),
             Some(_) => {}
+            None if !self.has_host_ports => {
+                let total = host_ports::without(&target.info.resources);
+                found.extend(self.needs.shortages(&total, &target.free));
+            }
             None => found.extend(self.needs.shortages(&target.info.resources, &target.free)),
         }
         Err(found)

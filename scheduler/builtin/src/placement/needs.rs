@@ -10,6 +10,7 @@ use shoal_api::service::Constraint;
 use shoal_api::task::Demand;
 use shoal_api::{
     Amount, FormatLevel, InstanceId, Range, Resources, Role, RunSpec, ServiceSpec, Terms, Value,
+    host_ports,
 };
 
 use super::{ANY_INSTANCE, FixedPorts, Obstacle, Scope};
@@ -28,6 +29,8 @@ pub struct Needs<'a> {
     pub level: FormatLevel,
     /// Its service, which adds ports and volumes.
     pub service: Option<&'a ServiceSpec>,
+    /// Whether the `ports` in `resources` may come from `host_ports`. Port grants do not cover runs and lanes.
+    pub draws_host_ports: bool,
     /// Its named volumes.
     pub volumes: Vec<&'a NamedMount>,
     /// What its dynamic ports avoid. This never decides whether it fits, and apply leaves it unset.
@@ -62,6 +65,7 @@ impl<'a> Needs<'a> {
             role: Role::any(),
             level: FormatLevel::FIRST,
             service: None,
+            draws_host_ports: false,
             volumes: Vec::new(),
             avoided_ports: None,
         }
@@ -81,6 +85,7 @@ impl<'a> Needs<'a> {
     /// A run or a pin of a job.
     pub fn job(spec: &'a JobSpec, demands: &'a [Demand]) -> Needs<'a> {
         let mut needs = Needs::new(&spec.task.resources, &spec.task.constraints);
+        needs.draws_host_ports = true;
         needs.level = Demand::Secrets(spec.secrets.clone()).required_level();
         needs.with(demands)
     }
@@ -124,13 +129,19 @@ impl<'a> Needs<'a> {
     }
 
     fn take(&self, wanted: &Resources, free: &Resources, instance: InstanceId) -> Option<Fit> {
+        let drawn = match self.draws_host_ports {
+            true => Some(host_ports::draw(wanted.clone(), free)?),
+            false => None,
+        };
+        let wanted = drawn.as_ref().unwrap_or(wanted);
         let mut fit = free.contains(wanted).then(|| Fit {
             ports: Vec::new(),
             resources: wanted.clone(),
         })?;
         if let Some(spec) = self.service.filter(|spec| !spec.ports.is_empty()) {
             let (ports, taken) = choose_ports(free, spec, instance, self.avoided_ports)?;
-            (fit.ports, fit.resources) = (ports, with_ports(wanted, &taken)?);
+            fit.resources = host_ports::draw(with_ports(wanted, &taken)?, free)?;
+            fit.ports = ports;
         }
         Some(fit)
     }
@@ -187,12 +198,20 @@ impl<'a> Needs<'a> {
             }
         }
         let (fixed, dynamic) = self.ports();
+        let may_draw = self.draws_host_ports || self.service.is_some();
+        let is_drawn = |all: &Resources, port: u16| {
+            may_draw && host_ports::includes(all, host_ports::NAME, port)
+        };
         for port in &fixed {
-            let has = |all: &Resources| count_ports(all, *port, *port);
+            let has = |all: &Resources| match is_drawn(all, *port) {
+                true => whole(1),
+                false => count_ports(all, *port, *port),
+            };
             check(&|scope| Obstacle::Port(scope, *port), whole(1), &has);
         }
         if dynamic > 0 {
-            let needed = whole(dynamic + fixed.len() as u64);
+            let others = fixed.iter().filter(|it| !is_drawn(total, **it));
+            let needed = whole(dynamic + others.count() as u64);
             let obstacle = |scope| Obstacle::Short(scope, "ports".into(), needed);
             check(&obstacle, needed, &|all| count_ports(all, 0, u16::MAX));
         }
@@ -204,7 +223,8 @@ impl<'a> Needs<'a> {
 
     /// Its fixed host ports, and how many others it needs. Of a range, only the ends are listed.
     fn ports(&self) -> (BTreeSet<u16>, u64) {
-        let ends = port_ranges(self.resources).flat_map(|range| [range.begin, range.end]);
+        let ends =
+            host_ports::ranges(self.resources, "ports").flat_map(|range| [range.begin, range.end]);
         let (mut fixed, mut dynamic) = (BTreeSet::from_iter(ends.flat_map(u16::try_from)), 0);
         for port in self.service.into_iter().flat_map(|spec| &spec.ports) {
             match port.outside() {
@@ -221,16 +241,9 @@ fn whole(count: u64) -> Amount {
     Amount::from_f64(count as f64).unwrap_or_default()
 }
 
-fn port_ranges(resources: &Resources) -> impl Iterator<Item = &Range> {
-    resources.named("ports").flat_map(|one| match &one.value {
-        Value::Ranges(ranges) => &ranges[..],
-        Value::Scalar(_) | Value::Set(_) => &[],
-    })
-}
-
 /// How many of the ports from `first` to `last` are among the resources.
 fn count_ports(resources: &Resources, first: u16, last: u16) -> Amount {
     let (first, last) = (u64::from(first), u64::from(last));
-    let overlap = |range: &Range| (range.end.min(last) + 1).saturating_sub(range.begin.max(first));
-    whole(port_ranges(resources).map(overlap).sum())
+    let overlap = |range: Range| (range.end.min(last) + 1).saturating_sub(range.begin.max(first));
+    whole(host_ports::ranges(resources, "ports").map(overlap).sum())
 }

@@ -14,7 +14,7 @@ use shoal_api::service::{ProbePort, ServiceCheck, ServiceHealth, ServiceProbe};
 use shoal_api::task::Demand;
 use shoal_api::{
     AgentId, AgentInfo, InstanceId, Instant, Range, Resource, Resources, ServiceId, ServiceSpec,
-    TaskSpec, Timestamp, Value,
+    TaskSpec, Timestamp, Value, host_ports,
 };
 
 use super::preemption::Kept;
@@ -247,16 +247,18 @@ pub(crate) fn choose_ports(
     instance: InstanceId,
     avoided: Option<&FixedPorts<'_>>,
 ) -> Option<(Vec<u16>, Vec<u16>)> {
-    let ranges = match free.get("ports") {
+    let unreserved = |name: &str| match free.get(name) {
         Some(Value::Ranges(ranges)) => &ranges[..],
         Some(Value::Scalar(_) | Value::Set(_)) | None => &[],
     };
+    let (ranges, on_request) = (unreserved("ports"), unreserved(host_ports::NAME));
     // A TCP and a UDP mapping can share one host port.
     let mut taken = Vec::from_iter(FixedPorts::of(spec).collect::<BTreeSet<u16>>());
     let is_free = |port: u16| {
         let port = u64::from(port);
         ranges
             .iter()
+            .chain(on_request)
             .any(|range| (range.begin..=range.end).contains(&port))
     };
     if !taken.iter().all(|port| is_free(*port)) {

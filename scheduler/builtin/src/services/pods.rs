@@ -14,6 +14,7 @@ use shoal_api::service::{ServiceCheck, ServicePort};
 use shoal_api::task::Demand;
 use shoal_api::{
     AgentId, AgentInfo, InstanceId, Resources, ServiceId, ServiceSpec, TaskId, TaskSpec, Terms,
+    host_ports,
 };
 
 use super::check_target::direct_to_host;
@@ -75,7 +76,8 @@ pub(super) fn launch(
     for container in spec.containers() {
         let next = first + usize::from(container.ports);
         let held = of_machine(spec.ports.get(first..next)?, ports.get(first..next)?);
-        let own = take(&mut left, &with_ports(&container.task.resources, &held)?)?;
+        let wanted = host_ports::draw(with_ports(&container.task.resources, &held)?, &left)?;
+        let own = take(&mut left, &wanted)?;
         let readiness = spec.readiness.as_ref().filter(|_| tasks.is_empty());
         let mut demands = container.demands.clone();
         if let Some(readiness) = readiness {

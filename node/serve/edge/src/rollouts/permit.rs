@@ -82,11 +82,19 @@ impl Permit<'_> {
                 Member::Service(app) => {
                     allowed(authorization::define(self.caller, state, &app.spec, None))
                 }
-                Member::Job(job) => allowed(shoal_serve_core::teams::may_demand(
-                    self.caller,
-                    state,
-                    &job.demands,
-                )),
+                Member::Job(job) => {
+                    allowed(authorization::job_ports(
+                        self.caller,
+                        state,
+                        &job.spec,
+                        None,
+                    ))?;
+                    allowed(shoal_serve_core::teams::may_demand(
+                        self.caller,
+                        state,
+                        &job.demands,
+                    ))
+                }
             }
         })
     }

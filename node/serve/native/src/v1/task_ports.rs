@@ -49,7 +49,11 @@ fn of_resources(task: &Assignment) -> Vec<TaskPort> {
         return (mappings.map(|it| port(it.host, Some(it.container)))).collect();
     }
     let mut numbers = Vec::new();
-    for resource in task.spec.resources.named("ports") {
+    let all = &task.spec.resources;
+    for resource in all
+        .named("ports")
+        .chain(all.named(shoal_api::host_ports::NAME))
+    {
         if let Value::Ranges(ranges) = &resource.value {
             let held = ranges.iter().flat_map(|range| range.begin..=range.end);
             numbers.extend(held.take(limits::FORWARDABLE_PORTS));

@@ -13,7 +13,7 @@ use shoal_api::operation::Change;
 use shoal_api::service::{ServiceKind, parse_uuid, uuid};
 use shoal_api::{
     AgentId, AgentInfo, Disk, InstanceId, Reservation, ReservationKind, Resource, Resources,
-    ServiceId, ServiceSpec, Terms, Value, Volume,
+    ServiceId, ServiceSpec, Terms, Value, Volume, host_ports,
 };
 
 use super::HomeRow;
@@ -323,7 +323,8 @@ fn come_back<'a>(
     let (spec, total) = (definition.spec, &open.target.info.resources);
     let (ports, taken) = choose_ports(&open.target.free, spec, instance, Some(fixed))?;
     let resize = Resize::of(home, spec, total, &open.target.free)?;
-    let mut needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
+    let needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
+    let mut needed = host_ports::draw(needed, total)?;
     needed.add(&resize.growth).ok()?;
     // An accept with changes cannot be split, so it has one launch.
     if !open.is_open_to(&spec.holding.role)
@@ -333,7 +334,7 @@ fn come_back<'a>(
     }
     open.target.free.subtract(&needed).ok()?;
     open.placement.changes = resize.changes;
-    let wanted = with_ports(&resize.launch?, &taken)?;
+    let wanted = host_ports::draw(with_ports(&resize.launch?, &taken)?, total)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
     open.placement.launches.push(launch);
@@ -356,7 +357,7 @@ fn settle_in<'a>(
         return None;
     }
     let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance, Some(fixed))?;
-    let wanted = with_ports(&plot.whole, &taken)?;
+    let wanted = host_ports::draw(with_ports(&plot.whole, &taken)?, &open.target.free)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
     // Nothing else is taken of this offer: what is left of it is offered again at once.
