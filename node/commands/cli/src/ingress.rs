@@ -6,6 +6,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::ingress::{Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH};
 use shoal_workload::model::{Duration, Size};
 
+use crate::exposure::Notes;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, table};
 use crate::response::{read, to_json};
@@ -127,7 +128,11 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
             Failure::new(Exit::Failed, "the ingress has no private CA", hint)
         })?,
     };
-    confirm(form, &document, &text)
+    confirm(form, &document, &text)?;
+    if matches!(command, IngressCommand::Enable(_)) && form == OutputForm::Table {
+        Notes::of_ingress().print(client);
+    }
+    Ok(())
 }
 
 fn settings(ingress: &Ingress) -> String {

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
+use crate::exposure::Notes;
 use crate::foreign::files;
 use crate::list::confirm;
 use crate::output::{OutputForm, say, text_at};
@@ -29,6 +30,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;
     let edits = Edits::review(client, project.as_deref(), &definitions, &flags.overwrite)?;
+    let notes = Notes::of(&definitions);
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;
@@ -60,6 +62,9 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         saved = saved
             .and_then(|()| site_rollouts::start(client, one, flags.change.force))
             .map(|applied| rollouts.push((one, applied)));
+    }
+    if saved.is_ok() && form == OutputForm::Table {
+        notes.print(client);
     }
     // After a refusal, what was saved before it is reported without waiting.
     let change = ChangeFlags {

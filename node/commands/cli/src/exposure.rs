@@ -1,0 +1,101 @@
+//! Says on which addresses ports listen, and how to open them on others.
+
+use std::net::IpAddr;
+
+use shoal_api::host_ports;
+use shoal_client::client::Client;
+use shoal_v1::agents::{self, AgentList};
+use shoal_workload::Workload;
+use shoal_workload::model::Port;
+
+use crate::definitions::Definition;
+use crate::output::say;
+use crate::response::parse;
+
+const HINT: &str = "hint: to listen on another address of a host, set `publish_extra_address` in its agent's \
+                    configuration (\"0.0.0.0\" for all), and restart that agent";
+const OWN_ADDRESS: &str = "each selected agent's own address (`agent_http`)";
+
+/// The notes of one command.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// The ports that listen on the agents' own addresses.
+    own: Vec<String>,
+    others: Vec<String>,
+}
+
+impl Notes {
+    /// The notes of `shoal ingress enable`.
+    pub(crate) fn of_ingress() -> Notes {
+        Notes {
+            own: vec![format!("the ingress listens on {OWN_ADDRESS}")],
+            others: Vec::new(),
+        }
+    }
+
+    /// The notes of `shoal apply`.
+    pub(crate) fn of(definitions: &[Definition]) -> Notes {
+        let mut notes = Notes::default();
+        for one in definitions {
+            let name = one.sites.as_ref().map_or(&one.name, |it| &it.name);
+            match &one.native {
+                Some(Workload::Service(service)) => {
+                    let of_sidecars = service.sidecars.values().flat_map(|it| it.ports.values());
+                    for port in service.ports.values().chain(of_sidecars) {
+                        notes.add(name, service.project.as_deref(), port);
+                    }
+                }
+                Some(Workload::Job(job)) => {
+                    for mapping in &job.port_mappings {
+                        notes.add_host_port(name, mapping.host);
+                    }
+                }
+                Some(Workload::Lane(_)) | None => {}
+            }
+        }
+        notes
+    }
+
+    fn add(&mut self, name: &str, project: Option<&str>, port: &Port) {
+        self.add_host_port(name, port.host_port().unwrap_or(0));
+        let Some(number) = port.publish else { return };
+        let start = format!("{name} publishes port {number} on");
+        let loopback = project.map_or("", |_| ", and on 127.0.0.1 if it is free there");
+        match &port.publish_address {
+            Some(address) => self.others.push(format!("{start} {address}")),
+            None => self.own.push(format!("{start} {OWN_ADDRESS}{loopback}")),
+        }
+    }
+
+    fn add_host_port(&mut self, name: &str, port: u16) {
+        if port != 0 && !host_ports::is_dynamic(port) {
+            self.others.push(format!(
+                "{name} opens host port {port} on every address of its agent"
+            ));
+        }
+    }
+
+    /// Prints the notes to standard error. The own addresses of a cluster on loopback need none.
+    pub(crate) fn print(mut self, client: &Client) {
+        if !self.own.is_empty() && is_on_loopback(client) {
+            self.own.clear();
+        }
+        for note in self.others.iter().chain(&self.own) {
+            say(format!("note: {note}"));
+        }
+        if !self.own.is_empty() {
+            say(HINT);
+        }
+    }
+}
+
+fn is_on_loopback(client: &Client) -> bool {
+    let list = client
+        .get(&format!("{}?limit=1", agents::PATH))
+        .and_then(parse::<AgentList>);
+    let ip = list.ok().and_then(|list| {
+        let (host, _) = list.agents.first()?.http.rsplit_once(':')?;
+        host.parse::<IpAddr>().ok()
+    });
+    ip.is_some_and(|it| it.is_loopback())
+}
