@@ -33,6 +33,7 @@ pub fn run(form: OutputForm, flags: &SetupFlags) -> Result<(), Failure> {
     let (plan, trust, report) = provision(flags)?;
     let launch = Launch::choose(flags, &plan, &trust);
     launch.start(&plan, &trust)?;
+    crate::readiness::await_agent(&plan, launch)?;
     report.print(form, launch)?;
     launch.exec(&plan)
 }

@@ -19,6 +19,7 @@ pub mod layout;
 pub mod limits;
 pub mod plan;
 pub mod preflight;
+mod readiness;
 mod report;
 pub mod restore;
 mod systemd;
