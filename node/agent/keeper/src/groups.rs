@@ -19,10 +19,12 @@ use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::around::{Around, PROCESSES};
 use crate::limits;
+use crate::memory;
 use crate::oom;
 use crate::process;
 use crate::protection::{Protection, protect_children};
 use crate::protocol::{End, Exit, Group};
+use crate::ranking::Ranking;
 
 /// A file or folder, and what went wrong with it.
 type Fault = (PathBuf, io::Error);
@@ -51,6 +53,7 @@ pub(crate) struct Groups {
     /// What is known of those in which this keeper made some.
     around: BTreeMap<PathBuf, Around>,
     protection: Protection,
+    ranking: Ranking,
 }
 
 /// The groups of a task.
@@ -137,6 +140,7 @@ impl Groups {
             None => self.make_folder(folder, &group.around)?,
         };
         write_all(folder, &group.values)?;
+        memory::record_reservation(folder, &group.values);
         let door = folder.join(door);
         let opened = OpenOptions::new().write(true).open(&door);
         opened.map(OwnedFd::from).map_err(|error| (door, error))
@@ -198,6 +202,13 @@ impl Groups {
         Ok(door)
     }
 
+    /// Ranks a running task for the OOM killer until it ends.
+    pub fn rank(&mut self, key: &str) {
+        if let Some(own) = self.all.get(key) {
+            self.ranking.add(key, &own.folders);
+        }
+    }
+
     /// Sends a signal to all processes of a task; false if it has no groups, or nobody in them.
     pub fn signal(&self, key: &str, signal: Signal) -> bool {
         // Each of them has all processes.
@@ -215,6 +226,8 @@ impl Groups {
     /// A task's first process has ended, so that everything else in its groups ends, and they go. Says
     /// how it ended, as far as they know better.
     pub fn end(&mut self, key: &str, end: End) -> End {
+        let evicted = self.ranking.remove(key).filter(|_| end != End::Code(0));
+        let end = evicted.map_or(end, |used| End::OutOfMemory { limit: 0, used });
         let Some(own) = self.all.get(key) else {
             return end;
         };
@@ -281,6 +294,12 @@ impl Groups {
         self.take_back();
         let now = Instant::now();
         self.protection.tidy(now, &self.parents);
+        if let Some(key) = self.ranking.tidy(now) {
+            self.signal(&key, Signal::KILL);
+            crate::complain(format_args!(
+                "the host ran out of memory: killed task {key}"
+            ));
+        }
         if self.spare_until.is_some_and(|until| until <= now) {
             self.dissolve_spare();
         }
@@ -308,7 +327,7 @@ impl Groups {
         let again = self.again.map(|(at, _)| at);
         let ended = (!self.ended.is_empty()).then(Instant::now);
         let times = [again, ended, self.spare_until, self.protection.next()];
-        times.into_iter().flatten().min()
+        times.into_iter().flatten().chain(self.ranking.next()).min()
     }
 
     /// Whether something that a task left behind is still to end.
@@ -480,19 +499,19 @@ fn cause(folders: &[PathBuf], exit: Exit) -> Option<End> {
     shortage(folders, Some(exit)).or_else(|| folders.iter().find_map(crowded))
 }
 
-/// That a task had no memory left below its limit, if the kernel killed processes of it for that.
+/// Whether the task or the host ran out of memory, if the kernel killed processes of the task for that.
 fn shortage(folders: &[PathBuf], exit: Option<Exit>) -> Option<End> {
-    let of = |folder: &PathBuf| {
-        let read = |name: &str| fs::read_to_string(folder.join(name)).ok();
-        let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
-        let limit = number("memory.max").or_else(|| number("memory.limit_in_bytes"))?;
-        let most = number("memory.peak").or_else(|| number("memory.max_usage_in_bytes"));
-        let killed = oom::has_hit_task(folder, exit);
-        let used = most.unwrap_or(limit);
-        // A machine that has none left kills, too, and then the task was not at its limit.
-        (killed && used >= limit - limit / 16).then_some(End::OutOfMemory { limit, used })
-    };
-    folders.iter().find_map(of)
+    let folder = folders.iter().find(|one| oom::has_hit_task(one, exit))?;
+    let peak = memory::peak(folder);
+    // The page cache can take the peak to the limit. Only cgroups v2 counts the OOM events of the limit itself.
+    let events = process::short(&folder.join("memory.events")).unwrap_or_default();
+    let reached = memory::limit(folder).filter(|limit| {
+        memory::field(&events, "oom ") != Some(0)
+            && peak.is_none_or(|peak| peak >= limit - limit / 16)
+    });
+    let limit = reached.unwrap_or(0);
+    let used = peak.unwrap_or(limit);
+    Some(End::OutOfMemory { limit, used })
 }
 
 #[cfg(test)]
@@ -544,8 +563,14 @@ mod tests {
         };
         assert_eq!(told(&old), end(33_554_432));
         assert_eq!(told(&new), end(33_550_000));
-        for folder in [none, of_the_machine, unlimited] {
-            assert_eq!(told(&folder), None);
+        assert_eq!(told(&none), None);
+        let cached = folder(&[
+            ("memory.events", "max 9\noom 0\noom_kill 1\n"),
+            ("memory.max", "8192\n"),
+            ("memory.peak", "8192\n"),
+        ]);
+        for (folder, used) in [(of_the_machine, 4096), (unlimited, 0), (cached, 8192)] {
+            assert_eq!(told(&folder), Some(End::OutOfMemory { limit: 0, used }));
         }
     }
 

@@ -65,6 +65,20 @@ pub const OOM_LOCK_PAUSE: Duration = Duration::from_millis(1);
 /// A task that dies of KILL this soon after the OOM kill of a command in it has run out of memory too. Ours.
 pub const OOM_AFTER_COMMAND: Duration = Duration::from_secs(2);
 
+/// How often the host's available memory is read while a task can exceed its reservation. Ours.
+pub const MEMORY_CHECK: Duration = Duration::from_secs(5);
+/// Tasks are ranked again when the available memory has changed by this share of the host's. Ours.
+pub const MEMORY_CHANGE_PERCENT: u64 = 1;
+/// A task with a limit is ranked if less than this share of the host's memory would be available at that limit. Ours.
+pub const MEMORY_SHORT_PERCENT: u64 = 10;
+/// A host's memory is exhausted if less than this share is available. Ours.
+pub const MEMORY_EXHAUSTED_PERCENT: u64 = 5;
+/// An exhausted host is thrashing if all its processes wait for memory for this share of the time. Ours.
+pub const MEMORY_STALL_PERCENT: u64 = 40;
+/// What each running task adds to the delay between a start and the ranking of all tasks. Ours: it bounds the CPU share
+/// of ranking during a burst of starts.
+pub const RANKING_DELAY_PER_TASK: Duration = Duration::from_millis(5);
+
 /// Cgroup files that are read when a task ends. More: the request is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;
 /// Processes of one cgroup that are signalled in one batch. Ours: each costs a descriptor.

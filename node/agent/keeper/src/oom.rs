@@ -4,6 +4,7 @@
 //! and the keeper restart independently, so the shared state is on the cgroup's directory: a shared lock while a command
 //! runs, and an extended attribute with the number of kills during commands.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -12,7 +13,7 @@ use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::protocol::Exit;
-use crate::{groups, limits, process};
+use crate::{groups, limits, memory, process};
 
 /// Under cgroups v2, whether an OOM kill takes all processes of the cgroup.
 const KILL_ALL: &str = "memory.oom.group";
@@ -81,6 +82,18 @@ pub fn prefer_as_oom_victim(process: &str) {
     let _exited = fs::write(format!("/proc/{process}/oom_score_adj"), "1000");
 }
 
+/// Sets `oom_score_adj` of a task's processes. Commands (1000) and their supervisors (-1000) keep theirs.
+pub(crate) fn set_scores(processes: &BTreeSet<u32>, score: u64) {
+    let score = score.to_string();
+    for pid in processes {
+        let file = PathBuf::from(format!("/proc/{pid}/oom_score_adj"));
+        let kept = ["1000", "-1000", score.as_str()];
+        if process::short(&file).is_some_and(|old| !kept.contains(&old.trim())) {
+            let _exited = groups::write(&file, &score);
+        }
+    }
+}
+
 /// The OOM kills in a cgroup while commands ran.
 #[derive(Default)]
 struct CommandKills {
@@ -126,9 +139,7 @@ pub(crate) fn has_hit_task(cgroup: &Path, exit: Option<Exit>) -> bool {
 fn kills(cgroup: &Path) -> Option<u64> {
     let read = |name| process::short(&cgroup.join(name));
     let events = read("memory.events").or_else(|| read("memory.oom_control"))?;
-    events
-        .lines()
-        .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
+    memory::field(&events, "oom_kill ")
 }
 
 fn uptime_seconds() -> u64 {

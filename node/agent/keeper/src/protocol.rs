@@ -654,7 +654,7 @@ pub enum End {
     Unknown,
     /// Not well, and the kernel killed processes of it because it had no memory left. In bytes.
     OutOfMemory {
-        /// What it may have.
+        /// The limit that it reached, or 0 if the host ran out of memory.
         limit: u64,
         /// What it had at most.
         used: u64,

@@ -276,6 +276,7 @@ impl Table {
             started,
             adopted,
         };
+        self.groups.rank(&key);
         self.set(key, state, Some(process));
     }
 

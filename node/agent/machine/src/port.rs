@@ -260,7 +260,7 @@ pub enum End {
     Unknown,
     /// The kernel ended it for want of memory. In bytes.
     OutOfMemory {
-        /// What it may have.
+        /// The limit that it reached, or 0 if the host ran out of memory.
         limit: u64,
         /// What it had at most.
         used: u64,

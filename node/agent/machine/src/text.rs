@@ -15,7 +15,18 @@ pub(crate) fn describe(exit: Exit) -> String {
 }
 
 /// The message of a task that had no memory left, in bytes. Source: Mesos' isolator of memory.
+///
+/// `limit` is 0 if the host ran out of memory, and `used` is 0 if it is unknown.
 pub(crate) fn out_of_memory(limit: u64, used: u64) -> String {
+    if limit == 0 {
+        let usage = match used.div_ceil(1024 * 1024) {
+            0 => String::new(),
+            peak => format!(" after using up to {peak}MB"),
+        };
+        return format!(
+            "The host ran out of memory, and the task was killed{usage}; reserve the memory that it needs, or limit the task that grows"
+        );
+    }
     format!(
         "Memory limit exceeded: Requested: {}MB Maximum Used: {}MB",
         megabytes(limit),
@@ -83,6 +94,13 @@ mod tests {
             out_of_memory(33_554_432, 33_030_144),
             "Memory limit exceeded: Requested: 32MB Maximum Used: 31.5MB"
         );
+    }
+
+    #[test]
+    fn a_shortage_of_the_host_is_not_blamed_on_a_limit() {
+        let known = out_of_memory(0, 33_030_144);
+        assert!(known.contains("host ran out of memory") && known.contains("32MB"));
+        assert!(!out_of_memory(0, 0).contains("MB"));
     }
 
     #[test]

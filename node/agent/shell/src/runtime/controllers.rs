@@ -97,7 +97,9 @@ pub fn adjust(groups: &[Group]) {
         }
     }
     for group in groups {
-        if let Some(parent) = scope::locate(Path::new(&group.folder)).parent() {
+        let folder = scope::locate(Path::new(&group.folder));
+        shoal_keeper::record_reservation(&folder, &group.values);
+        if let Some(parent) = folder.parent() {
             shoal_keeper::protect_children(parent);
         }
     }
