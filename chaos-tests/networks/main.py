@@ -187,6 +187,30 @@ def repairs(cluster: Cluster) -> None:
     other_networks(cluster)
 
 
+def hand_over(host: Host, flow: socket.socket) -> None:
+    """Replaces a host's data plane. Each datagram is sent once, so a lost one fails the step."""
+    directory = host.run("pgrep", "-naf", f"dataplane .*{host.directory}").split(" dataplane ")[1].split()[0]
+    log = host.log.with_suffix(".dataplane")
+    log.touch()
+    before, rounds = log.read_text().count("attached to"), 0
+    successor = spawn(host.command(host.binary, "dataplane", directory), log, host.environment)
+    while rounds < 10:
+        check(successor.poll() is None, f"the successor has exited: {log.read_text()}")
+        for _ in range(20):
+            flow.send(b"sale")
+            time.sleep(0.001)
+        for _ in range(20):
+            expect(flow.recv(64), b"db-0sale", "an echo during a handover")
+        rounds += log.read_text().count("attached to") > before
+
+
+def handovers(cluster: Cluster) -> None:
+    connection, flow = WEB.connect("db"), WEB.connect("db", socket.SOCK_DGRAM)
+    for host in cluster.agents * 5:
+        hand_over(host, flow)
+        check_echo(connection)
+
+
 def data_plane_crash(cluster: Cluster) -> None:
     host, connection = cluster.agents[0], WEB.connect("db")
     host.run("kill", "-KILL", host.run("pgrep", "-f", f"dataplane .*{host.directory}").strip())
@@ -309,7 +333,7 @@ def clean_up(cluster: Cluster) -> None:
 
 
 STEPS = [names, large_packets, ports, other_networks, forged_source, outsiders, instances, pods_and_jobs]
-STEPS += [doctor, repairs, data_plane_crash, restarts, reboot, port_in_use, eviction, dark_site, clean_up]
+STEPS += [doctor, repairs, data_plane_crash, handovers, restarts, reboot, port_in_use, eviction, dark_site, clean_up]
 
 
 def main() -> None:

@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use crate::config::{Identity, Subnet};
 use crate::key::Key;
+use crate::worker::Worker;
+
+/// The open files that pass from one process to its successor, by name.
+pub type Descriptors = BTreeMap<String, OwnedFd>;
 
 /// An implementation of WireGuard, attached to one device.
 pub trait Backend: Send {
@@ -18,6 +23,14 @@ pub trait Backend: Send {
     /// Removes a peer with its sessions.
     fn remove(&self, key: &Key) -> io::Result<()>;
     fn dropped_packets(&self) -> u64;
+    /// Starts to read packets. The peers must be set first, or their queued packets are dropped.
+    fn forward(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+    /// Returns the thread that serves the old sessions, and the successor's files. The kernel needs neither.
+    fn hand_over(&mut self) -> io::Result<(Option<Worker>, Descriptors)> {
+        Ok((None, Descriptors::new()))
+    }
 }
 
 /// What a backend knows about a peer.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Descriptors};
 use crate::config::{Desired, Peer};
 use crate::kernel::Kernel;
 use crate::key::Key;
@@ -21,6 +21,8 @@ use crate::worker::Worker;
 pub struct Device {
     pub desired: Desired,
     attached: Option<Attached>,
+    /// The first reconciliation adopts or closes them.
+    inherited: Descriptors,
     mtu: u32,
     error: Option<String>,
     failures: u32,
@@ -45,10 +47,11 @@ struct Applied {
 }
 
 impl Device {
-    pub fn new(desired: Desired) -> Self {
+    pub fn new(desired: Desired, inherited: Descriptors) -> Self {
         Self {
             desired,
             attached: None,
+            inherited,
             mtu: 0,
             error: None,
             failures: 0,
@@ -71,7 +74,16 @@ impl Device {
         }
     }
 
+    /// Detaches from the device. After a failure, the successor opens it again.
+    pub fn hand_over(&mut self) -> Option<(Option<Worker>, Descriptors)> {
+        let outcome = self.attached.take()?.backend.hand_over();
+        outcome
+            .inspect_err(|error| tracing::warn!(%error, "cannot hand over the tunnels"))
+            .ok()
+    }
+
     fn converge(&mut self) -> Result<(), String> {
+        let mut inherited = std::mem::take(&mut self.inherited);
         let Desired {
             config,
             identity,
@@ -100,20 +112,28 @@ impl Device {
         let index = Link::find(&netlink, name)
             .map_err(explain)?
             .map(|it| it.index);
+        if index.is_none() {
+            inherited.clear();
+        }
         let attached = match self
             .attached
             .take()
             .filter(|it| Some(it.link.index) == index)
         {
             Some(attached) => attached,
-            None => Attached::open(&namespace, &netlink, name).map_err(explain)?,
+            None => Attached::open(&namespace, &netlink, name, inherited).map_err(explain)?,
         };
         let attached = self.attached.insert(attached);
         // All steps run, so that no failure keeps a removed peer connected.
         let listening = attached.backend.listen(*identity);
         let routed = attached.link.configure(&netlink, config, self.mtu);
         let peered = attached.update_peers(peers, Instant::now());
-        listening.and(routed).and(peered).map_err(explain)?;
+        let forwarding = attached.backend.forward();
+        listening
+            .and(routed)
+            .and(peered)
+            .and(forwarding)
+            .map_err(explain)?;
         if attached.responder.as_ref().map(|it| it.0) != Some(config.address) {
             let responder = namespace
                 .enter(|| probe::respond(name, config.address.into()))
@@ -150,7 +170,12 @@ impl Device {
 
 impl Attached {
     /// Adopts the device, or creates it.
-    fn open(namespace: &Namespace, netlink: &Netlink, name: &str) -> io::Result<Self> {
+    fn open(
+        namespace: &Namespace,
+        netlink: &Netlink,
+        name: &str,
+        inherited: Descriptors,
+    ) -> io::Result<Self> {
         let kind = match Link::find(netlink, name)? {
             Some(link) => link.kind,
             None if Link::create_in_kernel(namespace, name)? => Kind::Kernel,
@@ -158,7 +183,7 @@ impl Attached {
         };
         let backend: Box<dyn Backend> = match kind {
             Kind::Kernel => Box::new(Kernel::open(namespace, name)?),
-            Kind::Tun => Box::new(namespace.enter(|| Userspace::open(name))?),
+            Kind::Tun => Box::new(namespace.enter(|| Userspace::open(name, inherited))?),
         };
         let link = Link::find(netlink, name)?.ok_or(io::ErrorKind::NotFound)?;
         tracing::info!(device = name, ?kind, "attached to the WireGuard device");

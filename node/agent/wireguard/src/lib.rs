@@ -21,6 +21,7 @@ mod supervisor;
 mod userspace;
 mod worker;
 
+pub use backend::Descriptors;
 pub use config::{Config, DEFAULT_PORT, Peer, Subnet};
 pub use key::{Key, generate_key, public_key};
 pub use link::mtu_towards;

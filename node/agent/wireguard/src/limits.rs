@@ -31,6 +31,8 @@ pub const DOWN: Duration = Duration::from_secs(30);
 pub const TICK: Duration = Duration::from_millis(500);
 /// The least time between two handshakes that packets of a lost session trigger for one peer.
 pub const RECOVERY: Duration = Duration::from_secs(1);
+/// How long a replaced process decrypts its sessions. An idle peer behind NAT uses one until its next keepalive.
+pub const RELAY: Duration = Duration::from_secs(30);
 /// Above this rate, a sender of handshakes must prove its address with a cookie.
 pub const HANDSHAKES_PER_SECOND: u64 = 1000;
 /// Each buffer of the UDP socket. A full buffer drops packets.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use crate::backend::Descriptors;
 use crate::config::{Config, Desired};
 use crate::device::Device;
 use crate::link;
@@ -12,12 +13,14 @@ use crate::worker::{Worker, lock};
 /// Keeps a WireGuard device equal to a configuration. It needs `CAP_NET_ADMIN`.
 ///
 /// Dropping it leaves the device with its address and routes for the next process. Meanwhile a
-/// kernel device forwards packets, and a user-space device discards them.
+/// kernel device forwards packets, and a user-space device discards them. [`WireGuard::hand_over`]
+/// avoids that loss.
 #[derive(Default)]
 pub struct WireGuard {
     reconciler: Option<Worker>,
     device: Option<Arc<Mutex<Device>>>,
     refusal: Option<String>,
+    relay: Option<Worker>,
 }
 
 impl WireGuard {
@@ -26,10 +29,30 @@ impl WireGuard {
     /// Unchanged peers keep their sessions. An invalid configuration changes nothing, and other
     /// failures are retried. [`Status::error`] reports both.
     pub fn apply(&mut self, config: Option<&Config>) {
+        self.take_over(config, Descriptors::new());
+    }
+
+    /// Like [`WireGuard::apply`], with the files of a predecessor that had this configuration.
+    pub fn take_over(&mut self, config: Option<&Config>, inherited: Descriptors) {
         self.refusal = match config {
-            Some(config) => self.configure(config).err(),
+            Some(config) => self.configure(config, inherited).err(),
             None => self.delete().err(),
         };
+    }
+
+    /// Stops forwarding, and returns the files in which packets wait for a successor.
+    /// Keep this value while [`WireGuard::is_draining`].
+    pub fn hand_over(&mut self) -> Descriptors {
+        self.reconciler = None;
+        let handover = self.device.take().and_then(|it| lock(&it).hand_over());
+        let (relay, descriptors) = handover.unwrap_or_default();
+        self.relay = relay;
+        descriptors
+    }
+
+    /// Whether the successor still relays packets of this process's sessions.
+    pub fn is_draining(&self) -> bool {
+        self.relay.as_ref().is_some_and(Worker::is_running)
     }
 
     /// The current state, or `None` without a configuration.
@@ -41,7 +64,7 @@ impl WireGuard {
         status
     }
 
-    fn configure(&mut self, config: &Config) -> Result<(), String> {
+    fn configure(&mut self, config: &Config, inherited: Descriptors) -> Result<(), String> {
         let desired = Desired::new(config.clone())?;
         self.reconciler = None;
         let is_same = |it: &Arc<Mutex<Device>>| {
@@ -55,7 +78,7 @@ impl WireGuard {
             }
             None => {
                 self.delete()?;
-                Arc::new(Mutex::new(Device::new(desired)))
+                Arc::new(Mutex::new(Device::new(desired, inherited)))
             }
         };
         self.device = Some(device.clone());

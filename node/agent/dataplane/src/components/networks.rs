@@ -32,4 +32,8 @@ impl Component for Networks {
     fn hand_over(&mut self) -> Descriptors {
         self.0.hand_over()
     }
+
+    fn connections(&self) -> usize {
+        usize::from(self.0.is_draining())
+    }
 }

@@ -1,13 +1,11 @@
 //! The part of private networks that runs in the data plane process: the DNS server and the tunnel.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::os::fd::OwnedFd;
 use std::sync::PoisonError;
 
-use shoal_wireguard::WireGuard;
+use shoal_wireguard::{Descriptors, WireGuard};
 use tokio::sync::watch;
 
 use super::protocol::{Config, Status};
@@ -15,9 +13,6 @@ use super::{dial, dns};
 use crate::forwarder::Forwarder;
 use crate::resolver::DNS_PORT;
 use crate::space;
-
-/// Sockets that pass from one data plane process to its successor.
-type Descriptors = BTreeMap<String, OwnedFd>;
 
 /// Serves one router.
 #[derive(Default)]
@@ -53,7 +48,8 @@ impl Server {
                 config.namespace
             );
         }
-        self.wireguard.apply(config.wireguard.as_ref());
+        self.wireguard
+            .take_over(config.wireguard.as_ref(), std::mem::take(inherited));
     }
 
     fn start(&mut self, config: &Config, inherited: &mut Descriptors) -> io::Result<()> {
@@ -95,10 +91,13 @@ impl Server {
 
     /// Stops serving, and leaves the tunnel's device and the DNS sockets to a successor.
     pub fn hand_over(&mut self) -> Descriptors {
-        self.wireguard = WireGuard::default();
-        self.dns
-            .take()
-            .map(|(_, sockets)| sockets)
-            .unwrap_or_default()
+        let mut descriptors = self.wireguard.hand_over();
+        descriptors.extend(self.dns.take().into_iter().flat_map(|(_, sockets)| sockets));
+        descriptors
+    }
+
+    /// Whether the successor still needs the tunnel's old sessions.
+    pub fn is_draining(&self) -> bool {
+        self.wireguard.is_draining()
     }
 }

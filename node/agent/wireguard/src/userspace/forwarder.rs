@@ -2,15 +2,17 @@
 //!
 //! With offloads, one system call carries up to 64 KiB of a flow in either direction.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use tun_rs::{GROTable, SyncDevice, VIRTIO_NET_HDR_LEN as HEADROOM};
+use tun_rs::{GROTable, VIRTIO_NET_HDR_LEN as HEADROOM};
 
 use super::peers::{BUFFER_BYTES, Peers};
 use super::transport::Transport;
+use super::tun;
 use crate::limits::{self, BATCH};
 use crate::worker::{Stop, lock};
 
@@ -19,7 +21,7 @@ const COALESCED_BYTES: usize = HEADROOM + u16::MAX as usize;
 
 /// The files and the buffers of the thread.
 pub struct Forwarder {
-    tun: Arc<SyncDevice>,
+    tun: Arc<File>,
     transport: Arc<Transport>,
     peers: Arc<Mutex<Peers>>,
     input: Vec<u8>,
@@ -30,7 +32,7 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    pub fn new(tun: Arc<SyncDevice>, transport: Arc<Transport>, peers: Arc<Mutex<Peers>>) -> Self {
+    pub fn new(tun: Arc<File>, transport: Arc<Transport>, peers: Arc<Mutex<Peers>>) -> Self {
         Self {
             tun,
             transport,
@@ -75,19 +77,16 @@ impl Forwarder {
     fn send(&mut self) -> io::Result<()> {
         let (mut sizes, mut total) = ([0; BATCH], 0);
         while total < BATCH {
-            let count =
-                match self
-                    .tun
-                    .recv_multiple(&mut self.input, &mut self.segments, &mut sizes, 0)
-                {
-                    Ok(count) => count,
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                    Err(error) if error.raw_os_error() == Some(libc::EBADFD) => return Err(error),
-                    Err(_) => {
-                        self.transport.count_drop();
-                        break;
-                    }
-                };
+            let count = match tun::read(&self.tun, &mut self.input, &mut self.segments, &mut sizes)
+            {
+                Ok(count) => count,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.raw_os_error() == Some(libc::EBADFD) => return Err(error),
+                Err(_) => {
+                    self.transport.count_drop();
+                    break;
+                }
+            };
             total += count.max(1);
             let packets = self.segments.iter().zip(&sizes[..count]);
             let packets = packets.map(|(packet, size)| &packet[..*size]);
@@ -124,11 +123,7 @@ impl Forwarder {
             }
         }
         let packets = &mut self.decrypted[..count];
-        if self
-            .tun
-            .send_multiple(&mut self.flows, packets, HEADROOM)
-            .is_err()
-        {
+        if tun::write(&self.tun, &mut self.flows, packets).is_err() {
             self.transport.count_drop();
         }
     }

@@ -10,6 +10,7 @@ use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Packet, Tunn, TunnResult};
 use boringtun::x25519::{PublicKey, StaticSecret};
 
+use super::relay::Predecessor;
 use super::transport::{Path, Transport};
 use crate::backend::Observed;
 use crate::config::Subnet;
@@ -27,6 +28,8 @@ const MIN_PACKET_BYTES: usize = 20;
 
 /// The state that the forwarder shares with the reconciler.
 pub struct Peers {
+    /// Holds the sessions from before a handover.
+    pub predecessor: Option<Predecessor>,
     private: StaticSecret,
     public: PublicKey,
     transport: Arc<Transport>,
@@ -57,6 +60,7 @@ impl Peers {
         let private = StaticSecret::from(key);
         let public = PublicKey::from(&private);
         Self {
+            predecessor: None,
             private,
             public,
             transport,
@@ -126,6 +130,7 @@ impl Peers {
     /// Sends the keepalives and the handshakes that are due.
     pub fn tick(&mut self) {
         self.limiter.reset_count();
+        self.predecessor.take_if(|it| it.has_expired());
         for (index, Tunnel { noise, path, .. }) in &mut self.tunnels {
             send(
                 &self.transport,
@@ -170,8 +175,8 @@ impl Peers {
         Some((tunnel.path?, &output[..length], stride?))
     }
 
-    /// Handles a datagram, and returns the length of the packet in `output`: 0 for a handshake or a
-    /// keepalive, and `None` if the datagram is refused. `output` is as long as `datagram`.
+    /// Handles a datagram, and returns the length of the packet in `output`: 0 for a handshake, a
+    /// keepalive or a relayed datagram, and `None` if it is refused. `output` is as long as `datagram`.
     pub fn decrypt(&mut self, path: Path, datagram: &[u8], output: &mut [u8]) -> Option<usize> {
         let sender = Some(path.remote.ip());
         let packet = self
@@ -183,16 +188,23 @@ impl Peers {
         let index = self.index_of(&packet)?;
         let tunnel = self.tunnels.get_mut(&index)?;
         let length = match tunnel.noise.decapsulate(sender, datagram, output) {
-            TunnResult::Err(_) => {
-                if matches!(packet, Packet::PacketData(_)) {
-                    send(
-                        &self.transport,
-                        Some(path),
-                        tunnel.recover(&mut self.scratch),
-                    );
+            TunnResult::Err(_) if matches!(packet, Packet::PacketData(_)) => {
+                let is_relayed = self
+                    .predecessor
+                    .as_ref()
+                    .is_some_and(|it| it.relay(datagram));
+                if is_relayed && tunnel.path.is_some_and(|it| it.remote == path.remote) {
+                    // A handshake is under way, and a second one would replace its session.
+                    tunnel.recovered.get_or_insert_with(Instant::now);
                 }
-                return None;
+                send(
+                    &self.transport,
+                    Some(path),
+                    tunnel.recover(&mut self.scratch),
+                );
+                return is_relayed.then_some(0);
             }
+            TunnResult::Err(_) => return None,
             // A cookie does not authenticate its sender.
             TunnResult::Done if matches!(packet, Packet::PacketCookieReply(_)) => return Some(0),
             TunnResult::Done => Some(0),
@@ -216,6 +228,17 @@ impl Peers {
             }
         }
         length
+    }
+
+    /// Decrypts a data message without sending anything, and returns the length of its packet.
+    pub fn decrypt_relayed(&mut self, datagram: &[u8], output: &mut [u8]) -> Option<usize> {
+        let index = self.index_of(&Tunn::parse_incoming_packet(datagram).ok()?)?;
+        let noise = &mut self.tunnels.get_mut(&index)?.noise;
+        let TunnResult::WriteToTunnelV4(plain, source) = noise.decapsulate(None, datagram, output)
+        else {
+            return None;
+        };
+        (self.allowed.owner(source) == Some(index)).then_some(plain.len())
     }
 
     fn index_of(&self, packet: &Packet<'_>) -> Option<u32> {

@@ -39,6 +39,11 @@ impl Transport {
             Err(_) => (open(Domain::IPV4)?, Ipv4Addr::UNSPECIFIED.into()),
         };
         socket.bind(&SocketAddr::new(any, port).into())?;
+        Self::adopt(socket)
+    }
+
+    /// Uses a socket that is already bound.
+    pub fn adopt(socket: Socket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         // As with the kernel's WireGuard, routers may fragment the encrypted packets.
         sockopt::set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::DONT)?;

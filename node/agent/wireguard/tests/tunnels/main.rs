@@ -81,6 +81,39 @@ fn connections_and_routes_outlive_the_owner_of_a_device() {
 }
 
 #[test]
+fn packets_that_are_sent_during_a_handover_arrive() {
+    let Some((mut a, mut b)) = Host::pair() else {
+        return;
+    };
+    connect(&mut a, &mut b);
+    let connection = tcp(&a.inner, &b.inner);
+    let (far, near) = (a.inner.udp("10.0.1.1:9"), b.inner.udp("10.0.2.1:9"));
+    for _ in 0..3 {
+        let mut predecessor = mem::take(&mut b.device);
+        let files = predecessor.hand_over();
+        far.send_to(b"in", "10.0.2.1:9").unwrap();
+        near.send_to(b"out", "10.0.1.1:9").unwrap();
+        b.outer.enter(|| b.device.take_over(Some(&b.config), files));
+        assert_eq!(receive(&near), b"in");
+        assert_eq!(receive(&far), b"out");
+        exchange(&connection);
+    }
+}
+
+#[test]
+fn a_successor_that_adopts_nothing_opens_the_device_again() {
+    let Some((mut a, mut b)) = Host::pair() else {
+        return;
+    };
+    connect(&mut a, &mut b);
+    let mut predecessor = mem::take(&mut b.device);
+    drop(predecessor.hand_over());
+    eventually(|| !predecessor.is_draining());
+    b.apply();
+    b.wait_for_tunnel();
+}
+
+#[test]
 fn a_peer_can_use_only_its_allowed_ips() {
     let Some((mut a, mut b)) = Host::pair() else {
         return;
