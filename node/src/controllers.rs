@@ -60,7 +60,10 @@ fn shell(
         Kind::Evictions => Box::pin(shoal_security::leader::evict(driver, key?.clone())),
         Kind::Images => Box::pin(v1::run_images(driver, api)),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
-        Kind::Networks => Box::pin(shoal_serve_native::networks::run(driver)),
+        Kind::Networks => Box::pin(shoal_serve_native::networks::run(
+            driver,
+            api.routes.clone(),
+        )),
         Kind::Notifications => Box::pin(shoal_master_shell::notify::dispatcher::run(
             driver,
             config.notify.clone(),

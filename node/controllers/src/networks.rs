@@ -13,13 +13,15 @@ use shoal_api::{Dice, FormatLevel, NodeId, Timestamp};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::networks::{CLUSTER, Lease, Pool, address_of, scope_of};
 use shoal_master::{Request, State};
-use shoal_site::network::{Subnet, Tunnel};
+use shoal_site::network::{DEFAULT_RANGES, Subnet, Tunnel};
 
 pub use self::controller::{Agents, Networks, Usage};
 use crate::limits::{NETWORK_LINGER, SUBNET_REUSE, VIRTUAL_ADDRESSES};
 
 /// The first format level with private networks.
 pub const LEVEL: FormatLevel = FormatLevel(3);
+/// The first format level at which every master keeps a scope in any of the default ranges.
+const CHOICE_LEVEL: FormatLevel = FormatLevel(4);
 /// The prefix length of an agent's subnet.
 const PREFIX: u32 = 24;
 const SUBNET_SIZE: u32 = 1 << (32 - PREFIX);
@@ -37,16 +39,17 @@ impl Record for Range {
 }
 
 impl Range {
-    /// The range of a scope: its own, the cluster's or the default.
+    /// The range of a scope: the configured one, the one in use or the first default.
     pub fn of(records: &Records, scope: &str) -> Range {
-        let all = Subnet {
-            address: Ipv4Addr::new(10, 213, 0, 0).into(),
-            prefix: 16,
-        };
-        records
-            .get(scope)
-            .or_else(|| records.get(CLUSTER))
-            .unwrap_or(Range { all })
+        Range::configured(records, scope).unwrap_or_else(|| Range {
+            all: records
+                .get::<Pool>(scope)
+                .map_or(DEFAULT_RANGES[0], |it| it.range),
+        })
+    }
+
+    fn configured(records: &Records, scope: &str) -> Option<Range> {
+        records.get(scope).or_else(|| records.get(CLUSTER))
     }
 
     /// Parses a range.
@@ -170,7 +173,14 @@ fn allocate(
             .flat_map(|it| &it.leases)
             .map(|it| it.node.into());
         wanted.reserved = holders.filter(|it| reserved.contains(it)).collect();
-        let new = wanted.pool(old, Range::of(&state.records, &scope), now);
+        let may_choose = state.level() >= CHOICE_LEVEL
+            && old.is_none_or(|it| it.leases.is_empty())
+            && Range::configured(&state.records, &scope).is_none();
+        let range = match may_choose {
+            true => wanted.default_range(&agents.occupied()),
+            false => Range::of(&state.records, &scope),
+        };
+        let new = wanted.pool(old, range, now);
         if new.leases.is_empty() && new.addresses.is_empty() {
             writes.delete::<Pool>(&scope);
         } else if old != Some(&new) {
@@ -204,6 +214,21 @@ fn kill_misaddressed(state: &State) -> Vec<Request> {
 }
 
 impl Wanted<'_> {
+    /// The default range that tasks still use after a restore, or else the one that the fewest hosts use.
+    fn default_range(&self, occupied: &BTreeMap<NodeId, Arc<Vec<Subnet>>>) -> Range {
+        let best = DEFAULT_RANGES.into_iter().min_by_key(|range| {
+            let mut claims = self.agents.values().filter_map(|it| it.claim);
+            let hosts = self.agents.keys().filter_map(|node| occupied.get(node));
+            (
+                !claims.any(|it| range.contains(it)),
+                hosts.filter(|it| it.contains(range)).count(),
+            )
+        });
+        Range {
+            all: best.expect("there are default ranges"),
+        }
+    }
+
     fn pool(&self, old: Option<&Pool>, range: Range, now: Timestamp) -> Pool {
         let mut pool = old
             .filter(|it| it.range == range.all)
@@ -303,6 +328,17 @@ mod tests {
     fn peers(pool: &Pool) -> Vec<u128> {
         let active = pool.leases.iter().filter(|it| !it.is_released);
         active.map(|it| NodeId::from(it.node).0).collect()
+    }
+
+    #[test]
+    fn the_default_range_avoids_the_hosts_of_its_scope_unless_tasks_use_it() {
+        let [first, second, ..] = DEFAULT_RANGES;
+        let occupied = BTreeMap::from([(NodeId(2), Arc::new(vec![first]))]);
+        assert_eq!(wanted(&[1]).default_range(&occupied).all, first);
+        let mut both = wanted(&[1, 2]);
+        assert_eq!(both.default_range(&occupied).all, second);
+        both.agents.get_mut(&NodeId(1)).unwrap().claim = Some(first.address + 5000);
+        assert_eq!(both.default_range(&occupied).all, first);
     }
 
     #[test]

@@ -15,6 +15,21 @@ use crate::plan::Node;
 /// The lowest launch index of the tasks that an agent starts by itself.
 const OWN_LAUNCH: u64 = 1 << 63;
 
+/// The ranges that a scope gets unless one is set, in order of preference. None is in Docker's default pools.
+pub const DEFAULT_RANGES: [Subnet; 4] = [
+    range(10, 213),
+    range(10, 215),
+    range(10, 87),
+    range(172, 16),
+];
+
+const fn range(first: u8, second: u8) -> Subnet {
+    Subnet {
+        address: u32::from_be_bytes([first, second, 0, 0]),
+        prefix: 16,
+    }
+}
+
 /// Everything that an agent needs to route, filter and resolve.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Table {
@@ -143,6 +158,9 @@ pub struct Report {
     /// What does not work, for `shoal status`.
     #[prost(string, repeated, tag = "2")]
     pub problems: Vec<String>,
+    /// The [`DEFAULT_RANGES`] that overlap its host's routes or Docker's pools. Empty while it has a table.
+    #[prost(message, repeated, tag = "115")]
+    pub occupied: Vec<Subnet>,
 }
 
 impl Table {

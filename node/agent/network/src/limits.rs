@@ -27,6 +27,8 @@ pub const FORWARDED_WAIT: Duration = Duration::from_secs(2);
 pub const FORWARDED_LAST_WAIT: Duration = Duration::from_secs(10);
 /// How often the agent checks the rules and links of its private networks, and restores them. Ours.
 pub const ROUTER_CHECK: Duration = Duration::from_secs(3);
+/// How often an agent without private networks checks which default ranges its host uses. Ours.
+pub const RANGE_CHECK: Duration = Duration::from_secs(30);
 /// How long a task on a private network waits for the agent's subnet. Longer: it fails. Ours.
 pub const SUBNET_WAIT: Duration = Duration::from_secs(60);
 /// How long it waits for names that are as new as its launch. Longer: it starts with the known names. Ours.

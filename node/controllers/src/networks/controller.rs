@@ -1,12 +1,14 @@
 //! Decides when to allocate addresses, and when to kill the tasks that have wrong ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::{NodeId, Timestamp};
 use shoal_ledger::records::Records;
 use shoal_master::networks::Pool;
 use shoal_master::{Answer, Request, State, View};
+use shoal_site::network::Subnet;
 
 use super::{LEVEL, Range, allocate, kill_misaddressed};
 use crate::grace::Grace;
@@ -21,6 +23,10 @@ pub trait Agents: std::fmt::Debug {
     fn gateways(&self, state: &State) -> BTreeSet<NodeId>;
     /// Whether a node's certificate is revoked.
     fn is_evicted(&self, records: &Records, node: NodeId) -> bool;
+    /// The default ranges that each agent's host already uses. They matter only for a scope's first subnet.
+    fn occupied(&self) -> BTreeMap<NodeId, Arc<Vec<Subnet>>> {
+        BTreeMap::new()
+    }
 }
 
 /// The highest shares of a range that are in use, from 0 to 1.

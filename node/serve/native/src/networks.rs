@@ -15,9 +15,11 @@ use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::records::update;
 use shoal_pki::records::NodeRecord;
 use shoal_proxy::exposure::{Selection, exposures};
+use shoal_proxy::hub::Hub;
 use shoal_proxy::protocol::Routes;
 use shoal_proxy::setup::Settings;
 use shoal_serve_core::state::Api;
+use shoal_site::network::Subnet;
 use tokio::time::sleep;
 
 /// Offers the cluster's table, and names its peers in `routes`. Returns whether any entry can change it.
@@ -35,9 +37,9 @@ pub(crate) fn offer(api: &Api, state: &State, routes: &mut Routes) -> bool {
 }
 
 /// Runs the controller until it is dropped.
-pub async fn run(driver: Driver) {
+pub async fn run(driver: Driver, hub: Arc<Hub>) {
     let driving = driver.run(
-        || Networks::new(Fleet),
+        || Networks::new(Fleet(Arc::clone(&hub))),
         |usage, _| {
             gauge(&catalogue::NETWORK_ADDRESSES_USED, &["agents"]).set(usage.agents);
             gauge(&catalogue::NETWORK_ADDRESSES_USED, &["services"]).set(usage.services);
@@ -69,7 +71,7 @@ pub(crate) async fn register_tunnels(api: &Api) {
 }
 
 #[derive(Debug)]
-struct Fleet;
+struct Fleet(Arc<Hub>);
 
 impl Agents for Fleet {
     fn inputs(&self, records: &Records) -> Inputs {
@@ -81,6 +83,10 @@ impl Agents for Fleet {
     fn is_evicted(&self, records: &Records, node: NodeId) -> bool {
         let record = records.get::<NodeRecord>(&node.to_string());
         record.is_some_and(|it| it.evicted.is_some())
+    }
+
+    fn occupied(&self) -> BTreeMap<NodeId, Arc<Vec<Subnet>>> {
+        self.0.networks.occupied.by_node()
     }
 
     fn gateways(&self, state: &State) -> BTreeSet<NodeId> {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use shoal_host::stop::Stop;
+use shoal_site::network::{self, DEFAULT_RANGES};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -14,6 +15,8 @@ use super::router::Channels;
 use super::silence::Silence;
 use crate::settings::Subnet;
 use crate::{Networks, bridge, limits, lock};
+
+const DOCKER_CONFIG: &str = "/etc/docker/daemon.json";
 
 /// Runs the agent's side of private networks until `stop` is set. The router stays as it is then.
 pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop) {
@@ -53,6 +56,7 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
             () = sleep_until(next_check), if !is_idle => {}
+            () = sleep(limits::RANGE_CHECK), if is_idle => {}
         }
     }
 }
@@ -130,9 +134,16 @@ fn report(channels: &Channels, failure: Option<String>) {
         .borrow()
         .as_ref()
         .map(|it| subnet_of(it.range));
+    let routes = bridge::subnets(&fs::read_to_string(bridge::ROUTES_FILE).unwrap_or_default());
+    let occupied = match range {
+        Some(_) => Vec::new(),
+        None => occupied(
+            &routes,
+            &fs::read_to_string(DOCKER_CONFIG).unwrap_or_default(),
+        ),
+    };
     if let Some(range) = range {
-        let routes = fs::read_to_string(bridge::ROUTES_FILE).unwrap_or_default();
-        problems.extend(clash(range, &bridge::subnets(&routes)));
+        problems.extend(clash(range, &routes));
         if let Some(status) = &*channels.status.borrow() {
             problems.push(status.error.clone());
             problems.extend(status.wireguard.iter().filter_map(tunnel_problem));
@@ -143,8 +154,25 @@ fn report(channels: &Channels, failure: Option<String>) {
         for problem in problems.iter().filter(|it| !report.problems.contains(it)) {
             tracing::warn!(problem, "private networks are impaired");
         }
-        std::mem::replace(&mut report.problems, problems) != report.problems
+        let has_changed = report.problems != problems || report.occupied != occupied;
+        (report.problems, report.occupied) = (problems, occupied);
+        has_changed
     });
+}
+
+/// The default ranges that overlap a route, or a pool in Docker's configuration.
+fn occupied(routes: &[Subnet], docker: &str) -> Vec<network::Subnet> {
+    let docker: serde_json::Value = serde_json::from_str(docker).unwrap_or_default();
+    let pools = docker["default-address-pools"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let pools = pools.filter_map(|it| it["base"].as_str()?.parse::<network::Subnet>().ok());
+    let used = Vec::from_iter(pools.map(subnet_of).chain(routes.iter().copied()));
+    DEFAULT_RANGES
+        .into_iter()
+        .filter(|range| used.iter().any(|it| it.overlaps(subnet_of(*range))))
+        .collect()
 }
 
 fn clash(range: Subnet, routes: &[Subnet]) -> Option<String> {
@@ -173,4 +201,17 @@ fn tunnel_problem(status: &shoal_wireguard::Status) -> Option<String> {
         "the tunnel to {}{more} is down: allow UDP to {}",
         first.name, first.endpoint
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn routes_and_docker_pools_occupy_default_ranges() {
+        let routes = [Subnet::around([10, 213, 7, 0].into(), 24)];
+        let docker = r#"{"default-address-pools": [{"base": "10.214.0.0/15", "size": 24}]}"#;
+        assert_eq!(occupied(&routes, ""), DEFAULT_RANGES[..1]);
+        assert_eq!(occupied(&routes, docker), DEFAULT_RANGES[..2]);
+    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::NodeId;
 use shoal_feed::limits::TABLE_BYTES;
 use shoal_feed::{Publisher, Stamp};
-use shoal_site::network::{Report, Table, Tunnel};
+use shoal_site::network::{DEFAULT_RANGES, Report, Subnet, Table, Tunnel};
 use tokio::sync::watch;
 
 use crate::limits;
@@ -22,6 +22,8 @@ pub struct Hub {
     pub tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
     /// The problems of each agent.
     pub problems: Reports<Vec<String>>,
+    /// The default ranges that each agent's host already uses.
+    pub occupied: Reports<Vec<Subnet>>,
 }
 
 impl Hub {
@@ -60,7 +62,16 @@ impl Hub {
     }
 
     pub(crate) fn store(&self, node: NodeId, stamp: Stamp, report: Option<Report>) {
-        let Report { tunnel, problems } = report.unwrap_or_default();
+        let Report {
+            tunnel,
+            problems,
+            occupied,
+        } = report.unwrap_or_default();
+        let known = DEFAULT_RANGES
+            .into_iter()
+            .filter(|it| occupied.contains(it));
+        self.occupied
+            .set(node, stamp, (!occupied.is_empty()).then(|| known.collect()));
         if let Some(tunnel) =
             tunnel.filter(|it| it.public_key.len() == 32 && u16::try_from(it.port).is_ok())
         {
