@@ -54,7 +54,8 @@ impl Listeners {
         let mut http = vec![(Door::Node, api)];
         if config.roles.agent {
             let bridge = config.isolation.networks.subnet;
-            let on_bridge = move |from| matches!(from, IpAddr::V4(from) if bridge.contains(from));
+            let on_bridge =
+                move |from| matches!(from, IpAddr::V4(from) if bridge.is_on_bridge(from));
             let https = https.map(|https| {
                 https.exempting(move |ends, request| is_local_executor(ends, on_bridge, request))
             });

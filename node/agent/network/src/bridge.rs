@@ -439,6 +439,21 @@ pub fn subnets(routes: &str) -> Vec<Subnet> {
         .collect()
 }
 
+impl Subnet {
+    /// Whether an address may belong to a task on a bridge of this pool. The fallback counts only where a bridge uses it.
+    pub fn is_on_bridge(self, address: Ipv4Addr) -> bool {
+        let routes = || std::fs::read_to_string(ROUTES_FILE).unwrap_or_default();
+        let is_fallback = self.fallback().is_some_and(|it| it.contains(address));
+        self.contains(address) || (is_fallback && is_bridged(&routes(), address))
+    }
+}
+
+/// Whether the route of an agent's bridge contains an address.
+fn is_bridged(routes: &str, address: Ipv4Addr) -> bool {
+    let mut routes = routes.lines().filter_map(route);
+    routes.any(|(device, to, mask)| device.starts_with("shoal") && address.to_bits() & mask == to)
+}
+
 /// The device by which everything else is reached.
 pub fn way_out(routes: &str) -> Option<String> {
     let mut routes = routes.lines().filter_map(route);
@@ -476,6 +491,12 @@ mod tests {
         let shown: Vec<String> = known.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["192.168.0.0/24"]);
         assert_eq!(way_out(ROUTES).as_deref(), Some("eth0"));
+        let address = Ipv4Addr::new(192, 168, 0, 2);
+        assert!(!is_bridged(ROUTES, address));
+        assert!(is_bridged(
+            &ROUTES.replace("eth0\t0000A8", "shoal0\t0000A8"),
+            address
+        ));
     }
 
     #[test]
