@@ -187,6 +187,18 @@ def repairs(cluster: Cluster) -> None:
     other_networks(cluster)
 
 
+def deleted_bridge(cluster: Cluster) -> None:
+    """Another device takes the bridge's name while the agent is stopped."""
+    host = cluster.agents[0]
+    host.stop_node()
+    host.run("sh", "-ec", "ip link delete shoal0; ip link add shoal0 type bridge")
+    host.start_node()
+    until("the status shows the failed repair", lambda: "has taken shoal0" in status(cluster))
+    host.run("ip", "link", "delete", "shoal0")
+    WEB.wait_for("outside.test", "lan")
+    until("the problem is gone", lambda: "has taken shoal0" not in status(cluster))
+
+
 def hand_over(host: Host, flow: socket.socket) -> None:
     """Replaces a host's data plane. Each datagram is sent once, so a lost one fails the step."""
     directory = host.run("pgrep", "-naf", f"dataplane .*{host.directory}").split(" dataplane ")[1].split()[0]
@@ -332,7 +344,7 @@ def clean_up(cluster: Cluster) -> None:
     until("nothing is left", lambda: not leftovers(host))
 
 
-STEPS = [names, large_packets, ports, other_networks, forged_source, outsiders, instances, pods_and_jobs]
+STEPS = [names, large_packets, ports, other_networks, forged_source, outsiders, instances, pods_and_jobs, deleted_bridge]
 STEPS += [doctor, repairs, data_plane_crash, handovers, restarts, reboot, port_in_use, eviction, dark_site, clean_up]
 
 

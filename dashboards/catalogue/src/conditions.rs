@@ -114,7 +114,7 @@ conditions! {
     INGRESS_WITHOUT_AGENTS = "ingress_without_agents", "port", Some(PROBLEM_ALERT),
         "The ingress is enabled, but no agent runs it.";
     PRIVATE_NETWORK_FAILING = "private_network_failing", "network", Some(PROBLEM_ALERT),
-        "An agent cannot join the private networks or reach a peer, or their address range is exhausted.";
+        "An agent cannot repair its bridge, join the private networks or reach a peer, or their address range is exhausted.";
     VOLUME_MOVE_STALLED = "volume_move_stalled", "volume", Some(PROBLEM_ALERT),
         "A move or a restore of volumes is failing, or waits for an agent.";
     SNAPSHOT_FAILING = "snapshot_failing", "volume", Some(PROBLEM_ALERT),

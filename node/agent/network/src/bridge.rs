@@ -132,7 +132,9 @@ impl Bridge {
         let is_routed = routes.lines().any(|it| route(it) == Some(own));
         let is_taken = !is_routed && subnets(&routes).contains(&subnet);
         if is_taken || (is_device(device) && !self.is_there()) {
-            return Err(format!("another program has taken {device} or {subnet}"));
+            return Err(format!(
+                "another program has taken {device} or {subnet}: remove its device or route"
+            ));
         }
         let mut orders = Vec::new();
         if !is_device(device) {

@@ -79,6 +79,8 @@ struct Leases {
     firewall: Mutex<Firewall>,
     /// Locked after `bridge`.
     forwarding: Mutex<Forwarding>,
+    /// Why the bridge cannot be repaired, for `shoal status`.
+    failure: Mutex<Option<String>>,
     /// Wakes the reconciliation of the router.
     changed: Notify,
 }
@@ -189,6 +191,7 @@ impl Networks {
         let (bridge, address) = {
             let mut held = lock(&self.leases.bridge);
             let known = held.take().filter(Bridge::is_there);
+            let known = known.or_else(|| self.leases.recover_bridge().unwrap_or_default());
             let note = |bridge: &Bridge| self.leases.note(bridge);
             let is_new = known.is_none();
             let bridge = held.insert(match known {
@@ -354,7 +357,7 @@ impl Networks {
     }
 }
 
-/// Restores the bridge's firewall settings whenever they are removed, until the networks are dropped.
+/// Restores the bridge and its firewall settings whenever they are removed, until the networks are dropped.
 pub async fn watch_firewall(networks: Weak<Networks>) {
     Repair::register();
     let mut failure = None;
@@ -363,16 +366,25 @@ pub async fn watch_firewall(networks: Weak<Networks>) {
         let Some(networks) = networks.upgrade() else {
             return;
         };
-        if lock(&networks.leases.all).is_empty() && !forwarding::is_marked() {
+        if failure.is_none() && lock(&networks.leases.all).is_empty() && !forwarding::is_marked() {
             continue;
         }
-        let repaired = tokio::task::spawn_blocking(move || networks.leases.repair()).await;
+        let own = Arc::clone(&networks);
+        let repaired = tokio::task::spawn_blocking(move || own.leases.repair()).await;
         let latest = repaired.ok().and_then(Result::err);
         if let Some(why) = latest.as_ref().filter(|_| latest != failure) {
             tracing::error!(
                 why,
-                "cannot restore the bridge's firewall settings; retrying"
+                "cannot restore the bridge or its firewall settings; retrying"
             );
+        }
+        // A single failure can be a race with a task that stops.
+        let lasting = latest.as_ref().filter(|_| failure.is_some());
+        let lasting =
+            lasting.map(|why| format!("cannot restore the bridge or its firewall settings: {why}"));
+        if *lock(&networks.leases.failure) != lasting {
+            *lock(&networks.leases.failure) = lasting;
+            networks.leases.changed.notify_one();
         }
         failure = latest;
     }
@@ -438,17 +450,16 @@ impl Leases {
                 }
             }
         }
-        // One of before the machine was switched off is gone.
-        let bridge = parse::<Bridge>(&folder.join(BRIDGE)).ok();
-        let bridge = bridge.filter(Bridge::is_there);
         let leases = Leases {
             folder: folder.to_owned(),
             all: Mutex::new(all),
-            bridge: Mutex::new(bridge),
+            bridge: Mutex::default(),
             firewall: Mutex::default(),
             forwarding: Mutex::default(),
+            failure: Mutex::default(),
             changed: Notify::new(),
         };
+        *lock(&leases.bridge) = leases.recover_bridge().unwrap_or_default();
         // The agent may have been killed between the last task's end and that of the bridge.
         leases.settle();
         Ok(leases)
@@ -538,18 +549,40 @@ impl Leases {
         self.repair_bridge().and(restricted)
     }
 
+    /// The recorded bridge. A deleted one is recreated if tasks still use it, which is not so after a reboot.
+    fn recover_bridge(&self) -> Result<Option<Bridge>, String> {
+        let Ok(bridge) = parse::<Bridge>(&self.folder.join(BRIDGE)) else {
+            return Ok(None);
+        };
+        if !bridge.is_there() {
+            let addresses = self.linked_addresses();
+            if addresses.is_empty() {
+                return Ok(None);
+            }
+            bridge.restore_links(&addresses)?;
+            tracing::warn!(device = bridge.device, "recreated the deleted bridge");
+        }
+        Ok(Some(bridge))
+    }
+
+    /// The bridge addresses of the namespaces that exist.
+    fn linked_addresses(&self) -> Vec<Ipv4Addr> {
+        let all = lock(&self.all);
+        let linked = all
+            .values()
+            .filter(|it| it.is_whole && space::path(&it.space).exists());
+        linked.flat_map(Lease::bridge_addresses).collect()
+    }
+
     fn repair_bridge(&self) -> Result<(), String> {
         let mut bridge = lock(&self.bridge);
+        if bridge.is_none() {
+            *bridge = self.recover_bridge()?;
+        }
         let Some(bridge) = bridge.as_mut() else {
             return Ok(());
         };
-        let addresses = Vec::from_iter(
-            lock(&self.all)
-                .values()
-                .filter(|it| it.is_whole)
-                .flat_map(Lease::bridge_addresses),
-        );
-        if bridge.restore_links(&addresses)? {
+        if bridge.restore_links(&self.linked_addresses())? {
             tracing::warn!(
                 device = bridge.device,
                 "restored the bridge after an external change"

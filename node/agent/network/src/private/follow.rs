@@ -51,7 +51,9 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
             next_check = Instant::now() + limits::ROUTER_CHECK;
         }
         let is_idle = outcome == Ok(false);
-        report(channels, outcome.err().or_else(|| lock(silent).clone()));
+        let unrepaired = lock(&networks.leases.failure).clone();
+        let failure = outcome.err().or_else(|| lock(silent).clone());
+        report(channels, unrepaired.into_iter().chain(failure).collect());
         tokio::select! {
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
@@ -127,8 +129,7 @@ async fn resolve_hosts(networks: &Networks, channels: &Channels) {
     }
 }
 
-fn report(channels: &Channels, failure: Option<String>) {
-    let mut problems = Vec::from_iter(failure);
+fn report(channels: &Channels, mut problems: Vec<String>) {
     let range = channels
         .table
         .borrow()
