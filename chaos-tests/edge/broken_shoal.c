@@ -1,5 +1,7 @@
-/* A release that prints its version, and crashes as a node. With -DHANG, it hangs instead. */
+/* A release that prints its version, and crashes as a node. With -DHANG, it hangs instead.
+ * With -DTRIAL=PATH, that binary passes the trial for it. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -8,6 +10,9 @@ int main(int count, char **arguments) {
         puts("{\"version\": \"" VERSION "\", \"max_level\": 65535}");
         return 0;
     }
+#ifdef TRIAL
+    return getenv("_SHOAL_TRIAL") ? execv(TRIAL, arguments) : 101;
+#endif
 #ifdef HANG
     pause();
 #endif

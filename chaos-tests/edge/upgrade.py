@@ -135,6 +135,20 @@ class Scenario:
         self.small.heal()
         until("the third trial succeeds", lambda: self.rollout()["state"] == "complete")
 
+    def crash_loop(self) -> None:
+        box = self.small.boxes[0]
+        file = self.broken(f'-DTRIAL="{self.good}"')
+        self.cluster.shoal("upgrade", "apply", file, "--agents-only", "--canary", "shop-2", "--healthy-for", "5s")
+
+        def supervise() -> bool:
+            if not box.run("sh", "-c", "pgrep -f '^[^ ]+ node( |$)' || true").strip():
+                box.start_node()
+            return "returned to the previous binary" in (self.rollout()["reason"] or "")
+
+        until("the crash loop halts the upgrade", supervise)
+        until("the box runs the previous binary", lambda: binaries(box) == self.installed)
+        self.cluster.shoal("upgrade", "apply", "--wait", self.good)
+
     def packages(self) -> None:
         box = self.small.boxes[0]
         check(self.reboot(box) == self.installed, "the package did not launch the confirmed binary")
@@ -167,7 +181,8 @@ def main(directory: Path) -> None:
         test = Scenario(cluster, large, small)
         tasks = test.tasks()
         check(len("".join(tasks).split()) == 4, f"expected four processes: {tasks}")
-        for step in (test.refusals, test.broken_binaries, test.good_binary, test.interrupted_trials, test.packages):
+        trials = (test.refusals, test.broken_binaries, test.good_binary, test.interrupted_trials)
+        for step in (*trials, test.crash_loop, test.packages):
             start = time.monotonic()
             step()
             check(test.tasks() == tasks, f"a task restarted during {step.__name__}")

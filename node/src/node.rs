@@ -74,6 +74,7 @@ pub async fn run(
     let for_guards = lifeline.as_ref().and_then(|it| it.try_clone().ok());
     let for_guards = for_guards.map(Arc::new);
     crate::chaos::start(&node.api, &node.config, for_guards.as_ref());
+    crate::upgrade::adopt_formats(&node.config.data, &node.me)?;
     crate::upgrade::start(&node.api, &node.me, &node.masters);
     let outcome = node.live(lifeline, stop).await;
     if node.leaving.is_wanted() || outcome.as_ref().is_err_and(|it| it.exit == Exit::Gone) {

@@ -44,7 +44,9 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
     };
     // The unit runs this before the node, and the file may have keys of the upgraded binary.
     let layers = layers::Layers::of_file(&file);
-    crate::upgrade::launch(&layers)?;
+    if let Some(code) = crate::upgrade::launcher::check(&layers) {
+        return Ok(code);
+    }
     let mut warnings = Vec::new();
     let problems = match shoal_config::provisional(layers) {
         Ok(loaded) => {

@@ -25,7 +25,13 @@ use crate::{node, upgrade};
 /// What keeps it from running.
 pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     let given = Layers::gather(flags, |name| std::env::var_os(name));
-    upgrade::launch(&given)?;
+    upgrade::launcher::node(&given)?;
+    let outcome = run_here(flags, given.clone());
+    upgrade::launcher::record_exit(&given, &outcome);
+    outcome
+}
+
+fn run_here(flags: &NodeFlags, given: Layers) -> Result<ExitCode, Failure> {
     let loaded = shoal_config::provisional(given.clone())?;
     let format = loaded.settings.log_format;
     let log = log::start(&loaded.settings.log_level, format);

@@ -1,5 +1,6 @@
 //! Chooses the binary that a node runs, and wires the node to upgrades. See `docs/internals/upgrades.md`.
 
+pub mod launcher;
 mod watcher;
 
 use std::os::unix::process::CommandExt as _;
@@ -7,9 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use rustix::process::{Signal, set_parent_process_death_signal};
 use shoal_config::settings::flags::NodeFlags;
-use shoal_config::settings::layers::Layers;
 use shoal_controllers::upgrades::local::Verdict;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::{io_runtime, trial};
@@ -29,34 +28,6 @@ const WATCH: &str = "_SHOAL_WATCH";
 
 /// Notified when the node must restart as the watcher of a trial.
 static TRIAL_DUE: Notify = Notify::const_new();
-
-/// Executes the confirmed binary, if this one is only its launcher. The other keys may be unknown to this release.
-///
-/// # Errors
-/// That binary cannot be executed, or this process is a trial whose watcher has exited.
-pub fn launch(layers: &Layers) -> Result<(), Failure> {
-    shoal_program::take_name();
-    if std::env::var_os(trial::VARIABLE).is_some() {
-        let is_watched =
-            set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && trial::is_active();
-        let orphaned = || Failure::new(Exit::Failed, "the watcher of this trial has exited", "");
-        return is_watched.then_some(()).ok_or_else(orphaned);
-    }
-    let data = layers.value::<PathBuf>("data", &mut Vec::new());
-    let Some(binary) = data.and_then(|it| Store::of(&it).successor()) else {
-        return Ok(());
-    };
-    let error = format!(
-        "cannot execute {}: {}",
-        binary.display(),
-        restart::command(&binary).exec()
-    );
-    Err(Failure::new(
-        Exit::Failed,
-        error,
-        "remove that file to run the package's binary",
-    ))
-}
 
 /// Returns when the node must stop for a trial.
 pub async fn due(flags: &NodeFlags) {
@@ -109,6 +80,23 @@ pub fn watch(data: &Path) -> Option<Result<ExitCode, Failure>> {
         format!("cannot restart after the trial: {error}"),
         "start the node again",
     )))
+}
+
+/// Records that the agent is about to write the formats of the confirmed binary. It must precede [`start`].
+///
+/// # Errors
+/// The disk refuses.
+pub fn adopt_formats(data: &Path, me: &Identity) -> Result<(), Failure> {
+    let store = Store::of(data);
+    let mut local = store.load();
+    if trial::is_active() || !me.roles.agent || local.confirmed.is_none() || local.has_run_agent {
+        return Ok(());
+    }
+    local.has_run_agent = true;
+    store.save(&local).map_err(|error| {
+        let error = format!("cannot store the upgrade state: {error}");
+        Failure::new(Exit::Failed, error, "check the disk of the data directory")
+    })
 }
 
 /// Starts the heartbeats of a trial, or else follows the masters' orders if the node has keys.

@@ -42,10 +42,12 @@ pub async fn run(api: Arc<Api>, mut dialer: Dialer) {
         sleep(UPGRADE_RETRY_MAX).await;
     };
     // The first report lets the next node restart.
-    while !is_healthy(&api, dialer.me().roles).await {
+    // A failure halts the upgrade instead, and must be sent before the next crash.
+    let has_failed = local.report.failure.is_some() && !local.is_superseded;
+    while !has_failed && !is_healthy(&api, dialer.me().roles).await {
         sleep(TRIAL_HEARTBEAT).await;
     }
-    if local.report.answered.is_some() && dialer.me().roles.agent {
+    if !has_failed && local.report.answered.is_some() && dialer.me().roles.agent {
         sleep(UPGRADE_SETTLE).await;
     }
     let mut follower = Follower {
@@ -95,12 +97,13 @@ impl Follower {
             self.dialer.succeeded();
         }
         if is_new {
-            let (store, binaries, confirmed) = (
+            let (store, binaries, own) = (
                 self.store.clone(),
                 order.release.binaries.clone(),
-                self.local.confirmed.clone(),
+                [self.local.confirmed.clone(), self.local.previous.clone()],
             );
-            spawn_blocking(move || store.retain(binaries.iter().chain(&confirmed))).await?;
+            spawn_blocking(move || store.retain(binaries.iter().chain(own.iter().flatten())))
+                .await?;
         }
         let mut local = self.local.clone();
         local.obey(&order);

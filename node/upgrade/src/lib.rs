@@ -4,6 +4,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod crashes;
 pub mod follower;
 pub mod health;
 pub mod limits;

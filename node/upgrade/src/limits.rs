@@ -28,3 +28,7 @@ pub const TRIAL_HEARTBEAT: Duration = Duration::from_millis(500);
 pub const TRIAL_SILENCE: Duration = Duration::from_secs(15);
 /// The longest trial that an operator can request. Longer: refused.
 pub const TRIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+/// Consecutive crashes of a confirmed binary. At this number, the node returns to the previous one.
+pub const UPGRADE_CRASHES: u32 = 5;
+/// The longest time between two starts of a crash loop. It exceeds the unit's watchdog timeout, so hangs count.
+pub const UPGRADE_CRASH_INTERVAL: Duration = Duration::from_secs(600);

@@ -18,6 +18,7 @@ use crate::verify;
 /// The binary of this process.
 pub const OWN: &str = "/proc/self/exe";
 const STATE: &str = "state";
+const START: &str = "start";
 /// A link to the confirmed binary, for operators.
 const LINK: &str = "shoal";
 /// Binaries that no order has named yet.
@@ -41,6 +42,11 @@ impl Store {
     /// The path of a binary that has just arrived.
     pub fn incoming(&self, digest: &str) -> PathBuf {
         self.0.join(INCOMING).join(file_name(digest))
+    }
+
+    /// The file in which [`crate::crashes`] counts.
+    pub(crate) fn start_file(&self) -> PathBuf {
+        self.0.join(START)
     }
 
     /// Reads the state. That of another user is ignored, because it names a program to execute.
@@ -100,6 +106,8 @@ impl Store {
         } else {
             local.report.running = own_binary()?;
             local.package = local.report.running.digest.clone();
+            local.report.package_version = local.report.running.version.clone();
+            local.previous = None;
         }
         // The keys may have changed.
         local.report.refusal = None;
@@ -137,7 +145,7 @@ impl Store {
     /// Deletes all other binaries.
     pub(crate) fn retain<'a>(&self, binaries: impl Iterator<Item = &'a Binary>) {
         let mut kept = Vec::from_iter(binaries.map(|it| self.binary(&it.digest)));
-        kept.extend([STATE, LINK, INCOMING].map(|it| self.0.join(it)));
+        kept.extend([STATE, START, LINK, INCOMING].map(|it| self.0.join(it)));
         for path in list(&self.0).into_iter().filter(|it| !kept.contains(it)) {
             let _retried_later = fs::remove_file(path);
         }

@@ -61,7 +61,7 @@ pub enum Phase {
     Overdue,
     /// It has confirmed the binary.
     Upgraded,
-    /// It has returned to its previous binary.
+    /// The binary has failed on it, during or after the trial.
     Failed(String),
 }
 

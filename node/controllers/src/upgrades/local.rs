@@ -1,5 +1,7 @@
 //! A node's durable state, and its decisions about orders, trials and the package's binary.
 
+use shoal_api::FormatLevel;
+
 use super::record::{Binary, Order, Release, Report, Turn, compare_versions};
 use crate::limits::UPGRADE_ATTEMPTS;
 
@@ -46,6 +48,15 @@ pub struct Local {
     /// The trials of the reported release.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
+    /// The binary that `confirmed` replaced, unless that was the package's.
+    #[prost(message, optional, tag = "100")]
+    pub previous: Option<Binary>,
+    /// Whether the agent's files may have the formats of the confirmed binary.
+    #[prost(bool, tag = "101")]
+    pub has_run_agent: bool,
+    /// Whether the reported release consists of other binaries than the running one.
+    #[prost(bool, tag = "102")]
+    pub is_superseded: bool,
 }
 
 impl Local {
@@ -58,9 +69,12 @@ impl Local {
                 running: report.running.clone(),
                 release: order.release.id,
                 answered: report.answered,
+                package_version: report.package_version.clone(),
                 ..Report::default()
             };
             self.attempts = 0;
+            let mut binaries = order.release.binaries.iter();
+            self.is_superseded = binaries.all(|it| it.digest != report.running.digest);
         }
         let Some(turn) = order.turn.filter(|it| Some(*it) != report.answered) else {
             return;
@@ -92,7 +106,8 @@ impl Local {
             Verdict::Confirmed => {
                 binary.signature.clear();
                 self.report.running = binary.clone();
-                self.confirmed = Some(binary);
+                self.previous = self.confirmed.replace(binary);
+                (self.has_run_agent, self.is_superseded) = (false, false);
             }
             Verdict::Broken(why) => self.report.failure = Some(why),
             Verdict::Interrupted(why) => {
@@ -113,6 +128,36 @@ impl Local {
         self.conclude(Verdict::Interrupted(
             "the node stopped during the trial".to_owned(),
         ));
+    }
+
+    /// Whether the previous binary can read the node's data. `directory` is the level of the data directory, if known.
+    pub fn may_revert(&self, directory: Option<FormatLevel>) -> bool {
+        let previous = match (&self.previous, self.report.package_version.as_str()) {
+            (Some(binary), _) => binary.version.as_str(),
+            (None, "") => "0.3.0",
+            (None, version) => version,
+        };
+        // A launcher does not know the levels of later releases, but a patch release never adds one.
+        let series = self.report.running.version.split('.').take(2);
+        series.eq(previous.split('.').take(2))
+            || (!self.has_run_agent
+                && directory.is_some_and(|it| it <= FormatLevel::of_version(previous)))
+    }
+
+    /// Reports that the confirmed binary is broken. That halts its own rollout, but not that of its replacement.
+    pub fn blame_confirmed(&mut self, why: String) {
+        if !self.is_superseded {
+            self.report.failure = Some(why);
+        }
+    }
+
+    /// Returns to the previous binary. A package reports itself when it starts.
+    pub fn revert(&mut self) {
+        self.confirmed = self.previous.take();
+        if let Some(binary) = &self.confirmed {
+            self.report.running = binary.clone();
+        }
+        (self.has_run_agent, self.is_superseded) = (true, true);
     }
 
     /// The binary that a package must execute. A package that was installed later and is not older runs itself.

@@ -157,6 +157,9 @@ pub struct Report {
     /// The last turn that it has finished or declined.
     #[prost(message, optional, tag = "7")]
     pub answered: Option<Turn>,
+    /// The version of its package. Empty for 0.3, which does not record it.
+    #[prost(string, tag = "100")]
+    pub package_version: String,
 }
 
 /// A node with `upgrade_keys`. The record's name is the node's id.
@@ -168,7 +171,7 @@ pub struct NodeRecord {
     /// Its latest turn.
     #[prost(message, optional, tag = "2")]
     pub turn: Option<Turn>,
-    /// The last release that it has run. A package that replaces that release is left alone.
+    /// The last release that it has run, unless that failed. A package that replaces that release is left alone.
     #[prost(uint64, tag = "3")]
     pub reached: u64,
 }
@@ -198,6 +201,9 @@ impl NodeRecord {
                 .any(|it| it.digest == report.running.digest)
         {
             new.reached = release.id;
+        }
+        if report.failure.is_some() && report.release == new.reached {
+            new.reached = 0;
         }
         if new != old {
             writes.put(&name, &new);

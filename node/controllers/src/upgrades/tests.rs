@@ -189,3 +189,53 @@ fn a_downgrade_needs_a_request() {
         );
     }
 }
+
+#[test]
+fn a_node_reverts_only_to_a_binary_that_reads_its_data() {
+    for (previous, has_run_agent, level, expected) in [
+        (Some("0.4.0"), true, None, true),
+        (None, false, Some(3), true),
+        (None, true, Some(3), false),
+        (None, false, Some(4), false),
+        (None, false, None, false),
+    ] {
+        let local = Local {
+            report: Report {
+                running: binary("new", "0.4.1"),
+                ..ready()
+            },
+            previous: previous.map(|it| binary("old", it)),
+            has_run_agent,
+            ..Local::default()
+        };
+        assert_eq!(
+            local.may_revert(level.map(FormatLevel)),
+            expected,
+            "{local:?}"
+        );
+    }
+}
+
+#[test]
+fn a_crash_loop_halts_only_the_rollout_of_that_binary() {
+    for (running, halts) in [("new", true), ("old", false)] {
+        let (mut state, mut upgrade) = (State::new(Default::default()), upgrade());
+        let mut local = Local::default();
+        local.report.running = binary(running, "0.4.0");
+        local.obey(&Order {
+            release: upgrade.release.clone(),
+            ..Order::default()
+        });
+        local.blame_confirmed("it crashed".to_owned());
+        let mut writes = Transaction::new(&state.records);
+        writes.put(Upgrade::NAME, &upgrade);
+        assert!(state.records.apply(writes));
+        let mut writes = Transaction::new(&state.records);
+        NodeRecord::store(&state.records, &mut writes, NodeId(0), &local.report);
+        assert!(state.records.apply(writes));
+        let mut nodes = fleet("a1 b1");
+        nodes[0].record = state.records.get(&NodeId(0).to_string());
+        decide::decide(&mut upgrade, &nodes);
+        assert_eq!(upgrade.halted.is_some(), halts);
+    }
+}
