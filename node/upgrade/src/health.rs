@@ -9,7 +9,7 @@ use shoal_serve_core::state::Api;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::limits::{TRIAL_HEARTBEAT, TRIAL_SILENCE};
+use crate::limits::{TRIAL_HEARTBEAT, TRIAL_SILENCE, TRIAL_TASK_RETRY};
 use crate::protocol::{Call, Dialer, expect};
 
 /// The byte that a healthy trial writes to standard output. Earlier releases read it, so it is frozen.
@@ -35,6 +35,9 @@ pub async fn report(api: Arc<Api>, mut dialer: Dialer) {
     let passed = watch::Sender::new(None::<Instant>);
     let has_agent = dialer.me().roles.agent;
     let checks = async {
+        if has_agent {
+            run_task(&api).await;
+        }
         loop {
             let result = check(&api, &mut dialer, &passed).await;
             tracing::debug!(?result, "the trial has no connection to a master");
@@ -66,6 +69,22 @@ pub async fn report(api: Arc<Api>, mut dialer: Dialer) {
         () = checks => {}
         () = heartbeats => {}
     }
+}
+
+/// Returns once this binary has run a task.
+async fn run_task(api: &Api) {
+    let agent = loop {
+        // The parents of the tasks' cgroups are ready once the keeper is.
+        match api.agent.get().filter(|it| it.status.borrow().keeper) {
+            Some(agent) => break agent,
+            None => sleep(TRIAL_HEARTBEAT).await,
+        }
+    };
+    while let Err(error) = agent.run_trial_task().await {
+        tracing::error!(%error, "the new binary cannot run a task");
+        sleep(TRIAL_TASK_RETRY).await;
+    }
+    tracing::info!("the new binary has run a task");
 }
 
 async fn check(

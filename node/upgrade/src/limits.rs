@@ -32,3 +32,5 @@ pub const TRIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 pub const UPGRADE_CRASHES: u32 = 5;
 /// The longest time between two starts of a crash loop. It exceeds the unit's watchdog timeout, so hangs count.
 pub const UPGRADE_CRASH_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause before a trial repeats its task.
+pub const TRIAL_TASK_RETRY: Duration = Duration::from_secs(5);

@@ -93,6 +93,8 @@ pub const LOCK_AGAIN: Duration = Duration::from_millis(5);
 pub const KEEPER_RETRY_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between attempts to connect to the keeper. Ours.
 pub const KEEPER_RETRY_MAX: Duration = Duration::from_millis(250);
+/// How long the keeper of an upgrade's trial task may be silent. Longer: the task is tried again. Ours.
+pub const TRIAL_TASK: Duration = Duration::from_secs(15);
 /// How often the agent logs that it cannot reach the keeper. Ours.
 pub const KEEPER_WORD: Duration = Duration::from_secs(10);
 /// How long a sandbox is kept after its last change by default. Source: Mesos, `gc_delay`.

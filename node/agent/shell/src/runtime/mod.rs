@@ -85,6 +85,7 @@ mod templates;
 pub mod tokens;
 mod tombstones;
 pub mod trash;
+mod trial_task;
 mod turns;
 mod usage;
 pub mod user;

@@ -444,7 +444,7 @@ impl Workshop {
     }
 
     /// Makes all that a task has for itself. Only its sandbox is left if it cannot start.
-    fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
+    pub(super) fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
         let prepared = self.make(spawn, cancel);
         prepared.inspect_err(|_| self.release(spawn))
     }

@@ -1,4 +1,4 @@
-//! A task for the tests of this crate and of the agent API.
+//! A task for the tests of this crate and of the agent API, and for the trial of an upgrade.
 
 use std::sync::Arc;
 

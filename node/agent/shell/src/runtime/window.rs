@@ -120,6 +120,15 @@ impl Window {
         seen.await.ok()
     }
 
+    /// Runs a short task under a keeper of this binary. No master learns of it.
+    ///
+    /// # Errors
+    /// The task did not start, or failed.
+    pub async fn run_trial_task(&self) -> std::io::Result<()> {
+        let (directory, around) = (self.sandboxes.root.join("trial"), self.around.clone());
+        tokio::task::spawn_blocking(move || super::trial_task::run(&directory, around)).await?
+    }
+
     /// Connects to a port of a running task.
     ///
     /// # Errors
