@@ -153,10 +153,15 @@ class Scenario:
     def packages(self) -> None:
         box = self.small.boxes[0]
         check(self.reboot(box) == self.installed, "the package did not launch the confirmed binary")
+        link = next(box.directory.glob("*/upgrade/shoal"))
+        # The dynamic loader prints the path of each program that it starts.
+        started = run("env", f"SHOAL_DATA={link.parents[1]}", "LD_SHOW_AUXV=1", box.binary, "version")
+        check(all(it in started for it in self.installed), "a command did not run the confirmed binary")
         box.binary = self.rebuild("next-package")
         check(self.reboot(box) == {box.binary.name}, "a later package did not win")
         until("the box reports its package", lambda: len({it["digest"] for it in self.rollout()["nodes"]}) == 2)
         check(self.rollout()["state"] == "complete", "the upgrade replaces a later package")
+        check(link.samefile(box.binary), "the link does not lead to the later package")
 
     def reboot(self, box: Host) -> set[str]:
         box.power_off()

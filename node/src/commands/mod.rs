@@ -44,6 +44,7 @@ use tree::{Command, Flags, KeeperFlags};
 /// The program. Flags come from the process; the result is its exit code.
 pub fn main() -> ExitCode {
     let outcome = direct::run().unwrap_or_else(|| {
+        crate::upgrade::launcher::command()?;
         let matches = matches(std::env::args_os().collect());
         let flags = Flags::from_arg_matches(&matches);
         let flags = flags.unwrap_or_else(|error| error.exit());

@@ -34,3 +34,9 @@ pub const UPGRADE_CRASHES: u32 = 5;
 pub const UPGRADE_CRASH_INTERVAL: Duration = Duration::from_secs(600);
 /// The pause before a trial repeats its task.
 pub const TRIAL_TASK_RETRY: Duration = Duration::from_secs(5);
+/// The Zstandard level at which binaries travel.
+pub const UPGRADE_COMPRESSION: i32 = 9;
+/// The base-2 logarithm of the bytes in a decompression window. More: refused.
+pub const UPGRADE_WINDOW_LOG: u32 = 25;
+/// How often a master checks whether it may store the rest of a report.
+pub const FINALIZE_POLL: Duration = Duration::from_secs(2);

@@ -112,8 +112,9 @@ impl Service {
     ) -> io::Result<()> {
         let (node, board) = (connection.peer.node, &self.api.board);
         let (mut records, mut has_leader) = (board.watch_records(), board.watch_has_leader());
+        let mut pending = None;
         loop {
-            let order = self.exchange(node, report.take()).await?;
+            let order = self.exchange(node, report.take(), &mut pending).await?;
             connection.send(&order).await?;
             loop {
                 tokio::select! {
@@ -124,11 +125,13 @@ impl Service {
                     // The read fails if this master stays cut off, and the node then tries another.
                     Ok(()) = has_leader.changed() => break,
                     Ok(()) = records.changed() => {}
+                    () = tokio::time::sleep(crate::limits::FINALIZE_POLL), if pending.is_some() => {}
                 }
                 // Every node's report wakes every connection, so changes are coalesced.
                 tokio::time::sleep(UPGRADE_RETRY_MIN).await;
                 let answer = self.master.ask(Request::ReadStale).await;
-                if !matches!(answer, Answer::State(it) if Order::of(&it.state, node, clock::calendar()) == order)
+                if !matches!(answer, Answer::State(it) if Order::of(&it.state, node, clock::calendar()) == order
+                    && (pending.is_none() || it.state.level() < Report::PACKAGE_LEVEL))
                 {
                     break;
                 }
@@ -136,10 +139,21 @@ impl Service {
         }
     }
 
-    /// Stores a report, and returns the node's current order.
-    async fn exchange(&self, node: NodeId, report: Option<Report>) -> io::Result<Order> {
+    /// Stores a report, and returns the node's current order. A report with fields above the cluster's level stays pending.
+    async fn exchange(
+        &self,
+        node: NodeId,
+        report: Option<Report>,
+        pending: &mut Option<Report>,
+    ) -> io::Result<Order> {
         let mut state = read(&self.master).await.map_err(io::Error::other)?;
-        if let Some(report) = report {
+        let due = pending.take_if(|_| state.level() >= Report::PACKAGE_LEVEL);
+        if let Some(mut report) = report.or(due) {
+            if state.level() < Report::PACKAGE_LEVEL {
+                *pending = (!report.link.is_empty()).then(|| report.clone());
+                report.package_version.clear();
+                report.link.clear();
+            }
             let is_known =
                 state.offers.agent_of(node).is_some() || state.charter.master_on(node).is_some();
             if !is_known || state.level() < LEVEL || report.encoded_len() > UPGRADE_MESSAGE_BYTES {

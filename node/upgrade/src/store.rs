@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use prost::Message as _;
 use shoal_controllers::upgrades::local::Local;
-use shoal_controllers::upgrades::record::Binary;
+use shoal_controllers::upgrades::record::{Binary, compare_versions};
 use shoal_disk::{atomic_write, create_private_directory, sync_path};
 use tokio::task::spawn_blocking;
 
@@ -19,7 +19,7 @@ use crate::verify;
 pub const OWN: &str = "/proc/self/exe";
 const STATE: &str = "state";
 const START: &str = "start";
-/// A link to the confirmed binary, for operators.
+/// A link to the node's binary, for operators and their scripts.
 const LINK: &str = "shoal";
 /// Binaries that no order has named yet.
 const INCOMING: &str = "incoming";
@@ -53,9 +53,14 @@ impl Store {
     pub fn load(&self) -> Local {
         let is_own = fs::symlink_metadata(&self.0)
             .is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw());
-        if !is_own {
-            return Local::default();
+        if is_own {
+            self.read()
+        } else {
+            Local::default()
         }
+    }
+
+    fn read(&self) -> Local {
         let local = fs::read(self.0.join(STATE)).and_then(|it| Ok(Local::decode(&it[..])?));
         local.unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {
@@ -71,7 +76,10 @@ impl Store {
     /// The disk refuses.
     pub fn save(&self, local: &Local) -> io::Result<()> {
         create_private_directory(&self.0)?;
-        atomic_write(&self.0.join(STATE), &local.encode_to_vec())
+        atomic_write(&self.0.join(STATE), &local.encode_to_vec())?;
+        // The commands of all users read it, whatever the node's umask is.
+        let _optional = fs::set_permissions(self.0.join(STATE), Permissions::from_mode(0o644));
+        Ok(())
     }
 
     /// Whether this process executes that stored binary.
@@ -82,7 +90,30 @@ impl Store {
 
     /// The intact binary that this process should execute in its place.
     pub fn successor(&self) -> Option<PathBuf> {
-        let local = self.load();
+        self.successor_in(&self.load())
+    }
+
+    /// The same for a command of any user. Only root and that user may be able to change the binary.
+    pub fn command_successor(&self) -> Option<PathBuf> {
+        let store = Store(fs::canonicalize(&self.0).ok()?);
+        // A stored binary answers for itself, for example when a node asks it for its version.
+        let is_stored = fs::read_link(OWN).ok()?.starts_with(&store.0);
+        if is_stored || !is_protected(&store.0.join(STATE)) {
+            return None;
+        }
+        let local = store.read();
+        // Hashing two binaries would delay every command of a small box. The node checks the digest when it starts.
+        let newer = local
+            .confirmed
+            .as_ref()
+            .filter(|it| compare_versions(env!("CARGO_PKG_VERSION"), &it.version).is_lt());
+        newer
+            .map(|it| store.binary(&it.digest))
+            .or_else(|| store.successor_in(&local))
+            .filter(|it| is_protected(it))
+    }
+
+    fn successor_in(&self, local: &Local) -> Option<PathBuf> {
         local.confirmed.as_ref().filter(|it| !self.is_running(it))?;
         let binary = local.successor_of(&own_binary().ok()?)?;
         self.has(&binary.digest)
@@ -100,10 +131,10 @@ impl Store {
                 "the package's binary replaces the upgraded one, which is older or damaged"
             );
         }
-        let _absent = fs::remove_file(self.0.join(LINK));
-        if let Some(binary) = &local.confirmed {
-            let _optional = symlink(file_name(&binary.digest), self.0.join(LINK));
-        } else {
+        local.report.link = std::path::absolute(self.0.join(LINK))?
+            .display()
+            .to_string();
+        if local.confirmed.is_none() {
             local.report.running = own_binary()?;
             local.package = local.report.running.digest.clone();
             local.report.package_version = local.report.running.version.clone();
@@ -114,7 +145,22 @@ impl Store {
         if local != stored {
             self.save(&local)?;
         }
+        if let Err(error) = self.publish(&local) {
+            tracing::warn!(%error, link = local.report.link, "cannot link to the node's binary");
+        }
         Ok(local)
+    }
+
+    /// Points the link at the binary that runs, and lets all users execute it.
+    fn publish(&self, local: &Local) -> io::Result<()> {
+        let target = match &local.confirmed {
+            Some(binary) => PathBuf::from(file_name(&binary.digest)),
+            None => fs::canonicalize(OWN)?,
+        };
+        let partial = Partial::beside(&self.0.join(LINK));
+        symlink(target, &partial.0)?;
+        fs::rename(&partial.0, self.0.join(LINK))?;
+        fs::set_permissions(&self.0, Permissions::from_mode(0o711))
     }
 
     /// Whether a binary is stored and intact.
@@ -127,8 +173,7 @@ impl Store {
         let path = self.binary(digest);
         if !self.has(digest) {
             // Other nodes may read the binary as soon as it has its name.
-            let partial =
-                Partial(path.with_extension(format!("{:x}", shoal_host::entropy::bits())));
+            let partial = Partial::beside(&path);
             fs::copy(source, &partial.0)?;
             if verify::digest(&partial.0)? != digest {
                 return Err(io::Error::other("the received binary is damaged"));
@@ -182,6 +227,12 @@ impl Store {
 #[derive(Debug)]
 struct Partial(PathBuf);
 
+impl Partial {
+    fn beside(path: &Path) -> Partial {
+        Partial(path.with_extension(format!("{:x}", shoal_host::entropy::bits())))
+    }
+}
+
 impl Drop for Partial {
     fn drop(&mut self) {
         let _renamed = fs::remove_file(&self.0);
@@ -231,6 +282,20 @@ impl Receiver {
     }
 }
 
+/// Whether only root and this user can change what an absolute path without links leads to.
+fn is_protected(path: &Path) -> bool {
+    let owners = [0, rustix::process::geteuid().as_raw()];
+    // From the root down, so that no checked component can be replaced afterwards.
+    let mut components = Vec::from_iter(path.ancestors());
+    components.reverse();
+    components.into_iter().all(|path| {
+        fs::symlink_metadata(path).is_ok_and(|it| {
+            let is_sticky = it.is_dir() && it.mode() & 0o1000 != 0;
+            owners.contains(&it.uid()) && (it.mode() & 0o022 == 0 || is_sticky)
+        })
+    })
+}
+
 fn own_binary() -> io::Result<Binary> {
     Ok(Binary {
         digest: verify::digest(Path::new(OWN))?,
@@ -254,4 +319,30 @@ fn list(directory: &Path) -> Vec<PathBuf> {
         .flatten()
         .map(|it| it.path())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_another_user_can_replace_is_not_protected() {
+        let directory = tempfile::tempdir_in("/tmp").unwrap();
+        let file = directory.path().join("shoal");
+        fs::write(&file, "").unwrap();
+        for (outer, inner, expected) in [
+            (0o777, 0o755, false),
+            (0o711, 0o775, false),
+            (0o711, 0o755, true),
+        ] {
+            fs::set_permissions(&directory, Permissions::from_mode(outer)).unwrap();
+            fs::set_permissions(&file, Permissions::from_mode(inner)).unwrap();
+            assert_eq!(is_protected(&file), expected);
+        }
+        if rustix::process::geteuid().is_root()
+            && std::os::unix::fs::chown(&directory, Some(1), None).is_ok()
+        {
+            assert!(!is_protected(&file));
+        }
+    }
 }

@@ -90,3 +90,5 @@ pub const FAILURE_LINES: u64 = 10;
 pub const UPGRADE_SETTLE: Duration = Duration::from_secs(60);
 /// The longest gap between two versions that `shoal rollback PROJECT` counts as one release.
 pub const RELEASE_GAP: Duration = Duration::from_millis(250);
+/// How long `shoal upgrade finalize` waits for the nodes to report their packages. Ours.
+pub const PACKAGE_REPORT_SECONDS: u32 = 10;

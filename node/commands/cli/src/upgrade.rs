@@ -2,6 +2,7 @@
 
 mod apply;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
@@ -11,6 +12,7 @@ use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, STATUS_PATH, UpgradeStatus};
+use shoal_v1::upgrade_rollout::NodeUpgrade;
 
 use crate::backup;
 use crate::list::confirm;
@@ -76,7 +78,11 @@ pub fn run(client: &Client, form: OutputForm, command: &UpgradeCommand) -> Resul
 fn run_finalize(client: &Client, form: OutputForm, backup: Option<PathBuf>) -> Result<(), Failure> {
     let status = status(client)?;
     if status.is_finalized() {
-        let line = format!("the cluster is already at format level {}\n", status.level);
+        let line = format!(
+            "the cluster is already at format level {}\n{}",
+            status.level,
+            old_packages(&status)
+        );
         let backup = None;
         return confirm(form, &to_json(&Finalized { status, backup }), &line);
     }
@@ -90,8 +96,12 @@ fn run_finalize(client: &Client, form: OutputForm, backup: Option<PathBuf>) -> R
         OutputForm::Table => print_text(&format!("backup written to {file}\n"))?,
         OutputForm::Json => say(format_args!("backup written to {file}")),
     }
-    let status = finalize(client)?;
-    let line = format!("the cluster is now at format level {}\n", status.level);
+    let status = with_reports(client, finalize(client)?);
+    let line = format!(
+        "the cluster is now at format level {}\n{}",
+        status.level,
+        old_packages(&status)
+    );
     confirm(
         form,
         &to_json(&Finalized {
@@ -100,6 +110,19 @@ fn run_finalize(client: &Client, form: OutputForm, backup: Option<PathBuf>) -> R
         }),
         &line,
     )
+}
+
+/// Waits briefly for the nodes' reports about their packages, which masters store only after the level has risen.
+fn with_reports(client: &Client, mut known: UpgradeStatus) -> UpgradeStatus {
+    for _ in 0..crate::limits::PACKAGE_REPORT_SECONDS {
+        let mut nodes = known.rollout.iter().flat_map(|it| &it.nodes);
+        if nodes.all(|it| it.command_path.as_deref() != Some(NodeUpgrade::UNREPORTED_PATH)) {
+            break;
+        }
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        known = status(client).unwrap_or(known);
+    }
+    known
 }
 
 /// Fetches the status.
@@ -162,6 +185,25 @@ fn parse(answer: Result<Value, Failure>) -> Result<UpgradeStatus, Failure> {
     read(&document)
 }
 
+/// Names the nodes on which `shoal` is not the confirmed binary, grouped by the path of that binary.
+fn old_packages(status: &UpgradeStatus) -> String {
+    let mut by_path = BTreeMap::<&str, Vec<&str>>::new();
+    for node in status.rollout.iter().flat_map(|it| &it.nodes) {
+        if let Some(path) = &node.command_path {
+            by_path.entry(path).or_default().push(&node.name);
+        }
+    }
+    let mut text = String::new();
+    for (path, names) in by_path {
+        text += &format!(
+            "older package on {}: backups and restores there must use {} until you install the current package\n",
+            printable(&names.join(", ")),
+            printable(path)
+        );
+    }
+    text
+}
+
 fn describe(status: &UpgradeStatus) -> String {
     let mut text = match status.is_finalized() {
         true => format!("format level {} (finalized)\n\n", status.level),
@@ -174,6 +216,7 @@ fn describe(status: &UpgradeStatus) -> String {
     text += &table(&rows, &COLUMNS);
     text.push('\n');
     text.extend(status.rollout.as_ref().map(apply::describe));
+    text += &old_packages(status);
     for blocker in &status.blockers {
         text += &format!("blocked: {}\n", printable(blocker));
     }

@@ -26,6 +26,11 @@ pub fn start(node: &NodeConfig, trust: &TrustStore) -> Result<(), Failure> {
     if property("LoadState")? == "not-found" {
         let program = std::env::current_exe();
         let program = program.map_err(files::cannot("resolve", Path::new("/proc/self/exe")))?;
+        // A later upgrade deletes a stored binary, and keeps the link beside it.
+        let link = Some(program.with_file_name("shoal"));
+        let program = link
+            .filter(|it| it.canonicalize().is_ok_and(|it| it == program))
+            .unwrap_or(program);
         let path = Path::new("/etc/systemd/system").join(UNIT);
         files::write(&path, &unit_for(&program)?, files::PUBLIC)?;
         systemctl(&["daemon-reload"])?;

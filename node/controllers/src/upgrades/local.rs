@@ -70,6 +70,7 @@ impl Local {
                 release: order.release.id,
                 answered: report.answered,
                 package_version: report.package_version.clone(),
+                link: report.link.clone(),
                 ..Report::default()
             };
             self.attempts = 0;

@@ -160,6 +160,9 @@ pub struct Report {
     /// The version of its package. Empty for 0.3, which does not record it.
     #[prost(string, tag = "100")]
     pub package_version: String,
+    /// The absolute path of the link to its binary. Empty while it runs 0.3.
+    #[prost(string, tag = "101")]
+    pub link: String,
 }
 
 /// A node with `upgrade_keys`. The record's name is the node's id.
@@ -174,6 +177,11 @@ pub struct NodeRecord {
     /// The last release that it has run, unless that failed. A package that replaces that release is left alone.
     #[prost(uint64, tag = "3")]
     pub reached: u64,
+}
+
+impl Report {
+    /// The first level at which the ledger stores `package_version` and `link`.
+    pub const PACKAGE_LEVEL: shoal_api::FormatLevel = shoal_api::FormatLevel(4);
 }
 
 impl Record for NodeRecord {

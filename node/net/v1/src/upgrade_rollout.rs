@@ -98,4 +98,12 @@ pub struct NodeUpgrade {
     pub version: Option<String>,
     /// The SHA-256 of that binary.
     pub digest: Option<String>,
+    /// The binary that commands on the node must use, if its package is too old to run that one by itself.
+    #[serde(default)]
+    pub command_path: Option<String>,
+}
+
+impl NodeUpgrade {
+    /// The `command_path` of a node that has not reported its data directory yet.
+    pub const UNREPORTED_PATH: &str = "DATA/upgrade/shoal";
 }

@@ -267,6 +267,7 @@ pub(super) fn describe(view: &View) -> Option<UpgradeRollout> {
         .iter()
         .filter(|it| !matches!(it.1, Phase::Upgraded | Phase::Skipped(_)))
         .peekable();
+    let level = view.state.level();
     let state = match (&upgrade.cancelled, &upgrade.halted) {
         (Some(_), _) => "cancelled",
         (None, Some(_)) => "halted",
@@ -281,13 +282,18 @@ pub(super) fn describe(view: &View) -> Option<UpgradeRollout> {
         state: state.to_owned(),
         nodes: phases
             .into_iter()
-            .map(|(node, phase)| describe_node(&upgrade, node, phase))
+            .map(|(node, phase)| describe_node(&upgrade, node, phase, level))
             .collect(),
         reason: upgrade.cancelled.or(upgrade.halted),
     })
 }
 
-fn describe_node(upgrade: &Upgrade, node: &Node, phase: Phase) -> NodeUpgrade {
+fn describe_node(
+    upgrade: &Upgrade,
+    node: &Node,
+    phase: Phase,
+    level: shoal_api::FormatLevel,
+) -> NodeUpgrade {
     let report = node.record.as_ref().map(|it| &it.report);
     let note = report
         .filter(|it| it.release == upgrade.release.id)
@@ -315,6 +321,16 @@ fn describe_node(upgrade: &Upgrade, node: &Node, phase: Phase) -> NodeUpgrade {
         detail,
         version: report.map(|it| it.running.version.clone()),
         digest: report.map(|it| it.running.digest.clone()),
+        command_path: report
+            .filter(|it| {
+                level >= shoal_controllers::upgrades::record::Report::PACKAGE_LEVEL
+                    && it.package_version.is_empty()
+            })
+            .and_then(|it| match it.link.is_empty() {
+                true => (state == "upgraded" && it.answered.is_some())
+                    .then(|| NodeUpgrade::UNREPORTED_PATH.to_owned()),
+                false => Some(it.link.clone()),
+            }),
     }
 }
 

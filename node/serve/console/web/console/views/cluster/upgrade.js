@@ -16,7 +16,11 @@ const COLUMNS = [
   { title: "Node", cell: ({ name }) => name },
   { title: "Site", class: "optional", cell: ({ site }) => site ?? html`<${None} />` },
   { title: "State", cell: ({ state }) => html`<${Badge} state=${state} tone=${TONES[state] ?? "neutral"} />` },
-  { title: "Detail", class: "wide", cell: ({ detail }) => detail ?? html`<${None} />` },
+  {
+    title: "Detail",
+    class: "wide",
+    cell: (node) => node.detail ?? (node.command_path ? `older package: backups must use ${node.command_path}` : html`<${None} />`),
+  },
 ];
 
 export function Upgrade() {
@@ -25,7 +29,7 @@ export function Upgrade() {
   if (!data?.rollout || data.rollout.state === "cancelled") return null;
   const { version, state, reason, nodes } = data.rollout;
   const upgraded = nodes.filter((node) => node.state === "upgraded").length;
-  const rows = nodes.filter((node) => node.detail || ["upgrading", "downloading"].includes(node.state));
+  const rows = nodes.filter((node) => node.detail || node.command_path || ["upgrading", "downloading"].includes(node.state));
   return html`
     <${Notice} tone=${TONES[state] ?? "neutral"} title="Upgrade to ${version}: ${state.replace("_", " ")}">
       <p>${upgraded} of ${plural(nodes.length, "node")} upgraded${reason ? `; ${reason}` : ""}.</p>
