@@ -116,7 +116,7 @@ class Scenario:
         check("catching up" in self.cluster.shoal("upgrade", "wait"), "the dark site is not deferred")
         ratio = (self.large.received_bytes() - before) / self.good.stat().st_size
         print(f"the uplink carried {ratio:.2f} times the binary")
-        check(ratio < 1.2, "the boxes did not share the download")
+        check(ratio < 0.4, "the boxes did not share one compressed download")
         check(all("has run a task" in it.log.read_text() for it in self.large.boxes), "a trial started no task")
         hosts = self.cluster.hosts + self.large.boxes
         until("every process runs the new binary", lambda: all(binaries(it) == self.installed for it in hosts))

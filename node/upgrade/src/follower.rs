@@ -67,7 +67,7 @@ impl Follower {
     fn call(&self) -> Call {
         Call {
             report: Some(self.local.report.clone()),
-            fetch: None,
+            ..Call::default()
         }
     }
 

@@ -58,6 +58,7 @@ async fn download(api: &Api, dialer: &mut Dialer, digest: &str) -> io::Result<Pa
         .call(&Call {
             report: None,
             fetch: Some(digest.to_owned()),
+            accepts_zstd: true,
         })
         .await?;
     let data = |chunk: Chunk| {
@@ -66,11 +67,13 @@ async fn download(api: &Api, dialer: &mut Dialer, digest: &str) -> io::Result<Pa
             .map_or(Ok(chunk.data), |it| Err(io::Error::other(it)))
     };
     if let Some(agent) = api.agent.get().filter(|_| !dialer.me().roles.master) {
-        data(connection.receive().await.map_err(io::Error::other)?)?;
+        let mut last: Chunk = connection.receive().await.map_err(io::Error::other)?;
+        let compressed = last.compressed.take();
+        data(last)?;
         return agent
             .images()
             .downloads()
-            .delivered(digest)
+            .delivered(compressed.as_deref().unwrap_or(digest))
             .ok_or_else(|| io::ErrorKind::NotFound.into());
     }
     let store = Store::of(&api.facts.data);

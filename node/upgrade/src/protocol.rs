@@ -23,6 +23,9 @@ pub struct Call {
     /// The digest of a binary. The answer is a series of [`Chunk`].
     #[prost(string, optional, tag = "2")]
     pub fetch: Option<String>,
+    /// Whether the binary may be compressed with Zstandard.
+    #[prost(bool, tag = "100")]
+    pub accepts_zstd: bool,
 }
 
 /// A part of a binary. The last one is empty. An agent gets only that one, after the binary has arrived as a download.
@@ -34,6 +37,9 @@ pub struct Chunk {
     /// Why the transfer failed.
     #[prost(string, optional, tag = "2")]
     pub error: Option<String>,
+    /// In the last chunk, the digest of the compressed file, if that was sent.
+    #[prost(string, optional, tag = "100")]
+    pub compressed: Option<String>,
 }
 
 /// The dialer of a node's upgrade connections.

@@ -1,7 +1,9 @@
 //! A master's side: stores reports, sends orders and binaries, and drives the controller.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -19,7 +21,7 @@ use shoal_master_shell::records::{read, update};
 use shoal_peer::Connection;
 use shoal_serve_core::blobs::deliver_file;
 use shoal_serve_core::state::Api;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Mutex, Semaphore, mpsc};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::limits::{
@@ -27,11 +29,14 @@ use crate::limits::{
 };
 use crate::protocol::{Call, Chunk, expect};
 use crate::store::Store;
+use crate::verify;
 
 struct Service {
     api: Arc<Api>,
     master: Mailbox,
     deliveries: Semaphore,
+    /// The digests of the compressed copies that this process wrote, by the digest of the stored binary.
+    compressed: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 /// Runs the controller of upgrades until it is dropped.
@@ -75,6 +80,7 @@ async fn run(
         api,
         master,
         deliveries: Semaphore::new(UPGRADE_DELIVERIES),
+        compressed: Arc::default(),
     });
     let mut tasks = JoinSet::new();
     loop {
@@ -92,14 +98,28 @@ impl Service {
         let Some(digest) = call.fetch else {
             return self.send_orders(connection, call.report).await;
         };
+        let store = Store::of(&self.api.facts.data);
+        let compressed = match call.accepts_zstd && store.binary(&digest).exists() {
+            true => self
+                .compress(digest.clone())
+                .await
+                .inspect_err(|error| tracing::warn!(%error, "sending the binary uncompressed"))
+                .ok(),
+            false => None,
+        };
+        let (sent, path) = match &compressed {
+            Some(sent) => (sent, store.compressed(&digest)),
+            None => (&digest, store.binary(&digest)),
+        };
         let error = self
-            .send_binary(&mut connection, &digest)
+            .send_binary(&mut connection, sent, &path)
             .await
             .err()
             .map(|it| it.to_string());
         connection
             .send(&Chunk {
                 error,
+                compressed,
                 ..Chunk::default()
             })
             .await
@@ -169,9 +189,32 @@ impl Service {
         Ok(Order::of(&state, node, clock::calendar()))
     }
 
-    async fn send_binary(&self, connection: &mut Connection, digest: &str) -> io::Result<()> {
-        let path = Store::of(&self.api.facts.data).binary(digest);
-        let file = File::open(&path)
+    /// The digest of a binary's compressed copy, which is written if it is missing or damaged.
+    async fn compress(&self, mut digest: String) -> io::Result<String> {
+        // The store ignores other characters, and one file must have one entry.
+        digest.retain(|it| it.is_ascii_hexdigit());
+        let store = Store::of(&self.api.facts.data);
+        let mut known = Arc::clone(&self.compressed).lock_owned().await;
+        spawn_blocking(move || {
+            known.retain(|it, _| store.compressed(it).exists());
+            let found = verify::digest(&store.compressed(&digest)).ok();
+            if let Some(intact) = found.filter(|it| known.get(&digest) == Some(it)) {
+                return Ok(intact);
+            }
+            let written = store.compress(&digest)?;
+            known.insert(digest, written.clone());
+            Ok(written)
+        })
+        .await?
+    }
+
+    async fn send_binary(
+        &self,
+        connection: &mut Connection,
+        digest: &str,
+        path: &Path,
+    ) -> io::Result<()> {
+        let file = File::open(path)
             .map_err(|_| io::Error::other("the master does not have the binary yet"))?;
         if connection.peer.roles.master {
             return stream(connection, Arc::new(file)).await;
@@ -184,7 +227,7 @@ impl Service {
         let agent = agent.ok_or_else(|| io::Error::other("the agent is not registered"))?;
         let delivery = async {
             let _slot = self.deliveries.acquire().await;
-            deliver_file(&self.api.tunnels, &self.master, agent, digest, &path).await
+            deliver_file(&self.api.tunnels, &self.master, agent, digest, path).await
         };
         tokio::select! {
             result = delivery => result.map_err(io::Error::other),
@@ -206,7 +249,7 @@ async fn stream(connection: &mut Connection, file: Arc<File>) -> io::Result<()> 
         connection
             .send(&Chunk {
                 data: data.into(),
-                error: None,
+                ..Chunk::default()
             })
             .await?;
     }

@@ -1,7 +1,7 @@
 //! The directory `upgrade` of a node: its state, and binaries named by their digests. Synchronous methods block.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,9 @@ use shoal_controllers::upgrades::record::{Binary, compare_versions};
 use shoal_disk::{atomic_write, create_private_directory, sync_path};
 use tokio::task::spawn_blocking;
 
-use crate::limits::{UPGRADE_BINARIES, UPGRADE_BINARY_BYTES};
+use crate::limits::{
+    UPGRADE_BINARIES, UPGRADE_BINARY_BYTES, UPGRADE_COMPRESSION, UPGRADE_WINDOW_LOG,
+};
 use crate::verify;
 
 /// The binary of this process.
@@ -23,6 +25,8 @@ const START: &str = "start";
 const LINK: &str = "shoal";
 /// Binaries that no order has named yet.
 const INCOMING: &str = "incoming";
+/// Source: RFC 8878, section 3.1.1.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// The directory. The first write creates it.
 #[derive(Clone, Debug)]
@@ -174,7 +178,7 @@ impl Store {
         if !self.has(digest) {
             // Other nodes may read the binary as soon as it has its name.
             let partial = Partial::beside(&path);
-            fs::copy(source, &partial.0)?;
+            unpack(source, &partial.0, UPGRADE_BINARY_BYTES)?;
             if verify::digest(&partial.0)? != digest {
                 return Err(io::Error::other("the received binary is damaged"));
             }
@@ -183,13 +187,31 @@ impl Store {
             fs::rename(&partial.0, &path)?;
         }
         sync_path(&self.0)?;
-        let _absent = fs::remove_file(self.incoming(digest));
+        if source.starts_with(self.0.join(INCOMING)) {
+            let _absent = fs::remove_file(source);
+        }
         Ok(())
+    }
+
+    /// The path of a binary's compressed copy.
+    pub(crate) fn compressed(&self, digest: &str) -> PathBuf {
+        self.binary(digest).with_extension("zst")
+    }
+
+    /// Writes that copy, and returns its digest. Masters of one build write the same bytes, so a download resumes at any of them.
+    pub(crate) fn compress(&self, digest: &str) -> io::Result<String> {
+        let (source, path) = (File::open(self.binary(digest))?, self.compressed(digest));
+        let partial = Partial::beside(&path);
+        zstd::stream::copy_encode(source, File::create(&partial.0)?, UPGRADE_COMPRESSION)?;
+        fs::rename(&partial.0, &path)?;
+        verify::digest(&path)
     }
 
     /// Deletes all other binaries.
     pub(crate) fn retain<'a>(&self, binaries: impl Iterator<Item = &'a Binary>) {
-        let mut kept = Vec::from_iter(binaries.map(|it| self.binary(&it.digest)));
+        let mut kept = Vec::from_iter(
+            binaries.flat_map(|it| [self.binary(&it.digest), self.compressed(&it.digest)]),
+        );
         kept.extend([STATE, START, LINK, INCOMING].map(|it| self.0.join(it)));
         for path in list(&self.0).into_iter().filter(|it| !kept.contains(it)) {
             let _retried_later = fs::remove_file(path);
@@ -282,6 +304,21 @@ impl Receiver {
     }
 }
 
+/// Copies a file, or decompresses it to at most `limit` bytes.
+fn unpack(source: &Path, target: &Path, limit: u64) -> io::Result<()> {
+    let mut source = BufReader::new(File::open(source)?);
+    let mut target = shoal_disk::create_private(target)?;
+    if !source.fill_buf()?.starts_with(&ZSTD_MAGIC) {
+        return io::copy(&mut source, &mut target).map(drop);
+    }
+    let mut decoder = zstd::Decoder::with_buffer(source)?;
+    decoder.window_log_max(UPGRADE_WINDOW_LOG)?;
+    match io::copy(&mut decoder.take(limit + 1), &mut target)? > limit {
+        true => Err(ErrorKind::FileTooLarge.into()),
+        false => Ok(()),
+    }
+}
+
 /// Whether only root and this user can change what an absolute path without links leads to.
 fn is_protected(path: &Path) -> bool {
     let owners = [0, rustix::process::geteuid().as_raw()];
@@ -324,6 +361,27 @@ fn list(directory: &Path) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_compressed_binary_is_reproducible_verified_and_bounded() {
+        let directory = tempfile::tempdir().unwrap();
+        let [master, agent] = ["m", "a"].map(|it| Store::of(&directory.path().join(it)));
+        master.save(&Local::default()).unwrap();
+        agent.save(&Local::default()).unwrap();
+        let file = directory.path().join("shoal");
+        fs::write(&file, [7; 4096]).unwrap();
+        let digest = verify::digest(&file).unwrap();
+        master.install(&digest, &file).unwrap();
+        let (sent, path) = (
+            master.compress(&digest).unwrap(),
+            master.compressed(&digest),
+        );
+        assert!(agent.install("00", &path).is_err());
+        agent.install(&digest, &path).unwrap();
+        assert_eq!(agent.compress(&digest).unwrap(), sent);
+        let error = unpack(&path, &directory.path().join("large"), 4095).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::FileTooLarge);
+    }
 
     #[test]
     fn a_file_that_another_user_can_replace_is_not_protected() {
