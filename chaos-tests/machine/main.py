@@ -12,13 +12,14 @@ from pathlib import Path
 import netem
 import nfs
 import steps
+import story
 from testbed import CheckError
 from vm import HERE, QEMU, Machine
 
 # Each of these needs the cluster of `install`, and leaves it running.
 ON_CLUSTER = [steps.restart, steps.watchdog, steps.cgroups, steps.dns, steps.reboot, steps.power, netem.delay,
               netem.loopback, steps.reinstall, steps.purge, steps.rpm]  # fmt: skip
-STEPS = {step.__name__: step for step in [steps.install, *ON_CLUSTER, steps.upgrade, nfs.nfs, steps.wireguard]}
+STEPS = {step.__name__: step for step in [steps.install, *ON_CLUSTER, steps.upgrade, nfs.nfs, steps.wireguard, story.story]}
 
 DIAGNOSTICS = """
 set +e; exec 2>&1; set -x

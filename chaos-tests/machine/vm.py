@@ -21,8 +21,9 @@ HERE = Path(__file__).parent
 # An unoptimized binary on an emulated CPU is slow.
 TIMEOUT_SECONDS = 400
 # With `norandmaps`, the emulator translates a program once instead of at every start.
+# Without `tsc=reliable`, every reading of the clock is a system call to an emulated HPET.
 KERNEL_OPTIONS = (
-    "root=/dev/nvme0n1 rootwait console=ttyS0 quiet net.ifnames=0 no_timer_check "
+    "root=/dev/nvme0n1 rootwait console=ttyS0 quiet net.ifnames=0 no_timer_check tsc=reliable "
     "norandmaps mitigations=off cryptomgr.notests modprobe.blacklist=kvm_amd,ata_piix,ata_generic,powernow_k8"
 )
 
@@ -53,14 +54,14 @@ class Machine:
         except OSError:
             return None
 
-    def create(self) -> None:
+    def create(self, **payload_files: Path) -> None:
         """Replaces the machine with a new one, and boots it."""
         self.cut_power()
         subprocess.run(["cp", "--sparse=always", self.image / "disk", self.directory / "root"], check=True)
         format_disk(self.directory / "data", "64M")
         with tempfile.TemporaryDirectory() as payload:
             shutil.copytree(HERE / "guest", payload, dirs_exist_ok=True)
-            for name, package in self.packages.items():
+            for name, package in {**self.packages, **payload_files}.items():
                 shutil.copy(package, Path(payload, name))
             format_disk(self.directory / "payload", "2G", "-d", payload)
         self.boot()
@@ -71,6 +72,8 @@ class Machine:
         command = [
             QEMU, "-nodefaults", "-no-reboot", "-display", "none", "-m", "2G",
             "-accel", "kvm" if has_kvm() else "tcg", "-smp", "2",
+            # Without AES instructions, TLS carries about 200 kB/s.
+            "-cpu", "qemu64,+aes,+pclmulqdq,+ssse3,+sse4.1,+sse4.2",
             "-daemonize", "-pidfile", f"{self.directory}/pid", "-serial", "file:console",
             "-kernel", f"{self.image}/kernel",
             "-append", KERNEL_OPTIONS,
@@ -96,7 +99,7 @@ class Machine:
             os.kill(pid, signal.SIGKILL)
         self._wait_for_exit()
 
-    def run(self, script: str) -> str:
+    def run(self, script: str, seconds: int = TIMEOUT_SECONDS) -> str:
         """Runs a bash script as root until its first error, and returns its output."""
         arguments = ["-euo", "pipefail", "-c", script]
         environment = ["HOME=/root", "PATH=/usr/sbin:/usr/bin"]
@@ -106,7 +109,7 @@ class Machine:
         start = time.monotonic()
         while not (status := self._call("guest-exec-status", process))["exited"]:
             elapsed = time.monotonic() - start
-            check(elapsed < TIMEOUT_SECONDS, f"`{script}` timed out")
+            check(elapsed < seconds, f"`{script}` timed out")
             time.sleep(min(0.1 + elapsed / 4, 1))
         out, err = (base64.b64decode(status.get(f"{name}-data", "")).decode(errors="replace") for name in ["out", "err"])
         check(status.get("exitcode") == 0, f"`{script}` exited with {status.get('exitcode', 'a signal')}: {out}{err}")
