@@ -92,3 +92,5 @@ pub const UPGRADE_SETTLE: Duration = Duration::from_secs(60);
 pub const RELEASE_GAP: Duration = Duration::from_millis(250);
 /// How long `shoal upgrade finalize` waits for the nodes to report their packages. Ours.
 pub const PACKAGE_REPORT_SECONDS: u32 = 10;
+/// How long `shoal stop` waits for the dependents in a project with sites. Longer: it stops the rest. Ours.
+pub const SITE_STOP_ORDER: Duration = Duration::from_secs(120);

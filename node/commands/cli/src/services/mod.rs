@@ -23,6 +23,7 @@ mod refresh;
 mod removal;
 mod resume;
 pub mod scaling;
+mod stop_order;
 mod wait;
 
 use std::path::PathBuf;

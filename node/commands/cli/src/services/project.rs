@@ -129,6 +129,12 @@ pub(super) fn stop(
         force: flags.force || !shares_deployment(client, path)?,
         ..flags
     };
+    let stopped = super::stop_order::stop_dependents(client, form, group, flags)?;
+    let services = Vec::from_iter(
+        services
+            .into_iter()
+            .filter(|it| !stopped.services.contains_key(*it)),
+    );
     let mut removal = None;
     if group.rollouts.is_empty() {
         removal = Some(actions::remove_group(client, path, flags.force)?);
@@ -152,12 +158,16 @@ pub(super) fn stop(
             &format!("job {job} is removed\n"),
         )?;
     }
-    remove_rollouts(client, form, group, flags)?;
-    if let Some(made) = removal {
-        await_deployment(client, flags, &made, None)?;
-        for id in services {
+    remove_rollouts(client, form, group, flags, &stopped.rollouts)?;
+    let first = stopped
+        .services
+        .iter()
+        .map(|(id, made)| (vec![id.as_str()], made));
+    for (ids, made) in first.chain(removal.as_ref().map(|made| (services, made))) {
+        await_deployment(client, flags, made, None)?;
+        for id in ids {
             let (started, done) = (format!("{id}: removal started"), format!("{id} is removed"));
-            report(form, flags, &made, Lines { started, done })?;
+            report(form, flags, made, Lines { started, done })?;
         }
     }
     Ok(())
@@ -269,8 +279,14 @@ fn remove_rollouts(
     form: OutputForm,
     group: &Group,
     flags: ChangeFlags,
+    removed: &[String],
 ) -> Result<(), Failure> {
-    let mut rollouts = Vec::from_iter(&group.rollouts);
+    let mut rollouts = Vec::from_iter(
+        group
+            .rollouts
+            .iter()
+            .filter(|it| !removed.contains(&it.wanted.name)),
+    );
     while !rollouts.is_empty() {
         let lists = rollouts
             .iter()
