@@ -59,6 +59,9 @@ pub async fn run(
     mut stop: Stop,
     reload: impl FnOnce(Gossip, Handlers, Arc<Keys>),
 ) -> Result<(), Failure> {
+    if shoal_host::trial::is_active() {
+        shoal_upgrade::health::report_start();
+    }
     descriptors::raise();
     let isolation = isolation(&config)?;
     let trust = security::open(&config)?;

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use shoal_controllers::upgrades::record::Order;
 use shoal_host::roles::NodeRoles;
@@ -9,7 +10,7 @@ use shoal_serve_core::state::Api;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::limits::{TRIAL_HEARTBEAT, TRIAL_SILENCE, TRIAL_TASK_RETRY};
+use crate::limits::{TRIAL_HEARTBEAT, TRIAL_SILENCE, TRIAL_START, TRIAL_TASK_RETRY};
 use crate::protocol::{Call, Dialer, expect};
 
 /// The byte that a healthy trial writes to standard output. Earlier releases read it, so it is frozen.
@@ -28,6 +29,26 @@ pub(crate) async fn is_healthy(api: &Api, roles: NodeRoles) -> bool {
             Some(master) => shoal_master_shell::records::read(master).await.is_ok(),
             None => !roles.master,
         }
+}
+
+/// Whether the trial has been healthy once.
+static HAS_STARTED: AtomicBool = AtomicBool::new(false);
+
+/// Writes heartbeats while the node starts, which can take a slow machine longer than [`TRIAL_SILENCE`].
+pub fn report_start() {
+    std::thread::spawn(|| {
+        let start = std::time::Instant::now();
+        while start.elapsed() < TRIAL_START && !HAS_STARTED.load(Ordering::Relaxed) {
+            write_heartbeat(UNHEALTHY);
+            std::thread::sleep(TRIAL_HEARTBEAT);
+        }
+    });
+}
+
+fn write_heartbeat(byte: u8) {
+    let _watcher_is_gone = io::stdout()
+        .write_all(&[byte])
+        .and_then(|()| io::stdout().flush());
 }
 
 /// Writes heartbeats while the node's loops respond. A healthy trial also receives orders, so it can be upgraded again.
@@ -58,10 +79,8 @@ pub async fn report(api: Arc<Api>, mut dialer: Dialer) {
             let is_healthy = passed
                 .borrow()
                 .is_some_and(|it| it.elapsed() < TRIAL_SILENCE / 4);
-            let byte = if is_healthy { HEALTHY } else { UNHEALTHY };
-            let _watcher_is_gone = io::stdout()
-                .write_all(&[byte])
-                .and_then(|()| io::stdout().flush());
+            HAS_STARTED.fetch_or(is_healthy, Ordering::Relaxed);
+            write_heartbeat(if is_healthy { HEALTHY } else { UNHEALTHY });
             sleep(TRIAL_HEARTBEAT).await;
         }
     };

@@ -26,6 +26,8 @@ pub const UPGRADE_SETTLE: Duration = Duration::from_secs(5);
 pub const TRIAL_HEARTBEAT: Duration = Duration::from_millis(500);
 /// How long a new binary may be unresponsive. Longer: it is killed. It is below the default lease of an exclusive service.
 pub const TRIAL_SILENCE: Duration = Duration::from_secs(15);
+/// How long a trial may take to start before its silence counts as a hang.
+pub const TRIAL_START: Duration = Duration::from_secs(75);
 /// The longest trial that an operator can request. Longer: refused.
 pub const TRIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Consecutive crashes of a confirmed binary. At this number, the node returns to the previous one.
