@@ -51,7 +51,13 @@ def expect_shared_host(vm: Machine) -> None:
     vm.wait("the shop reaches the LAN", f"{SHOP}/call?{ALLOWED} | grep -x lan")
     vm.expect("the host reaches the address that ufw denies to containers", f"{GET} {DENIED}", "lan")
     vm.expect("ufw's denial wins", f"{SHOP}/call?{DENIED}", "unreachable")
+    vm.expect("the upgrade opens no new listener", "ss -Hltn src 127.0.0.1:8080", "")
+
+
+def adopt_docker_rules(vm: Machine) -> None:
+    vm.run(f"{CONFIRMED} apply --docker-rules --wait --timeout 360 /payload/story/compose.yaml")
     vm.wait("the shop answers on loopback", f"{GET} 127.0.0.1:8080 | grep -x shop")
+    expect_orders(vm)
 
 
 def deploy(vm: Machine) -> None:
@@ -138,6 +144,7 @@ def story(vm: Machine) -> None:
     leak(vm)
     vm.expect("the shop, Docker and sshd keep their pids", PROCESSES, processes)
     reboot(vm)
+    adopt_docker_rules(vm)
     processes = vm.run(PROCESSES)
     replace_package(vm)
     purge(vm)
