@@ -97,6 +97,7 @@ def leak(vm: Machine) -> None:
     vm.run("touch /run/probe/leak")
     vm.wait("the leaking service has restarted", "test -e /run/probe/restarted")
     vm.expect("the node and the larger database survive", survivors, before)
+    vm.expect("the keeper acts before the kernel stalls the host", "dmesg | grep 'Out of memory' || true", "")
     vm.wait("the task's message names the cause", "shoal tasks --all -o json | grep 'ran out of memory'")
     expect_orders(vm)
     expect_neighbors(vm)

@@ -67,6 +67,12 @@ pub const OOM_AFTER_COMMAND: Duration = Duration::from_secs(2);
 
 /// How often the host's available memory is read while a task can exceed its reservation. Ours.
 pub const MEMORY_CHECK: Duration = Duration::from_secs(5);
+/// The same when the host is nearly out of memory. Ours.
+pub const MEMORY_CHECK_MIN: Duration = Duration::from_millis(100);
+/// The fastest leak that those checks are sure to see at the floor. Ours.
+pub const LEAK_BYTES_PER_MILLISECOND: u64 = 256 << 10;
+/// The most memory that is kept available by killing tasks. Source: the kubelet's default eviction threshold.
+pub const MEMORY_FLOOR_BYTES: u64 = 100 << 20;
 /// Tasks are ranked again when the available memory has changed by this share of the host's. Ours.
 pub const MEMORY_CHANGE_PERCENT: u64 = 1;
 /// A task with a limit is ranked if less than this share of the host's memory would be available at that limit. Ours.

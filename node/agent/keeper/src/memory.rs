@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 
@@ -89,6 +90,31 @@ impl Host {
     }
 }
 
+/// The machine's last memory. Below the floor, the kernel evicts the code of running programs, including the keeper's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Headroom {
+    pub floor: u64,
+    /// The available memory and free swap above the floor.
+    pub left: u64,
+}
+
+impl Headroom {
+    /// Parses `/proc/meminfo`.
+    pub fn parse(text: &str) -> Option<Headroom> {
+        let bytes = |name| field(text, name).map(|kibibytes| kibibytes * 1024);
+        let floor = limits::MEMORY_FLOOR_BYTES
+            .min(bytes("MemTotal:")? / 100 * limits::MEMORY_EXHAUSTED_PERCENT);
+        let left = (bytes("MemAvailable:")? + bytes("SwapFree:")?).saturating_sub(floor);
+        Some(Headroom { floor, left })
+    }
+
+    /// How long a leak needs to reach the floor.
+    pub fn lasts(self) -> Duration {
+        Duration::from_millis(self.left / limits::LEAK_BYTES_PER_MILLISECOND)
+            .clamp(limits::MEMORY_CHECK_MIN, limits::MEMORY_CHECK)
+    }
+}
+
 /// Stores the reservation among `values` on a v1 cgroup, because some kernels accept a soft limit and discard it.
 pub fn record_reservation(cgroup: &Path, values: &[(String, String)]) {
     if let Some((_, bytes)) = values.iter().find(|(file, _)| file == SOFT_LIMIT) {
@@ -165,6 +191,21 @@ mod tests {
         fs::write(cgroup.join(SOFT_LIMIT), "9223372036854771712\n").unwrap();
         record_reservation(cgroup, &[(SOFT_LIMIT.to_owned(), "4096".to_owned())]);
         assert_eq!(Budget::of(cgroup).unwrap().reservation, 4096);
+    }
+
+    #[test]
+    fn checks_become_frequent_near_the_floor_and_swap_counts() {
+        for (available, swap, left, wait) in
+            [(99, 0, 0, 100), (350, 0, 250, 1000), (0, 4100, 4000, 5000)]
+        {
+            let text = format!(
+                "MemTotal: 8000000 kB\nMemAvailable: {} kB\nSwapFree: {} kB\n",
+                available * 1024,
+                swap * 1024
+            );
+            let room = Headroom::parse(&text).unwrap();
+            assert_eq!((room.left >> 20, room.lasts().as_millis()), (left, wait));
+        }
     }
 
     #[test]

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use crate::memory::{self, Budget, Host};
-use crate::{groups, limits, oom};
+use crate::memory::{self, Budget, Headroom, Host};
+use crate::{groups, limits, oom, process};
 
 /// The running tasks that have a memory cgroup.
 #[derive(Debug, Default)]
@@ -72,7 +72,7 @@ impl Ranking {
         self.due
     }
 
-    /// Updates the scores if that is due. Returns a task to kill if the host is thrashing: the kernel can evict and
+    /// Updates the scores if that is due. Returns a task to kill if memory is exhausted: the kernel can evict and
     /// reread the code of all programs for minutes before it kills one.
     pub fn tidy(&mut self, now: Instant) -> Option<String> {
         self.due.take_if(|due| *due <= now)?;
@@ -82,6 +82,14 @@ impl Ranking {
             .find(|task| task.budget.is_burstable())?;
         self.due = Some(now + limits::MEMORY_CHECK);
         let host = Host::around(&burstable.cgroup)?;
+        let room = Headroom::parse(&process::short(Path::new("/proc/meminfo"))?)?;
+        self.due = Some(now + room.lasts());
+        // A small excess is not the cause, and its kill would not help.
+        if room.left == 0
+            && let Some(key) = self.evict(room.floor)
+        {
+            return Some(key);
+        }
         let step = host.percent(limits::MEMORY_CHANGE_PERCENT);
         if self
             .ranked_with
@@ -90,7 +98,7 @@ impl Ranking {
             self.rank_all(host);
         }
         match host.is_thrashing(Path::new("/proc/pressure/memory")) {
-            true => self.evict(),
+            true => self.evict(0),
             false => None,
         }
     }
@@ -117,11 +125,11 @@ impl Ranking {
     }
 
     /// Chooses the task that is furthest above its reservation. One that is slow to exit is chosen again.
-    fn evict(&mut self) -> Option<String> {
+    fn evict(&mut self, tolerated: u64) -> Option<String> {
         let above = self.tasks.iter_mut().filter_map(|(key, task)| {
             let (used, budget) = (memory::used(&task.cgroup), Budget::of(&task.cgroup)?);
             let excess = used.saturating_sub(budget.reservation);
-            (excess > 0).then_some((excess, used, key, task))
+            (excess > tolerated).then_some((excess, used, key, task))
         });
         let (_, used, key, task) = above.max_by_key(|(excess, ..)| *excess)?;
         task.evicted_with.get_or_insert(used);
@@ -219,11 +227,12 @@ mod tests {
             fs::write(cgroup.join("memory.stat"), format!("anon {used}\n")).unwrap();
             ranking.add(key, &[cgroup]);
         }
+        assert_eq!(ranking.evict(60), None);
         for (key, used) in [("leak", 90), ("web", 210)] {
-            assert_eq!(ranking.evict().as_deref(), Some(key));
+            assert_eq!(ranking.evict(0).as_deref(), Some(key));
             assert_eq!(ranking.remove(key), Some(used));
         }
-        assert_eq!((ranking.evict(), ranking.remove("db")), (None, None));
+        assert_eq!((ranking.evict(0), ranking.remove("db")), (None, None));
         let due = ranking.next().unwrap();
         assert_eq!((ranking.tidy(due), ranking.next()), (None, None));
     }
