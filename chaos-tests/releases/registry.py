@@ -38,6 +38,8 @@ class Registry:
         }
         (directory / "registry.yaml").write_text(json.dumps(configuration))
         self.settings = {"docker_registry": f"http://{ADDRESS}", "docker_config": str(directory / "config.json")}
+        # On a disk that is 90% full, agents would remove the image that a rollback without the registry needs.
+        self.settings["gc_disk_headroom"] = "0"
 
     def start(self) -> None:
         self.process = spawn(["docker-registry", "serve", self.directory / "registry.yaml"], self.directory / "log")
