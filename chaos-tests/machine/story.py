@@ -98,7 +98,7 @@ def leak(vm: Machine) -> None:
     vm.wait("the leaking service has restarted", "test -e /run/probe/restarted")
     vm.expect("the node and the larger database survive", survivors, before)
     vm.expect("the keeper acts before the kernel stalls the host", "dmesg | grep 'Out of memory' || true", "")
-    vm.wait("the task's message names the cause", "shoal tasks --all -o json | grep 'ran out of memory'")
+    vm.wait("the service's status names the cause", "shoal status shop/reports -o json | grep 'ran out of memory'")
     expect_orders(vm)
     expect_neighbors(vm)
 

@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 use crate::service::{Backoff, Share};
 use crate::task::{Demand, TaskSpec};
 
+/// Starts the message of a RUNNING update whose process has exited. The cause follows. The agent restarts the process
+/// unless a master confirms that update in time. Released agents send the same text.
+pub const PROCESS_EXITED: &str = "the task's process ended: ";
+
 /// Which of several services has a place where there is none for all. Ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Priority {

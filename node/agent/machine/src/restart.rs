@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use shoal_api::check::Findings;
-use shoal_api::standing::{Finished, Offline, RestartPolicy};
+use shoal_api::standing::{Finished, Offline, PROCESS_EXITED, RestartPolicy};
 use shoal_api::{Instant, Source, TaskKey, TaskState, Timestamp};
 
 use crate::limits;
@@ -125,7 +125,7 @@ impl Agent {
         self.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         self.end_watch(task);
-        let message = format!("the task's process ended: {}", end.message());
+        let message = format!("{PROCESS_EXITED}{}", end.message());
         let mut told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
         if end.is_interruption() {
             told = told.because(shoal_api::Reason::AgentRestarted);

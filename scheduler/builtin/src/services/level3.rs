@@ -21,3 +21,8 @@ pub(super) fn lacks_generations(level: FormatLevel) -> bool {
 pub(super) fn stops_all_at_once(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether a process that its agent restarts within the same task leaves no last failure.
+pub(super) fn ignores_local_restarts(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shoal_api::check::{Findings, Found};
 use shoal_api::network::Joined;
-use shoal_api::standing::Finished;
+use shoal_api::standing::{Finished, PROCESS_EXITED};
 use shoal_api::{AgentId, InstanceId, Instant, Plant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use super::containers::ContainerRow;
@@ -35,6 +35,21 @@ impl Seen<'_> {
     /// Whether a shutdown or a reboot of the machine caused the update.
     fn is_interruption(&self, now: Moment) -> bool {
         self.reason == Some(Reason::AgentRestarted) && !super::level2::ignores_shutdowns(now.level)
+    }
+
+    /// The update as a failure of this instance.
+    fn as_failure(&self, row: &InstanceRow, now: Moment) -> Failure {
+        let placed = row.placed();
+        Failure {
+            task: Arc::clone(self.task),
+            state: self.state,
+            message: Arc::clone(self.message),
+            host: placed.map_or_else(|| Arc::from(""), |placed| Arc::clone(&placed.host)),
+            agent: placed.map(|placed| placed.agent),
+            at: now.wall,
+            version: row.version,
+            began: placed.map_or(now.wall, |one| one.started.unwrap_or(one.staged)),
+        }
     }
 }
 
@@ -161,6 +176,7 @@ impl Services {
             false => seen.state,
         };
         let seen = &Seen { state, ..*seen };
+        self.record_process_exit(id, seen, now);
         let known = self.instances.get(&id).cloned();
         match known {
             None if seen.state.is_terminal() || seen.state == TaskState::Unreachable => false,
@@ -183,6 +199,27 @@ impl Services {
                 Stage::Placed(placed) => self.changed(id, *placed, seen, now, out),
                 Stage::Waiting { .. } => false,
             },
+        }
+    }
+
+    /// Records a failed process as the service's last failure. If the agent restarts it, no terminal update follows
+    /// that would name the cause. The agent applies its own backoff, so the failure counts towards no limit here.
+    fn record_process_exit(&mut self, id: InstanceId, seen: &Seen<'_>, now: Moment) {
+        if seen.state == TaskState::Running
+            && !super::level3::ignores_local_restarts(now.level)
+            && let Some(cause) = seen.message.strip_prefix(PROCESS_EXITED)
+            && !cause.ends_with("exited with status 0")
+            && let Some(row) = self.instances.get(&id)
+            && row.placed().is_some_and(|it| it.fate == Fate::Stays)
+            && let Some(service) = self.service_of(id).map(|(service, _)| service.clone())
+        {
+            let failure = Arc::new(Failure {
+                state: TaskState::Failed,
+                message: Arc::from(cause),
+                ..seen.as_failure(row, now)
+            });
+            self.services
+                .update(&service, |row| row.failure = Some(failure));
         }
     }
 
@@ -345,19 +382,8 @@ impl Services {
                 Delay { wait, until, tries }
             }
         };
-        let failure = (seen.state != TaskState::Finished).then(|| {
-            let placed = row.placed();
-            Arc::new(Failure {
-                task: Arc::clone(seen.task),
-                state: seen.state,
-                message: Arc::clone(seen.message),
-                host: placed.map_or_else(|| Arc::from(""), |placed| Arc::clone(&placed.host)),
-                agent: placed.map(|placed| placed.agent),
-                at: now.wall,
-                version: row.version,
-                began: placed.map_or(now.wall, |one| one.started.unwrap_or(one.staged)),
-            })
-        });
+        let failure =
+            (seen.state != TaskState::Finished).then(|| Arc::new(seen.as_failure(row, now)));
         let counts = configured == known.goal.configured && seen.is_own_failure(now);
         self.services.update(&service, |row| {
             row.delay = delay;
@@ -431,6 +457,37 @@ mod tests {
         world.apply(resume).unwrap();
         assert_eq!(world.place().len(), 1);
         assert!(!world.services.deployment(deployment).unwrap().runs());
+    }
+
+    #[test]
+    fn the_cause_of_a_local_restart_is_the_last_failure() {
+        let leak = "The host ran out of memory";
+        for (level, reason, cause, expected) in [
+            (4, None, leak, Some(leak)),
+            (3, None, leak, None),
+            (4, Some(Reason::AgentRestarted), leak, None),
+            (4, None, "Command exited with status 0", None),
+        ] {
+            let mut world = World::new(1);
+            world.now.level = shoal_api::FormatLevel(level);
+            world.set(&[("/web", spec(1, 1))]).unwrap();
+            let task = &world.place()[0];
+            let seen = Seen {
+                task,
+                state: TaskState::Running,
+                reason,
+                findings: Findings::default(),
+                message: &Arc::from(format!("{PROCESS_EXITED}{cause}")),
+                networks: &[],
+            };
+            let instance = InstanceId::parse(task).unwrap();
+            world
+                .services
+                .observe(instance, &seen, world.now, &mut Vec::new());
+            let row = world.services.service(&id("/web")).unwrap();
+            assert_eq!(row.failure.as_ref().map(|it| &*it.message), expected);
+            assert_eq!(row.goal.failures, 0);
+        }
     }
 
     #[test]
