@@ -151,6 +151,9 @@ pub fn back_up(client: &Client, status: &UpgradeStatus, file: &Path) -> Result<(
             status.next_step().unwrap_or_default(),
         ));
     }
+    for warning in &status.warnings {
+        say(format_args!("warning: {}", printable(warning)));
+    }
     backup::store(client, file)
         .map(drop)
         .map_err(|mut failure| {
@@ -219,6 +222,9 @@ fn describe(status: &UpgradeStatus) -> String {
     text += &old_packages(status);
     for blocker in &status.blockers {
         text += &format!("blocked: {}\n", printable(blocker));
+    }
+    for warning in &status.warnings {
+        text += &format!("warning: {}\n", printable(warning));
     }
     let next = status
         .next_step()

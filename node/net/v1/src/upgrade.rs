@@ -27,6 +27,9 @@ pub struct UpgradeStatus {
     /// The latest `shoal upgrade apply`.
     #[serde(default)]
     pub rollout: Option<crate::upgrade_rollout::UpgradeRollout>,
+    /// One sentence for each side effect that finalizing will have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The software on one node.

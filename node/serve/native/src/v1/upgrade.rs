@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use shoal_api::member::{Member, MemberStatus};
-use shoal_api::{FormatLevel, NodeId};
+use shoal_api::{FormatLevel, NodeId, host_ports};
+use shoal_builtin::placement::FixedPorts;
 use shoal_gossip_shell::tags;
 use shoal_http::reply::{self, Reply};
 use shoal_master::upgrade::{Blocker, Process, VERSION_TAG};
-use shoal_master::{Request, View};
+use shoal_master::{Request, State, View};
 use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
 
 use super::{Call, Outcome, listing};
@@ -112,7 +113,37 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
         agents,
         blockers,
         rollout: super::upgrade_rollout::describe(view),
+        warnings: pending_host_ports(&view.state),
     }
+}
+
+/// Names the definitions that wait for a host port which only the next level offers. No port grant was checked for them.
+fn pending_host_ports(state: &State) -> Vec<String> {
+    if state.level() >= host_ports::LEVEL {
+        return Vec::new();
+    }
+    let mut wanted = Vec::new();
+    for (id, row) in state.services.services() {
+        wanted.extend(FixedPorts::of(&row.spec).map(|port| (format!("service {id}"), port)));
+    }
+    for (name, row) in state.jobs.jobs() {
+        let ranges = host_ports::ranges(&row.spec.task.resources, "ports");
+        let ports =
+            ranges.flat_map(|it| (it.begin..=it.end).map_while(|port| u16::try_from(port).ok()));
+        wanted.extend(ports.map(|port| (format!("job {name}"), port)));
+    }
+    wanted.retain(|(_, port)| {
+        let mut agents = state.offers.agents();
+        !host_ports::is_dynamic(*port)
+            && !agents.any(|(_, row)| host_ports::includes(&row.info.resources, "ports", *port))
+    });
+    let warn = |(subject, port)| {
+        format!(
+            "{subject} waits for host port {port}, and may open it on every address of an agent after \
+             finalizing; remove the port if it must stay closed"
+        )
+    };
+    wanted.into_iter().map(warn).collect()
 }
 
 /// The member status of an agent in a remote site, which the masters' gossip does not see.
