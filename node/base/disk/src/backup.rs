@@ -20,8 +20,11 @@ use thiserror::Error;
 use crate::frames::{self, FrameError, Frames};
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalbk1";
-/// The newest format that this version reads. A backup's format is the format level of its ledger.
-const FORMAT: FormatLevel = FormatLevel::NEWEST;
+/// The newest format that this version reads.
+const FORMAT: FormatLevel = LAST_LEVEL_AS_FORMAT;
+/// Up to this level, a backup's format is the level of its ledger. Later backups have format 1, because the framing has
+/// never changed: older command lines can then check and keep them. The chunks hold the level, which guards a restore.
+const LAST_LEVEL_AS_FORMAT: FormatLevel = FormatLevel(3);
 /// Bytes before the first frame.
 const HEAD: u64 = 12;
 
@@ -91,7 +94,7 @@ pub struct BackupBytes {
 }
 
 impl BackupBytes {
-    /// Starts a backup of a ledger at this level. Builds that do not support the level refuse it.
+    /// Starts a backup of a ledger at this level. Builds that do not support the level refuse to restore it.
     pub fn new(level: FormatLevel) -> BackupBytes {
         BackupBytes { chunks: 0, level }
     }
@@ -101,7 +104,11 @@ impl BackupBytes {
         let header = postcard::to_allocvec(header).expect("a header can be encoded");
         let mut out = BytesMut::with_capacity(32 + header.len());
         out.put_slice(MAGIC);
-        out.put_u32_le(self.level.0.into());
+        let format = match self.level <= LAST_LEVEL_AS_FORMAT {
+            true => self.level,
+            false => FormatLevel::FIRST,
+        };
+        out.put_u32_le(format.0.into());
         out.put_slice(&frames::before(&header));
         out.put_slice(&header);
         out.freeze()
@@ -164,7 +171,7 @@ impl<R: Read> Backup<R> {
         let cut = |_| damaged(path, 8, "it is truncated");
         let format = u32::from_le_bytes(format.try_into().map_err(cut)?);
         match format {
-            known if FormatLevel::supported(known).is_some() => {}
+            known if FormatLevel::supported(known).is_some_and(|it| it <= FORMAT) => {}
             0 => return Err(damaged(path, 8, "it has no format version")),
             format => {
                 return Err(BackupError::Newer {
@@ -294,11 +301,11 @@ mod tests {
     }
 
     #[test]
-    fn the_format_of_a_backup_is_its_level() {
-        for level in [FormatLevel::FIRST, FormatLevel(2)] {
-            let encoder = BackupBytes::new(level);
+    fn backups_from_level_4_on_have_the_first_format() {
+        for (level, format) in [(1, 1_u32), (2, 2), (3, 3), (4, 1), (5, 1)] {
+            let encoder = BackupBytes::new(FormatLevel(level));
             let bytes = [encoder.head(&header()), encoder.end()].concat();
-            assert_eq!(bytes[8..12], u32::from(level.0).to_le_bytes());
+            assert_eq!(bytes[8..12], format.to_le_bytes());
             assert!(read(&bytes).unwrap().is_empty());
         }
     }
