@@ -16,7 +16,7 @@ use shoal_v1::backups::{self, ScheduledBackup, ScheduledBackups};
 use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
-use crate::output::{ColumnOf, OutputForm, calendar, print_rows, say};
+use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say};
 use crate::response::read;
 
 /// Takes a backup.
@@ -131,19 +131,76 @@ fn fetch(client: &Client, partial: &Path) -> Result<(), Failure> {
     out.get_ref().sync_all().map_err(refused)
 }
 
-/// Reads the file back and decodes every row of its ledger.
+/// Reads the file back and decodes every row of its ledger. A newer master has decoded its rows itself, so the
+/// checksums of the file suffice for a ledger that this version cannot read.
 fn check(partial: &Path) -> Result<Backup, Failure> {
     let mut backup = Backup::open(partial).map_err(|error| failed(&error))?;
     let _sign = Sign::of("backup: verifying the file");
     let chunks = std::iter::from_fn(|| backup.next_chunk().transpose());
     let chunks: Result<Vec<_>, _> = chunks.collect();
-    State::verify(&chunks.map_err(|error| failed(&error))?).map_err(|error| {
-        let hint = match error.needs_newer_build() {
-            true => "take the backup with the version of `shoal` that the masters run",
-            false => "take the backup from another master with --addr",
-        };
-        let error = format!("the backup could not be restored, so it was discarded: {error}");
-        Failure::new(Exit::Failed, error, hint)
-    })?;
+    match State::verify(&chunks.map_err(|error| failed(&error))?) {
+        Ok(_) => {}
+        Err(error) if error.needs_newer_build() => say(format_args!(
+            "note: the master has verified this backup; restoring it needs Shoal {} or later",
+            printable(&backup.header().version)
+        )),
+        Err(error) => {
+            let error = format!("the backup could not be restored, so it was discarded: {error}");
+            let hint = "take the backup from another master with --addr";
+            return Err(Failure::new(Exit::Failed, error, hint));
+        }
+    }
     Ok(backup)
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{ClusterId, FormatLevel, Incarnation, Index, RaftId, Term, Timestamp};
+    use shoal_disk::{BackupBytes, BackupHeader};
+    use shoal_ledger::snapshot::{SectionId, Writer};
+    use shoal_ledger::{ModuleNumber, StateHash, TableNumber};
+    use shoal_quorum::Membership;
+
+    use super::*;
+
+    /// A backup whose ledger has only the section of its level.
+    fn backup_at(level: FormatLevel) -> Vec<u8> {
+        let mut writer = Writer::new();
+        let section = SectionId {
+            module: ModuleNumber(6),
+            table: TableNumber(1),
+        };
+        writer.begin(section, level.0);
+        let mut encoder = BackupBytes::new(level);
+        let mut pieces = vec![encoder.head(&BackupHeader {
+            cluster: ClusterId(7),
+            incarnation: Incarnation(1),
+            index: Index(9),
+            term: Term(2),
+            taken: Timestamp::from_nanos(5),
+            version: "9.0.0".to_owned(),
+            membership: Membership::of(&[RaftId(1)]),
+            masters: Vec::new(),
+        })];
+        for chunk in writer.finish(StateHash(0)).iter() {
+            pieces.extend([encoder.before(chunk), chunk.clone()]);
+        }
+        pieces.push(encoder.end());
+        pieces.concat()
+    }
+
+    #[test]
+    fn an_undecodable_backup_is_kept_only_if_it_is_newer_and_whole() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let is_kept = |bytes: &[u8]| {
+            std::fs::write(file.path(), bytes).unwrap();
+            check(file.path()).is_ok()
+        };
+        let mut newer = backup_at(FormatLevel(FormatLevel::NEWEST.0 + 1));
+        assert!(is_kept(&newer));
+        assert!(!is_kept(&backup_at(FormatLevel::NEWEST)));
+        assert!(!is_kept(&newer[..newer.len() - 8]));
+        *newer.iter_mut().nth_back(12).unwrap() ^= 1;
+        assert!(!is_kept(&newer));
+    }
 }

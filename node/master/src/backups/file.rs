@@ -44,6 +44,24 @@ pub fn encode(header: &BackupHeader, state: &State, mut sink: impl FnMut(Bytes) 
     sink(std::mem::take(encoder).end());
 }
 
+/// The pieces of a backup whose rows all decode. Older command lines cannot check that, and rely on the master.
+///
+/// # Errors
+/// The encoded ledger cannot be read back.
+pub fn encode_verified(header: &BackupHeader, state: &State) -> Result<Vec<Bytes>, String> {
+    let chunks = state.write();
+    State::verify(&chunks).map_err(|error| error.to_string())?;
+    let mut encoder = BackupBytes::new(state.level());
+    let mut pieces = vec![encoder.head(header)];
+    pieces.extend(
+        chunks
+            .iter()
+            .flat_map(|chunk| [encoder.before(chunk), chunk.clone()]),
+    );
+    pieces.push(encoder.end());
+    Ok(pieces)
+}
+
 /// Decodes a whole backup, which verifies its checksums and the ledger's hash.
 ///
 /// # Errors

@@ -2,7 +2,7 @@
 
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
-use shoal_http::reply::{self, ReplyBody};
+use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::Request;
 use shoal_master_shell::backups::file;
 use tokio::sync::{Semaphore, mpsc};
@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::{Call, Outcome};
 use crate::limits;
 
-/// The right to take a backup; each holds an image of the ledger as long as its client reads.
+/// The right to take a backup; each holds the encoded ledger as long as its client reads.
 static PLACES: Semaphore = Semaphore::const_new(limits::BACKUPS);
 
 impl Call<'_> {
@@ -35,14 +35,19 @@ impl Call<'_> {
                 "retry in a moment",
             )));
         };
-        let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
         let index = view.index.0;
-        tokio::task::spawn_blocking(move || {
+        let encode = move || (file::encode_verified(&header, &view.state), place);
+        let (encoded, place) = tokio::task::spawn_blocking(encode)
+            .await
+            .map_err(unverified)?;
+        let encoded = encoded.map_err(unverified)?;
+        let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+        tokio::spawn(async move {
             let _place = place;
-            // A failed send means that the client has disconnected.
-            file::encode(&header, &view.state, move |piece| {
-                drop(pieces.blocking_send(piece))
-            });
+            for piece in encoded {
+                // A failed send means that the client has disconnected.
+                drop(pieces.send(piece).await);
+            }
         });
         let mut reply = Response::new(ReplyBody::Stream(body));
         let headers = reply.headers_mut();
@@ -53,4 +58,13 @@ impl Call<'_> {
         headers.insert("shoal-index", HeaderValue::from(index));
         Ok(reply)
     }
+}
+
+fn unverified(error: impl std::fmt::Display) -> Box<Reply> {
+    Box::new(reply::problem(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("this master's backup could not be restored: {error}"),
+        "",
+        "take the backup from another master",
+    ))
 }
