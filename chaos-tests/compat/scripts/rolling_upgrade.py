@@ -144,11 +144,12 @@ class Upgrade:
             raise CheckError(f"finalize succeeded while {old_master} runs the old binary")
         check(self.level() == level, "a refused finalize changed the level")
 
-    def warns_of_host_port(self) -> None:
+    def warns_before_finalizing(self) -> None:
         app = {"id": "waiting", "cmd": "sleep 1000", "requirePorts": True, "portDefinitions": [{"port": 18080}]}
         self.cluster.call("POST", "/v2/apps", app)
         status = self.upgrade("m1", "status")
         check("warning: service /waiting waits for host port 18080" in status, f"no warning in: {status}")
+        check("`shoal backup` of Shoal 0.3" in status, f"no warning about backups in: {status}")
         self.cluster.call("DELETE", "/v2/apps/waiting?force=true")
 
     def force_snapshots(self) -> None:
@@ -210,7 +211,7 @@ class Upgrade:
         self.lead("m2")
         self.restart("m2", self.new)
         check(self.level() == level, "the level changed without finalize")
-        self.warns_of_host_port()
+        self.warns_before_finalizing()
 
         step(f"finalizing from level {level}")
         epochs = [self.epoch(agent) for agent in AGENTS]

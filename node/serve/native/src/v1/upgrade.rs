@@ -106,6 +106,8 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
     masters.sort();
     agents.sort();
     blockers.sort();
+    let mut warnings = pending_host_ports(&view.state);
+    warnings.extend(backup_warning(level));
     UpgradeStatus {
         level,
         target_level: FormatLevel::NEWEST,
@@ -113,8 +115,15 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
         agents,
         blockers,
         rollout: super::upgrade_rollout::describe(view),
-        warnings: pending_host_ports(&view.state),
+        warnings,
     }
+}
+
+/// Release 0.3 discards a backup unless it can decode every row, so no later format serves it.
+pub(super) fn backup_warning(level: FormatLevel) -> Option<String> {
+    let text = "after finalizing, `shoal backup` of Shoal 0.3 exits with 1 and saves nothing; upgrade the \
+                command line on every machine that takes backups";
+    (level <= FormatLevel(3)).then(|| text.to_owned())
 }
 
 /// Names the definitions that wait for a host port which only the next level offers. No port grant was checked for them.

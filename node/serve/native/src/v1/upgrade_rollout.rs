@@ -312,6 +312,10 @@ fn describe_node(
             "overdue",
             Some("it has not reported since it was told to restart".to_owned()),
         ),
+        // The `finalize` of release 0.3 prints no warnings, but its `upgrade apply --wait` prints this detail.
+        Phase::Upgraded if node.role != Role::Agent => {
+            ("upgraded", super::upgrade::backup_warning(level))
+        }
         Phase::Upgraded => ("upgraded", None),
     };
     NodeUpgrade {
