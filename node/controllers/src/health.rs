@@ -118,7 +118,7 @@ impl<'a> Assessor<'a> {
         // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
         let is_changing = running.is_some() || services.gate(row.number).is_some();
         let wanted = match is_changing && row.spec.kind != ServiceKind::Everywhere {
-            true => row.spec.instances,
+            true => services.unfinished(row),
             false => row.goal.instances,
         };
         // An update stops no instance before it has passed its gates.
@@ -167,8 +167,12 @@ impl<'a> Assessor<'a> {
     /// Whether instances have failed repeatedly, most recently a moment ago. One without a health check counts as
     /// healthy between its crashes.
     pub fn is_crashing(&self, row: &ServiceRow) -> bool {
+        let services = &self.view.state.services;
+        let mut delays = services.index_delays(row.number, row.goal.configured);
         row.goal.failures > 1
             && (row.delay.is_for_ever()
+                || delays
+                    .any(|(_, it)| it.is_for_ever() || self.is_before(it.until + STABLE_UPTIME))
                 || self.is_before(row.delay.until + STABLE_UPTIME)
                 || self.replaces_unhealthy(row))
     }

@@ -136,7 +136,7 @@ impl Cluster {
         let services = &view.state.services;
         let mut instances = [0_u32; INSTANCES.len()];
         for (_, row) in services.services() {
-            instances[0] = instances[0].saturating_add(row.spec.instances);
+            instances[0] = instances[0].saturating_add(services.unfinished(row));
             for (_, instance) in services.instances_of(row.number) {
                 match instance.placed().map(|placed| placed.state) {
                     Some(TaskState::Running) => instances[1] += 1,

@@ -143,7 +143,8 @@ impl ServiceSpec {
         } else {
             self.volume_level()
         };
-        highest_level(self.demands.iter().chain(containers())).max(least)
+        let own = self.demands.iter().filter(|it| !it.is_for_masters());
+        highest_level(own.chain(containers())).max(least)
     }
 }
 

@@ -9,6 +9,7 @@ use crate::FormatLevel;
 use crate::check::{Found, Probe};
 use crate::container::Settings;
 use crate::service::{Backoff, ServiceSpec};
+use crate::standing::Finished;
 use crate::task::{Command, Demand, TaskSpec};
 
 /// One rule. Variants are only ever appended.
@@ -33,6 +34,10 @@ pub enum Rule {
     Ordered(Vec<Arc<str>>),
     /// As [`Rule::StaysFinished`], except that applying the same definition replaces those instances.
     StartsOnApply,
+    /// A scale-down removes the highest indexes. Only masters read it.
+    HighestIndex,
+    /// Failures, the backoff and the restart limit count for each index. Only masters read it.
+    PerIndex,
 }
 
 impl Rule {
@@ -46,7 +51,9 @@ impl Rule {
             | Rule::Oneshot
             | Rule::StaysFinished
             | Rule::Exclusive => FormatLevel(3),
-            Rule::Ordered(_) | Rule::StartsOnApply => FormatLevel(4),
+            Rule::Ordered(_) | Rule::StartsOnApply | Rule::HighestIndex | Rule::PerIndex => {
+                FormatLevel(4)
+            }
         }
     }
 }
@@ -113,6 +120,7 @@ impl Supervision<'_> {
                 Rule::Exclusive => all.is_exclusive = true,
                 Rule::Ordered(paths) => all.ordered = Some(paths),
                 Rule::StartsOnApply => (all.stays_finished, all.starts_on_apply) = (true, true),
+                Rule::HighestIndex | Rule::PerIndex => {}
             }
         }
         all
@@ -157,7 +165,41 @@ impl TaskSpec {
     }
 }
 
+impl Demand {
+    /// Whether it is a rule of the whole service, which no task carries.
+    pub fn is_for_masters(&self) -> bool {
+        matches!(self, Demand::Supervision(it) if matches!(**it, Rule::HighestIndex | Rule::PerIndex))
+    }
+}
+
 impl ServiceSpec {
+    fn has_rule(&self, rule: &Rule) -> bool {
+        self.demands
+            .iter()
+            .any(|it| matches!(it, Demand::Supervision(own) if **own == *rule))
+    }
+
+    /// Whether it has [`Rule::PerIndex`].
+    pub fn restarts_per_index(&self) -> bool {
+        self.has_rule(&Rule::PerIndex)
+    }
+
+    /// Whether its indexes count from 0 without gaps, apart from those that have finished.
+    pub fn has_dense_indexes(&self) -> bool {
+        self.has_rule(&Rule::HighestIndex) || self.tracks_finished()
+    }
+
+    /// Whether the ledger records which indexes have finished.
+    pub fn tracks_finished(&self) -> bool {
+        self.restarts.finished == Finished::Done
+            && (self.has_rule(&Rule::HighestIndex) || self.restarts_per_index())
+    }
+
+    /// Whether it is a one-shot whose indexes run independently of each other.
+    pub fn is_indexed_batch(&self) -> bool {
+        self.restarts_per_index() && self.supervision().is_oneshot
+    }
+
     /// Whether it has [`Rule::Exclusive`].
     pub fn is_exclusive(&self) -> bool {
         self.supervision().is_exclusive

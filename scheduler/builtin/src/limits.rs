@@ -176,3 +176,6 @@ pub const TRANSFER_ERROR_CHARS: usize = 500;
 /// Old copies of volumes that wait for their agent. At the limit, those on removed agents are forgotten, and then
 /// transfers are refused. Ours.
 pub const SUPERSEDED_COPIES: usize = 256;
+
+/// The most indexes that a message names. It counts the others.
+pub const INDEXES_NAMED: usize = 10;

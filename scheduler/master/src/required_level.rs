@@ -140,7 +140,9 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         })
     };
     let has_level_4_tasks = |change: &ServiceChange| {
-        (change.wanted.spec()).is_some_and(|it| it.task_level() == FormatLevel(4))
+        (change.wanted.spec()).is_some_and(|it| {
+            it.task_level() == FormatLevel(4) || it.demands.iter().any(Demand::is_for_masters)
+        })
     };
     match command {
         ServicesCommand::Change { changes, .. } if changes.iter().any(has_level_4_tasks) => {

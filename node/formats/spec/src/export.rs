@@ -180,20 +180,32 @@ pub fn job(spec: &JobSpec) -> Exported<Job> {
 /// `new` becomes `old` with those changes. Otherwise `new` is left alone.
 pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec) {
     let wanted = service(new).native;
+    let highest = Some(crate::model::KillFirst::HighestIndex);
     if service(old).native == wanted && (old.instances == 0) == (new.instances == 0) {
         return new.clone_from(old);
     }
     match [old, new].map(|spec| Service::stored(&spec.definition)) {
         [_, None] => keep_marathon_fields(id, old, new, &wanted),
         // Another release may have computed the stored hash, so compare the hashes of this one.
-        [Some(before), Some(_)] => {
+        [Some(mut before), Some(after)] => {
+            if [before.kill_first, after.kill_first].contains(&highest) {
+                before.kill_first = after.kill_first;
+            }
             if compile::service(id.as_str(), &before).is_ok_and(|(_, it)| it.config == new.config) {
                 new.config = old.config;
             }
         }
-        // Marathon's format cannot hold `snapshots`, so the definition changes its form and keeps its hash.
-        [None, Some(mut after)] if after.snapshots.is_some() => {
+        // Marathon's format cannot hold these keys, so the definition changes its form and keeps its hash.
+        [None, Some(mut after)]
+            if after.snapshots.is_some()
+                || after.restart.per_index
+                || after.kill_first == highest =>
+        {
             after.snapshots = None;
+            after.restart.per_index = false;
+            if after.kill_first == highest {
+                after.kill_first = service(old).native.kill_first;
+            }
             if let Ok((_, mut plain)) = compile::service(id.as_str(), &after) {
                 plain.instances = new.instances;
                 keep_equivalent(id, old, &mut plain);

@@ -36,7 +36,7 @@ fn check_keys(workload: &impl serde::Serialize, level: FormatLevel) -> Result<()
     }
     let newer = keys_above(level, &serde_json::json!(workload)).into_iter();
     let errors = Vec::from_iter(newer.map(|(path, needed)| KeyError {
-        path: path.split('.').map(str::to_owned).collect(),
+        path: path.split_once('=').map_or(path, |it| it.0).split('.').map(str::to_owned).collect(),
         message: format!(
             "needs format level {needed}; upgrade all masters, then run `shoal upgrade finalize`"
         ),

@@ -52,6 +52,9 @@ pub struct ServiceDiagnosis {
     pub hold: Option<RestoreHold>,
     /// Set if launches have stopped after too many failures.
     pub given_up: Option<GivenUp>,
+    /// Names the indexes that have reached the limit under `restart.per_index`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exhaustion: Option<String>,
     /// Its priority level.
     pub priority: Option<i16>,
     /// The last preemption of other tasks for this service.

@@ -138,7 +138,7 @@ pub fn is_in_progress(
         );
         (old.config, &old.definition, old.instances) == (new.config, &new.definition, new.instances)
             && range.as_deref() == indexes
-            && !row.awaits_retry()
+            && !services.awaits_retry(row)
             && !services.is_paused_at_gate(row.number)
             && locking(services, &change.service).next().is_some()
     })

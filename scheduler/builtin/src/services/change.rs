@@ -238,6 +238,7 @@ impl Services {
                 self.label_for_trash(row.number, now.level);
             }
             self.release_homes(&change, now.level, out);
+            self.convert_outcomes(&change, now.time);
             self.write_change((version, now.level), change, layer, &mut actions, out);
             self.update_history(&id, *now);
             self.begin_release(&id, *now);
@@ -273,7 +274,7 @@ impl Services {
             && !level2::overlooks_held_orphans(level)
         {
             true => Left::Older,
-            false => Left::of(row),
+            false => Left::of(self, row),
         };
         let known = known.map(|row| (row.number, row.spec.config, left(row)));
         match (wanted, known) {
@@ -574,15 +575,19 @@ impl Services {
             };
             let old = self.services.get(&change.service).map(|row| &row.spec);
             spec.instances = match &spec.kind {
+                ServiceKind::Counted if spec.tracks_finished() => spec.instances,
                 ServiceKind::Counted => {
+                    let left = self
+                        .service(&change.service)
+                        .map_or(0, |row| self.unfinished(row));
                     let finished = self.finished(&change.service);
                     let same = old.filter(|old| {
                         is_kept
                             && old.config == spec.config
                             && !spec.supervision().starts_on_apply
-                            && old.instances + finished == spec.instances
+                            && left + finished == spec.instances
                     });
-                    same.map_or(spec.instances, |old| old.instances)
+                    same.map_or(spec.instances, |_| left)
                 }
                 ServiceKind::Everywhere => {
                     let old = old.filter(|old| old.kind == ServiceKind::Everywhere);
@@ -605,6 +610,9 @@ impl Services {
             .get(id)
             .filter(|row| row.spec.supervision().stays_finished);
         let finished = row.and_then(|row| {
+            if row.spec.tracks_finished() {
+                return Some(row.spec.instances - self.unfinished(row));
+            }
             let scaled = self.versions.get(&(id.clone(), row.scaled))?;
             scaled.spec.instances.checked_sub(row.spec.instances)
         });
@@ -614,7 +622,9 @@ impl Services {
     /// The definition of a service, counting the instances that have finished.
     pub fn declared(&self, id: &ServiceId, row: &ServiceRow) -> Arc<ServiceSpec> {
         let mut spec = Arc::clone(&row.spec);
-        if let finished @ 1.. = self.finished(id) {
+        if !spec.tracks_finished()
+            && let finished @ 1.. = self.finished(id)
+        {
             Arc::make_mut(&mut spec).instances += finished;
         }
         spec
@@ -649,13 +659,13 @@ enum Left {
 }
 
 impl Left {
-    fn of(row: &ServiceRow) -> Left {
+    fn of(services: &Services, row: &ServiceRow) -> Left {
         match row.goal.configured != row.configured
             || row.goal.former.is_some()
-            || row.awaits_retry()
+            || services.awaits_retry(row)
         {
             true => Left::Older,
-            false => Left::Count(row.goal.instances),
+            false => Left::Count(services.covered(row)),
         }
     }
 }

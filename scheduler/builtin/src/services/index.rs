@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use shoal_api::{AgentId, FormatLevel, InstanceId, Origin, Timestamp};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
+use super::outcomes::OutcomeRow;
 use super::partial::RangeRow;
 use super::{Fate, InstanceRow, Services, level3, section};
 
@@ -98,6 +99,8 @@ pub(super) struct IndexTables {
     pub(super) homes: Table<InstanceId, Proto<HomeIndexRow>>,
     /// Keyed by service number.
     pub(super) ranges: Table<u64, Proto<RangeRow>>,
+    /// Keyed by service number and index. Empty below format level 4.
+    pub(super) outcomes: Table<(u64, u32), Proto<OutcomeRow>>,
 }
 
 impl Default for IndexTables {
@@ -107,6 +110,7 @@ impl Default for IndexTables {
             active: Table::new(section(15)),
             homes: Table::new(section(16)),
             ranges: Table::new(section(17)),
+            outcomes: Table::new(section(72)),
         }
     }
 }
@@ -114,7 +118,9 @@ impl Default for IndexTables {
 impl IndexTables {
     pub(super) fn hash(&self) -> StateHash {
         let hash = self.identities.hash().with(self.active.hash());
-        hash.with(self.homes.hash()).with(self.ranges.hash())
+        hash.with(self.homes.hash())
+            .with(self.ranges.hash())
+            .with(self.outcomes.hash())
     }
 
     pub(super) fn write(&self, writer: &mut Writer) {
@@ -122,6 +128,7 @@ impl IndexTables {
         self.active.write_unless_empty(VERSION, writer);
         self.homes.write_unless_empty(VERSION, writer);
         self.ranges.write_unless_empty(VERSION, writer);
+        self.outcomes.write_unless_empty(VERSION, writer);
     }
 
     pub(super) fn read(snapshot: &mut Snapshot) -> Result<IndexTables, SnapshotError> {
@@ -130,6 +137,7 @@ impl IndexTables {
             active: Table::read_or_empty(section(15), VERSION, snapshot)?,
             homes: Table::read_or_empty(section(16), VERSION, snapshot)?,
             ranges: Table::read_or_empty(section(17), VERSION, snapshot)?,
+            outcomes: Table::read_or_empty(section(72), VERSION, snapshot)?,
         })
     }
 }
@@ -212,7 +220,11 @@ impl Services {
     /// Deactivates indexes in a scale-down. Their homes stay.
     pub(super) fn release(&mut self, service: u64, indexes: &BTreeSet<u32>, now: Timestamp) {
         for index in indexes {
-            self.indexes.active.remove(&(service, *index));
+            let (key, outcomes) = ((service, *index), &mut self.indexes.outcomes);
+            if outcomes.get(&key).is_some_and(|it| !it.0.is_finished) {
+                outcomes.remove(&key);
+            }
+            self.indexes.active.remove(&key);
         }
         let homes = self.indexes.homes.range(ids_of(service));
         let homes = homes.filter(|(_, row)| indexes.contains(&row.0.index));
@@ -240,6 +252,7 @@ impl Services {
     pub(super) fn remove_indexes(&mut self, service: u64) {
         let keys = (service, 0)..(service + 1, 0);
         self.indexes.active.remove_range(&keys);
+        self.indexes.outcomes.remove_range(&keys);
         self.indexes.ranges.remove(&service);
         self.steady.remove(&service);
         self.carries.remove(&service);
@@ -348,6 +361,7 @@ impl Services {
         let homes = homes.filter(|id| self.home(**id).is_none());
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
+        let services = services.chain(tables.outcomes.iter().map(|((service, _), _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));
         let services = services.chain(self.carries.iter().map(|(service, _)| service));
         let services = services.chain(self.kept_layers.iter().map(|((service, _), _)| service));

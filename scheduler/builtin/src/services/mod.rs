@@ -33,6 +33,7 @@ mod networks;
 mod observe;
 mod order;
 mod orphans;
+mod outcomes;
 mod overrides;
 mod partial;
 mod plan;
@@ -584,10 +585,12 @@ impl Services {
                 return Ok(self.kill(now, &instances, scale, out));
             }
             ServicesCommand::EndDelay(service) => {
-                let ended = self
-                    .services
-                    .update(&service, |row| row.delay = Delay::default());
-                ended.ok_or(ServiceRefusal::NotFound(service))?;
+                let ended = self.services.update(&service, |row| {
+                    row.delay = Delay::default();
+                    row.number
+                });
+                let number = ended.ok_or(ServiceRefusal::NotFound(service))?;
+                self.clear_index_delays(number, now.time);
             }
             ServicesCommand::VolumeTrashed { agent, volume } => {
                 self.volumes.trash.confirm(agent, volume)

@@ -1,10 +1,12 @@
 //! What is heard of instances: placed, running, healthy, failed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_api::check::{Findings, Found};
 use shoal_api::network::Joined;
-use shoal_api::standing::{Finished, PROCESS_EXITED};
+use shoal_api::service::Backoff;
+use shoal_api::standing::{Attempts, Finished, PROCESS_EXITED};
 use shoal_api::{AgentId, InstanceId, Instant, Plant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use super::containers::ContainerRow;
@@ -304,12 +306,13 @@ impl Services {
         {
             self.indexes.homes.remove(&home);
         }
+        let index = self.index_of(id);
         self.remove_instance(id);
         self.move_out(id, out);
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
         if was_wanted && is_done && seen.state == TaskState::Finished {
-            self.retire(id, row);
+            self.retire((id, index), row, now);
             return;
         }
         // Who ended it wants another one at once; its health check is somebody, too.
@@ -318,14 +321,21 @@ impl Services {
             if seen.is_own_failure(now) {
                 self.record_agent_failure(id.service, row, now);
             }
-            self.failed(id, row, seen, now);
+            self.failed((id, index), row, seen, now);
         }
     }
 
     /// An instance has done its work: its service has one fewer from then on.
-    fn retire(&mut self, id: InstanceId, one: &InstanceRow) {
+    fn retire(&mut self, (id, index): (InstanceId, Option<u32>), one: &InstanceRow, now: Moment) {
         let service = self.service_of(id).map(|(service, _)| service.clone());
         let Some(service) = service else { return };
+        let goal = self.service(&service).map(|row| &row.goal);
+        if let Some(goal) = goal.filter(|it| it.spec.tracks_finished()) {
+            if let Some(index) = index.filter(|_| goal.configured == one.configured) {
+                self.finish_index(&service, (id.service, index), now);
+            }
+            return;
+        }
         self.services.update(&service, |row| {
             let goal = &mut row.goal;
             // The place of what is being replaced belongs to a newer one.
@@ -340,12 +350,17 @@ impl Services {
         });
     }
 
-    fn failed(&mut self, id: InstanceId, row: &InstanceRow, seen: &Seen<'_>, now: Moment) {
+    fn failed(
+        &mut self,
+        (id, index): (InstanceId, Option<u32>),
+        row: &InstanceRow,
+        seen: &Seen<'_>,
+        now: Moment,
+    ) {
         let Some((service, known)) = self.service_of(id) else {
             return;
         };
         let (service, configured) = (service.clone(), row.configured);
-        let (delay, backoff) = (known.delay, known.goal.spec.backoff);
         // A failed pull or a lost agent does not use up the attempts of a service that runs once.
         let has_run =
             seen.state == TaskState::Failed && row.placed().is_some_and(|it| it.started.is_some());
@@ -354,50 +369,64 @@ impl Services {
             .restarts
             .limit
             .filter(|_| has_run || !spec.supervision().stays_finished);
-        // After a long time without a failure the next one is a first one.
-        let is_calm = delay.until + backoff.most <= now.time;
-        let last = match is_calm {
-            true => Delay {
-                tries: delay.tries,
-                ..Delay::default()
-            },
-            false => delay,
-        };
         // What was replaced already is no reason to wait with what replaces it.
         let is_wanted = self.wants(known, configured)
             && seen.state != TaskState::Killed
             && !seen.is_interruption(now);
-        let delay = match (is_wanted, last.until > now.time) {
-            (false, _) => delay,
-            // Others of the same moment are the same failure.
-            (_, true) => last,
-            (_, false) => {
-                let wait = backoff.after(last.wait);
-                let tries = limit.map(|limit| last.tries.and_one(limit, now.time));
-                let tries = tries.unwrap_or_default();
-                let until = match limit.is_some_and(|limit| tries.count >= limit.failures) {
-                    true => Instant::NEVER,
-                    false => now.time + wait,
-                };
-                Delay { wait, until, tries }
-            }
+        let index = index.filter(|_| is_wanted && spec.restarts_per_index());
+        let key = index.map(|index| (id.service, index));
+        let last = key.map_or(known.delay, |key| self.index_delay(key, configured));
+        let delay = match is_wanted {
+            true => last.after_failure(spec.backoff, limit, now.time),
+            false => last,
         };
         let failure =
             (seen.state != TaskState::Finished).then(|| Arc::new(seen.as_failure(row, now)));
         let counts = configured == known.goal.configured && seen.is_own_failure(now);
         self.services.update(&service, |row| {
-            row.delay = delay;
+            row.delay = match key {
+                // The service does not wait, but the detection of crash loops reads its delay.
+                Some(_) => Delay {
+                    wait: delay.wait,
+                    until: row.delay.until.max(now.time),
+                    ..row.delay
+                },
+                None => delay,
+            };
             row.failure = failure.or_else(|| row.failure.take());
             if counts {
                 row.goal.failures = row.goal.failures.saturating_add(1);
             }
         });
+        if let Some(key) = key {
+            self.set_index_delay(key, configured, delay);
+        }
         if counts {
             self.record_crash(&service, seen, now);
         }
         if delay.until > now.time && !delay.is_for_ever() {
             self.remind(delay.until, Due::Service(id.service));
         }
+    }
+}
+
+impl Delay {
+    fn after_failure(self, backoff: Backoff, limit: Option<Attempts>, now: Instant) -> Delay {
+        // Simultaneous failures count as one.
+        if self.until > now {
+            return self;
+        }
+        // After a long time without a failure, the backoff starts again.
+        let is_calm = self.until + backoff.most <= now;
+        let wait = backoff.after(if is_calm { Duration::ZERO } else { self.wait });
+        let tries = limit
+            .map(|limit| self.tries.and_one(limit, now))
+            .unwrap_or_default();
+        let until = match limit.is_some_and(|limit| tries.count >= limit.failures) {
+            true => Instant::NEVER,
+            false => now + wait,
+        };
+        Delay { wait, until, tries }
     }
 }
 
@@ -414,9 +443,7 @@ fn is_ready(spec: &ServiceSpec, found: Option<Found>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use shoal_api::standing::{Attempts, Restarts};
+    use shoal_api::standing::Restarts;
 
     use super::super::tests::{World, id, spec};
     use super::super::{ServicesCommand, Steer};

@@ -380,7 +380,12 @@ fn task_spec(
         demands.push(Demand::Uris(spec.task.uris.clone()));
     }
     demands.extend(spec.task.image.clone().map(Demand::Image));
-    demands.extend(spec.demands.iter().cloned());
+    demands.extend(
+        spec.demands
+            .iter()
+            .filter(|it| !it.is_for_masters())
+            .cloned(),
+    );
     demands.extend(spec.restart_demand());
     demands.extend(super::site::demand(service, definition, ports));
     demands.extend(networks::demand(spec, ports));

@@ -15,7 +15,7 @@ use super::{Goal, Pace, system};
 use crate::fleet::Fleet;
 
 /// Which definition an instance is started with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Generation {
     Newest,
     Former,
@@ -170,6 +170,8 @@ pub(super) struct Rollout<'a> {
     pub(super) fleet: &'a dyn Fleet,
     /// The number of instances, including stopping ones and those of indexes that are not active.
     pub(super) total: usize,
+    /// The starts that wait for the backoff of their index, or that its restart limit forbids.
+    pub(super) delayed: BTreeSet<(u32, Generation)>,
 }
 
 impl Rollout<'_> {
@@ -190,6 +192,11 @@ impl Rollout<'_> {
         let chosen = match self.goal.pace {
             Pace::Upto(count) if count < self.goal.instances => {
                 let open = replicas.iter().filter(|one| is_in_range(one.index));
+                // A failing canary keeps its turn. Outside an update, a delayed index leaves its turn to another.
+                let open = open.filter(|one| {
+                    self.goal.former.is_some()
+                        || !self.delayed.contains(&(one.index, Generation::Newest))
+                });
                 Some(self.first_to_update(open, count as usize))
             }
             Pace::Upto(_) | Pace::Goes | Pace::Held => None,
@@ -307,6 +314,9 @@ impl Rollout<'_> {
                 Target::Any => (replica.index, Generation::Newest),
                 Target::Unchanged => continue,
             };
+            if self.delayed.contains(&start) {
+                continue;
+            }
             let mut placed = replica.members.iter();
             if is_exclusive && placed.any(|one| one.progress != Progress::Pending) {
                 continue;

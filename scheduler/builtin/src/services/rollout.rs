@@ -40,7 +40,8 @@ impl Goal {
     /// How many new instances may fail during an action; `None` is any number.
     pub fn tolerated_failures(&self, action: ActionKind) -> Option<u32> {
         let is_guarded = action == ActionKind::Restart && self.guard().is_some();
-        self.spec.trial.failures.or(is_guarded.then_some(0))
+        let tolerated = self.spec.trial.failures.or(is_guarded.then_some(0));
+        tolerated.filter(|_| !self.spec.is_indexed_batch())
     }
 }
 
@@ -62,6 +63,9 @@ impl Services {
     /// How long all reachable instances of the newest configuration have served without interruption.
     /// [`Duration::MAX`] if there are none.
     pub fn uptime(&self, row: &ServiceRow, now: Instant) -> Duration {
+        if self.has_delayed_index(row, now) {
+            return Duration::ZERO;
+        }
         let instances = self.instances_of(row.number).map(|(_, instance)| instance);
         let newest = instances.filter(|instance| instance.configured == row.goal.configured);
         let uptimes = newest.filter_map(|instance| match instance.placed() {
@@ -86,10 +90,10 @@ impl Services {
             row.zip(change.wanted.spec()).is_some_and(|(row, wanted)| {
                 let (spec, goal) = (&row.spec, &row.goal);
                 (spec.config, &spec.definition) == (wanted.config, &wanted.definition)
-                    && (spec.instances, goal.instances) == (wanted.instances, wanted.instances)
+                    && (spec.instances, self.covered(row)) == (wanted.instances, wanted.instances)
                     && goal.configured == row.configured
                     && goal.former.is_none()
-                    && !row.awaits_retry()
+                    && !self.awaits_retry(row)
             })
         };
         changes.iter().all(is_current) && self.locked_by(&changes).is_empty()

@@ -74,7 +74,19 @@ impl Services {
         };
         let wanted = row.goal.instances as usize;
         let active = self.indexes_of(service).count();
-        if active < wanted {
+        if row.goal.spec.has_dense_indexes() {
+            let finished = BTreeSet::from_iter(self.finished_indexes(service));
+            let mut surplus = BTreeSet::from_iter(self.indexes_of(service));
+            for index in (0..=u32::MAX)
+                .filter(|it| !finished.contains(it))
+                .take(wanted)
+            {
+                if !surplus.remove(&index) {
+                    self.activate(service, index);
+                }
+            }
+            self.stop_indexes(service, &surplus, *now, out);
+        } else if active < wanted {
             for index in self.free_indexes(service, wanted - active) {
                 self.activate(service, index);
             }
@@ -83,15 +95,27 @@ impl Services {
             let replicas = Replica::all(self.index_rows(service), &members);
             let all = replicas.iter().map(Replica::candidate).collect();
             let released = balance::choose(all, active - wanted, &row.goal.spec, now.fleet);
-            let released: BTreeSet<u32> = released.into_iter().collect();
-            self.release(service, &released, now.wall);
-            // This includes inactive instances, which stop when their agent returns.
-            let surplus = self.identified(service).filter(|(.., identity)| {
-                identity.is_some_and(|identity| released.contains(&identity.index))
-            });
-            for id in surplus.map(|(id, ..)| id).collect::<Vec<_>>() {
-                self.end(id, out);
-            }
+            self.stop_indexes(service, &BTreeSet::from_iter(released), *now, out);
+        }
+    }
+
+    /// Releases indexes and stops their instances. Inactive instances stop when their agent returns.
+    fn stop_indexes(
+        &mut self,
+        service: u64,
+        released: &BTreeSet<u32>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        if released.is_empty() {
+            return;
+        }
+        self.release(service, released, now.wall);
+        let surplus = self.identified(service).filter(|(.., identity)| {
+            identity.is_some_and(|identity| released.contains(&identity.index))
+        });
+        for id in surplus.map(|(id, ..)| id).collect::<Vec<_>>() {
+            self.end(id, out);
         }
     }
 
@@ -102,7 +126,23 @@ impl Services {
         members: &[Member],
         now: Context<'_>,
     ) -> Actions {
+        let former = row
+            .goal
+            .former
+            .as_ref()
+            .map(|it| (Generation::Former, it.configured));
+        let mut delayed = BTreeSet::new();
+        for (generation, configured) in former
+            .into_iter()
+            .chain([(Generation::Newest, row.goal.configured)])
+        {
+            let waiting = self
+                .index_delays(row.number, configured)
+                .filter(|(_, it)| it.until > now.time);
+            delayed.extend(waiting.map(|(index, _)| (index, generation)));
+        }
         let rollout = Rollout {
+            delayed,
             goal: &row.goal,
             range: self.range_of(row),
             fleet: now.fleet,

@@ -273,9 +273,13 @@ impl Services {
     ) {
         let row = self.deployments.get(&number);
         let is_judged = row.is_some_and(|row| row.undoes.is_none());
+        self.reset_outcomes(action, now.time);
+        let instances = self
+            .numbered(action.number)
+            .map_or(0, |row| self.unfinished(row));
         self.services.update(&action.service, |row| {
             if row.number == action.number {
-                aim(row, action.kind, now.time);
+                aim(row, action.kind, instances, now.time);
             }
         });
         if !level1::counts_instances(now.level) {
@@ -388,7 +392,7 @@ fn cycle<'a>(visits: &[(Node<'a>, bool)], need: Node<'a>) -> ServiceRefusal {
 }
 
 /// A service is kept at its newest definition from here on.
-fn aim(row: &mut ServiceRow, kind: ActionKind, now: Instant) {
+fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
     let old = &row.goal;
     let former = match kind {
         ActionKind::Restart => {
@@ -416,7 +420,7 @@ fn aim(row: &mut ServiceRow, kind: ActionKind, now: Instant) {
         spec: Arc::clone(&row.spec),
         version: row.version,
         configured: row.configured,
-        instances: row.spec.instances,
+        instances,
         pace: Pace::Goes,
         former: former.filter(|former| former.configured != row.configured),
         failures: 0,
@@ -428,7 +432,7 @@ fn aim(row: &mut ServiceRow, kind: ActionKind, now: Instant) {
 /// to has proved itself.
 fn first_stop(row: &ServiceRow, kind: ActionKind) -> Option<u32> {
     let is_update = row.goal.former.is_some() && !row.goal.goes_back();
-    let replaces = kind == ActionKind::Restart && is_update;
+    let replaces = kind == ActionKind::Restart && is_update && !row.goal.spec.is_indexed_batch();
     let trial = &row.goal.spec.trial;
     trial.next_after(0, row.goal.instances).filter(|_| replaces)
 }

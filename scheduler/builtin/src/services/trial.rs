@@ -143,12 +143,13 @@ impl Services {
             if self.restart_gate_timer(action.number, now) {
                 continue;
             }
+            self.clear_index_delays(action.number, now.time);
             let proved = self.proved(action.number);
             self.services.update(&action.service, |row| {
                 if row.number == action.number {
                     let goal = &mut row.goal;
                     let next = goal.spec.trial.next_after(proved, goal.instances);
-                    let next = next.filter(|_| !goal.goes_back());
+                    let next = next.filter(|_| !goal.goes_back() && !goal.spec.is_indexed_batch());
                     goal.pace = next.map_or(Pace::Goes, Pace::Upto);
                     (goal.failures, goal.since) = (0, now.time);
                     row.delay = Delay::default();
@@ -310,7 +311,9 @@ impl Services {
     fn halt(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let any = InstanceId { service, number: 0 };
         let found = self.service_of(any);
-        let Some((id, row)) = found.filter(|(_, row)| row.delay.is_for_ever()) else {
+        let Some((id, row)) =
+            found.filter(|(_, row)| row.delay.is_for_ever() || self.is_stalled(row))
+        else {
             return;
         };
         let failures = row.delay.tries.count;
@@ -319,6 +322,7 @@ impl Services {
             format!("{id} reached its restart limit of {failures} failures"),
             format!("{id} was given up after {failures} failures"),
         );
+        let why = self.exhaustion(row).map_or(why, |it| format!("{id}: {it}"));
         let waiting = self.deployments.iter().find(|(_, row)| {
             let mut step = row.step().iter();
             row.paused.is_none()

@@ -85,6 +85,7 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
         &mut spec,
         service.restart.offline.is_some(),
     ));
+    super::supervision::add_index_rules(&root, service, &mut spec);
     // Scaling changes the count without writing a definition.
     let instances = service.instances.filter(|it| *it == Instances::All);
     spec.definition = Workload::Service(Box::new(Service {
@@ -155,7 +156,7 @@ fn compile(root: &Key, id: &ServiceId, service: &Service) -> ServiceSpec {
         backoff: policy::backoff(&root.at("backoff"), &service.backoff),
         unreachable: policy::unreachable(&root.at("unreachable"), service),
         victim: match service.kill_first {
-            None | Some(KillFirst::Youngest) => Victim::Youngest,
+            None | Some(KillFirst::Youngest | KillFirst::HighestIndex) => Victim::Youngest,
             Some(KillFirst::Oldest) => Victim::Oldest,
         },
         dependencies: dependencies.map(Arc::from).collect(),

@@ -8,7 +8,7 @@ use shoal_api::task::Demand;
 
 use super::key::Key;
 use crate::defaults::HEALTH_FAILURES;
-use crate::model::{Duration, Health, Service};
+use crate::model::{Duration, Health, KillFirst, Service};
 
 pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
     let mut readiness = readiness(&root.at("ready"), service, spec);
@@ -38,6 +38,25 @@ pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
                 .flatten()
                 .map(Demand::from),
         );
+    }
+}
+
+/// Call it after the configuration is hashed, so that changing these keys replaces no instance.
+pub(super) fn add_index_rules(root: &Key, service: &Service, spec: &mut ServiceSpec) {
+    let is_system = spec.kind == ServiceKind::Everywhere;
+    if service.kill_first == Some(KillFirst::HighestIndex) {
+        let why = "cannot be \"highest_index\" with `instances = \"all\"`";
+        root.refuse_if(is_system, "kill_first", why);
+        spec.demands.push(Rule::HighestIndex.into());
+    }
+    if service.restart.per_index {
+        let why = "cannot be combined with `site` or `instances = \"all\"`";
+        root.refuse_if(
+            is_system || service.site.is_some(),
+            "restart.per_index",
+            why,
+        );
+        spec.demands.push(Rule::PerIndex.into());
     }
 }
 

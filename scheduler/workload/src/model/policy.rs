@@ -74,6 +74,8 @@ table! {
         pub max_failures: Option<u32>,
         /// The period in which `max_failures` is counted. Default: `"1h"`.
         pub within: Option<Duration>,
+        /// Whether failures, the backoff and `max_failures` count for each index separately. Default: false.
+        pub per_index: bool,
         /// What an agent restarts while it cannot reach a master. Default: `"keep"`, or `"restart"` with `site`.
         pub offline: Option<Offline>,
     }
@@ -148,6 +150,9 @@ words! {
         Youngest,
         /// Those that started first.
         Oldest,
+        /// Those with the highest indexes, whatever their health, so that the indexes have no gaps.
+        #[serde(rename = "highest_index")]
+        HighestIndex,
     }
 }
 

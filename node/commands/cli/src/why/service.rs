@@ -25,6 +25,12 @@ pub(super) fn describe(service: &ServiceDiagnosis) -> String {
         }
     }
     text.extend(service.hold.map(hold));
+    text.extend(
+        service
+            .exhaustion
+            .iter()
+            .map(|it| format!("  {}\n", printable(it))),
+    );
     if let Some(given_up) = service.given_up {
         text += &format!(
             "  restarts were given up after {} failures; run `shoal restart`, or `shoal resume` if its deployment is \

@@ -81,7 +81,7 @@ pub(super) fn replacement(service: &Service) -> Value {
         }),
     });
     let selection = service.kill_first.map(|first| match first {
-        KillFirst::Youngest => "YOUNGEST_FIRST",
+        KillFirst::Youngest | KillFirst::HighestIndex => "YOUNGEST_FIRST",
         KillFirst::Oldest => "OLDEST_FIRST",
     });
     json!({ "killSelection": selection, "unreachableStrategy": strategy })

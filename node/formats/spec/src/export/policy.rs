@@ -76,6 +76,7 @@ pub(super) fn export(spec: &ServiceSpec, service: &mut Service) {
     service.restart = Restart {
         on_success: is_done.then_some(false),
         on_apply: None,
+        per_index: false,
         max_failures: labels.number("RESTART_FAILURES"),
         within: labels.seconds("RESTART_WITHIN_SECONDS"),
         offline: labels

@@ -173,9 +173,12 @@ fn of_deployment<'a>(
         if deployment.undoes.is_none() {
             let watch = watch(row, action.kind).as_secs_f64();
             found.watch_seconds = found.watch_seconds.max(watch);
-            found.unhealthy = unhealthy(&view.state.services, id, row).map(|it| it.why);
-            found.supervised =
-                deployment.runs() && row.goal.tolerated_failures(action.kind).is_some();
+            let (services, spec) = (&view.state.services, &row.goal.spec);
+            let exhaustion = services.exhaustion(row).map(|it| format!("{id}: {it}"));
+            found.unhealthy = exhaustion.or_else(|| unhealthy(services, id, row).map(|it| it.why));
+            let is_limited = spec.restarts_per_index() && spec.restarts.limit.is_some();
+            found.supervised = deployment.runs()
+                && (is_limited || row.goal.tolerated_failures(action.kind).is_some());
         }
     }
     rollouts

@@ -27,11 +27,15 @@ pub(super) fn diagnose(
     let (state, services) = (&view.state, &view.state.services);
     let id = ServiceId::new(&format!("/{}", name.trim_matches('/'))).ok()?;
     let row = services.service(&id).filter(|_| seen.service(&id))?;
-    let (left, gave_up) = (row.delay.until.since(view.time), row.delay.is_for_ever());
+    let (left, gave_up) = (
+        services.backoff_end(row, view.time).since(view.time),
+        row.delay.is_for_ever(),
+    );
     let counts = count_instances(services, row);
     Some(ServiceDiagnosis {
         service: id.to_string(),
-        instances: row.spec.instances,
+        instances: services.unfinished(row),
+        exhaustion: services.exhaustion(row),
         kept: target(services, row),
         deployment: deployment(services, seen, &id),
         delay_seconds: (!left.is_zero() && !gave_up).then_some(left.as_secs_f64()),

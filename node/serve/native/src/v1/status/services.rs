@@ -66,8 +66,15 @@ impl<'a> Inspector<'a> {
         instances.sort_by_key(|one| (one.state == "healthy", one.index));
         instances.truncate(STATUS_INSTANCES);
         instances.sort_by_key(|one| one.index);
-        let backoff = row.delay.until.since(self.view.time);
-        let waits = summary.pending > 0 || self.view.state.services.launches_early(row);
+        let backoff = self
+            .view
+            .state
+            .services
+            .backoff_end(row, self.view.time)
+            .since(self.view.time);
+        let waits = summary.pending > 0
+            || row.goal.spec.restarts_per_index()
+            || self.view.state.services.launches_early(row);
         let is_delayed = waits && !backoff.is_zero() && !row.delay.is_for_ever();
         Some(ServiceStatus {
             summary,
@@ -250,7 +257,9 @@ impl<'a> Inspector<'a> {
         let gate = services
             .gate(row.number)
             .filter(|_| row.goal.instances == 0);
+        let exhaustion = services.exhaustion(row);
         let (cause, verb) = match (blocked.or(gate.as_deref()), crash) {
+            _ if exhaustion.is_some() => (exhaustion.as_deref().unwrap_or_default(), "logs"),
             _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
             (Some(reason), _) => (reason, "why"),
             _ if services.instances_of(row.number).any(is_lost) => {
