@@ -16,6 +16,7 @@ mod exclusive_runs_once;
 mod given_up_jobs_rest;
 mod heals_cause_no_outage;
 mod histories_merge;
+mod indexes_are_dense;
 mod instances_stay;
 mod keys_overlap;
 mod losses_are_noticed;
@@ -632,7 +633,8 @@ impl Watch {
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
         let mut watch = Watch::of_services().with_controllers(Groups::Sites);
-        let own: [Box<dyn Invariant>; 8] = [
+        let own: [Box<dyn Invariant>; 9] = [
+            Box::new(indexes_are_dense::IndexesAreDense),
             Box::new(addresses_are_unique::AddressesAreUnique::default()),
             Box::new(snapshots_read_back::SnapshotsReadBack),
             Box::new(named_volumes_are_shared::NamedVolumesAreShared),

@@ -105,8 +105,8 @@ impl UpdatesAreOrderly {
     }
 }
 
-/// Whether an instance stops for a reason other than an update: its agent no longer matches its system service, or
-/// an orphan shows that its volumes were given up after the backup.
+/// Whether an instance stops for a reason other than an update: its agent no longer matches its system service, its
+/// shard is removed, or an orphan shows that its volumes were given up after the backup.
 fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool {
     let home = services.home_of(id).and_then(|home| services.home(home));
     let mut active = services.indexes_of(id.service);
@@ -114,7 +114,8 @@ fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool 
         .index_of(id)
         .is_some_and(|own| active.all(|index| index != own));
     home.is_some_and(|home| home.doomed)
-        || (is_unbound && goal.spec.kind == ServiceKind::Everywhere)
+        || (is_unbound
+            && (goal.spec.kind == ServiceKind::Everywhere || goal.spec.has_dense_indexes()))
 }
 
 /// Whether a service is kept at the same, and made no room for another one.

@@ -79,6 +79,7 @@ impl Cluster {
         requests.extend(self.operate_alerts());
         requests.extend(self.operate_certificates());
         requests.extend(self.operate_layers());
+        requests.extend(self.operate_shards());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());
         requests.extend(self.operate_networks());

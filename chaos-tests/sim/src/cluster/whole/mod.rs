@@ -20,6 +20,7 @@ pub(super) mod networks;
 pub(crate) mod notifications;
 mod outputs;
 pub(super) mod serversets;
+mod shards;
 mod snapshots;
 mod volumes;
 
