@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use shoal_document::sparse::merged;
+use shoal_workload::model::KillFirst;
 
 use super::container::literal;
 use super::ports::{Ports, escape_each, word};
@@ -53,7 +54,13 @@ pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) ->
     let (instances, partition) = (job.get("instances"), job.get("partition_policy"));
     let own = match kind {
         Kind::Service => json!({ "update": update }),
-        Kind::AdHoc => json!({ "oneshot": true, "restart": { "max_failures": attempts } }),
+        Kind::AdHoc => json!({
+            "oneshot": true,
+            // Aurora's count never expires, so the period is a year, which is the limit.
+            "restart": attempts.map(|it| json!({ "max_failures": it, "per_index": true, "within": "365d" })),
+            // A rollback after one failure would stop the other instances.
+            "update": { "auto_rollback": false },
+        }),
         Kind::Cron => {
             if instances.count().is_some_and(|it| it != 1) {
                 instances.warn("not converted: each run of a scheduled job has one task");
@@ -80,8 +87,12 @@ pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) ->
         (Some(false), _) => json!({ "replace": false }),
         (_, delay) => json!({ "replace_after": delay.map(duration) }),
     };
-    let service =
-        json!({ "instances": instances.count(), "health": health, "unreachable": unreachable });
+    let service = json!({
+        "instances": instances.count(),
+        "kill_first": KillFirst::HighestIndex,
+        "health": health,
+        "unreachable": unreachable,
+    });
     [own, service, shutdown].into_iter().fold(common, merged)
 }
 
