@@ -6,6 +6,7 @@ use shoal_workload::model::KillFirst;
 
 use super::container::literal;
 use super::ports::{Ports, escape_each, word};
+use super::processes::BASH;
 use super::{Kind, duration};
 use crate::field::Field;
 
@@ -146,7 +147,11 @@ fn health<'a>(config: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     let [path, body, status] =
         ["endpoint", "expected_response", "expected_response_code"].map(|key| http.get(key));
     if shell.is_set() {
-        let command = format!("exec sh -c {}", ports.command(&shell.get("shell_command")));
+        // Thermos reads `.thermos_profile` only for processes.
+        let command = format!(
+            "unset BASH_ENV; {BASH} -c {}",
+            ports.command(&shell.get("shell_command"))
+        );
         return merged(timing, json!({ "command": command }));
     }
     let Some(port) = ports.find("health") else {
@@ -186,7 +191,8 @@ fn shutdown<'a>(lifecycle: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     let port = ports.number(port);
     let lines = steps.map(|(path, wait)| {
         let path = word(path.trim_start_matches('/'));
-        format!("if curl -fsg -m 1 --noproxy localhost -X POST http://localhost:{port}/{path}; then sleep {wait}; fi")
+        // Thermos waits after any response, including an error status.
+        format!("if curl -sg -m 1 --noproxy localhost -X POST http://localhost:{port}/{path}; then sleep {wait}; fi")
     });
     let timeout: u64 = steps.iter().map(|(_, wait)| wait + 2).sum();
     json!({ "pre_stop": lines.join("\n"), "pre_stop_timeout": duration(timeout as f64) })

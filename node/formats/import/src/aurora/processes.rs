@@ -15,6 +15,10 @@ use crate::limits::TASK_ENTRIES;
 const SUPERVISOR: &str = include_str!("processes.sh");
 /// The seconds by which `kill_timeout` exceeds the supervisor's own deadline.
 const KILL_MARGIN: u64 = 5;
+/// The seconds that Thermos gives a killed task, whatever its `finalization_wait`. `processes.sh` has the same number.
+const STOP_WAIT: u64 = 60;
+/// Starts Bash in the sandbox. `env` cannot set `HOME`, because its values are not expanded.
+pub(super) const BASH: &str = r#"export HOME="$MESOS_SANDBOX" && cd && exec bash"#;
 
 struct Process<'a> {
     name: &'a str,
@@ -99,23 +103,20 @@ pub(super) fn convert<'a>(
         option(task, "max_failures", 1),
         option(task, "max_concurrency", 0),
     );
-    let bash = if image.is_null() {
-        "exec bash"
-    } else {
-        "cd \"$MESOS_SANDBOX\" && exec bash"
-    };
+    let grace = wait.max(STOP_WAIT);
     let user = role.filter(|_| !all.is_empty());
-    let profile = (all.len() > 1).then_some("$MESOS_SANDBOX/.thermos_profile");
+    // A single process can write the profile for its own next run.
+    let profile = (!all.is_empty()).then_some("$MESOS_SANDBOX/.thermos_profile");
     let env = json!({ "BASH_ENV": profile, "USER": user, "LOGNAME": user });
     let is_sequence = all
         .windows(2)
         .all(|pair| pair[1].after.contains(pair[0].name));
     if is_sequence && failures.is_none() && all.iter().all(|it| it.options.is_empty()) {
-        let mut steps = Vec::from_iter(all.iter().map(|it| format!("{bash} -c {}", it.command)));
+        let mut steps = Vec::from_iter(all.iter().map(|it| format!("{BASH} -c {}", it.command)));
         let command = steps.pop();
-        return json!({ "command": command, "init": steps, "env": env, "kill_timeout": duration(wait as f64) });
+        return json!({ "command": command, "init": steps, "env": env, "kill_timeout": duration(grace as f64) });
     }
-    let mut lines = vec![format!("{bash} .processes.sh finalization_wait={wait}")];
+    let mut lines = vec![format!("{BASH} .processes.sh finalization_wait={wait}")];
     lines.extend(
         failures
             .map(|it| format!("task_{it}"))
@@ -126,7 +127,7 @@ pub(super) fn convert<'a>(
     json!({
         "command": lines.join(" \\\n  "),
         "env": env,
-        "kill_timeout": duration((wait + KILL_MARGIN) as f64),
+        "kill_timeout": duration((grace + KILL_MARGIN) as f64),
         "templates": { ".processes.sh": { "content": SUPERVISOR, "verbatim": true } },
     })
 }

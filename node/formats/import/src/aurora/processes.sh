@@ -81,7 +81,7 @@ rm -rf .processes && mkdir .processes && mkfifo .processes/wake && exec 9<>.proc
 rm .processes/wake
 trap stopping=1 TERM INT
 schedule 0 && result=0 || result=$?
-deadline=$((SECONDS + finalization_wait))
+deadline=$((SECONDS + (stopping && finalization_wait < 60 ? 60 : finalization_wait)))
 stop
 schedule 1 || true
 stop

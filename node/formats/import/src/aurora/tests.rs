@@ -35,8 +35,11 @@ fn run(test: &str, native: &Value) -> (i32, String) {
     }
     let mut shell = Command::new("sh");
     shell.args(["-c", native["command"].as_str().unwrap()]);
+    for (name, value) in native["env"].as_object().unwrap() {
+        shell.env(name, value.as_str().unwrap());
+    }
     let output = shell
-        .current_dir(&sandbox)
+        .env("MESOS_SANDBOX", &sandbox)
         .env("PORT_A_B", "81")
         .output()
         .unwrap();
@@ -92,6 +95,27 @@ fn a_failure_stops_the_others_and_runs_the_final_process() {
         { "name": "c", "cmdline": "echo final; exit 3", "final": true },
     ] }));
     assert_eq!(run("failure", &job), (7, "final\n".to_owned()));
+}
+
+#[test]
+fn a_process_gets_the_environment_of_thermos() {
+    let line = "[[ ~ -ef . && ~ == $MESOS_SANDBOX ]] || exit; echo $USER $LOGNAME $AGAIN; echo AGAIN=2 >.thermos_profile; false";
+    for (runs, output) in [(1, "r r\n"), (2, "r r\nr r 2\n")] {
+        let process =
+            json!({ "name": "p", "cmdline": line, "max_failures": runs, "min_duration": 0 });
+        let (job, _) = with_task(json!({ "processes": [process] }));
+        assert_eq!(run("environment", &job), (1, output.to_owned()));
+    }
+}
+
+#[test]
+fn a_killed_task_is_finalized_without_a_finalization_wait() {
+    let (mut job, _) = with_task(json!({ "finalization_wait": 0, "processes": [
+        { "name": "a", "cmdline": "kill $SUPERVISOR; exec sleep 100" },
+        { "name": "b", "cmdline": "echo final", "final": true },
+    ] }));
+    job["command"] = format!("export SUPERVISOR=$$; {}", job["command"].as_str().unwrap()).into();
+    assert_eq!(run("killed", &job), (143, "final\n".to_owned()));
 }
 
 #[test]
