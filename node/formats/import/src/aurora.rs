@@ -116,7 +116,10 @@ pub fn convert(file: &str, text: &str, specs: &mut Specs, report: &mut Report) {
 }
 
 fn translate(job: &Field<'_>) -> (Kind, String, Value) {
-    let kind = match (job.get("cron_schedule").text(), job.get("service").flag()) {
+    let kind = match (
+        non_empty(&job.get("cron_schedule")),
+        job.get("service").flag(),
+    ) {
         (Some(_), Some(true)) => {
             job.get("service")
                 .error("a service cannot have a `cron_schedule`");
@@ -148,7 +151,10 @@ fn name(job: &Field<'_>, kind: Kind) -> String {
         .elements()
         .first()
         .and_then(|it| it.get("name").text());
-    let implied = job.get("name").text().or(task.get("name").text()).or(first);
+    let task_name = task.get("name");
+    let implied = non_empty(&job.get("name"))
+        .or_else(|| non_empty(&task_name))
+        .or(first);
     let name = implied.unwrap_or_else(|| job.get("name").required());
     let parts = [
         job.get("role").required(),
@@ -190,6 +196,23 @@ fn add(job: &Field<'_>, kind: Kind, name: String, native: &Value, specs: &mut Sp
     };
     if is_repeated {
         invalid("an earlier job has the same name; convert the jobs of each cluster separately");
+    }
+}
+
+/// An optional string that must not be empty.
+fn non_empty<'a>(field: &Field<'a>) -> Option<&'a str> {
+    field.is_set().then(|| field.required())
+}
+
+/// An optional string that can be empty. Aurora applies a default only to an absent key.
+fn string<'a>(field: &Field<'a>) -> Option<&'a str> {
+    field.is_set().then(|| field.text().unwrap_or_default())
+}
+
+/// Refuses a 0 with which Aurora cannot run the job.
+fn refuse_zero(field: &Field<'_>) {
+    if field.number() == Some(0.0) {
+        field.error("must be more than 0");
     }
 }
 

@@ -4,16 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::{refuse_zero, string};
 use crate::field::Field;
 
 pub(super) fn convert(job: &Field<'_>) -> Value {
     let executor = job.get("executor_config");
     executor.get("data").skip();
-    if executor
-        .get("name")
-        .text()
-        .is_some_and(|it| it != "AuroraExecutor")
-    {
+    if string(&executor.get("name")).is_some_and(|it| it != "AuroraExecutor") {
         executor.unsupported("the task runs its processes, without a custom executor");
     }
     let (task, container) = (job.get("task"), job.get("container"));
@@ -22,6 +19,7 @@ pub(super) fn convert(job: &Field<'_>) -> Value {
     let resources = task.get("resources");
     for key in ["cpu", "ram", "disk"] {
         resources.get(key).required();
+        refuse_zero(&resources.get(key));
     }
     let size = |key| {
         resources
@@ -51,7 +49,7 @@ fn image(container: &Field<'_>) -> Value {
     let nested = container.get("docker");
     let container = if nested.is_set() { &nested } else { container };
     let image = container.get("image");
-    if !image.is_set() {
+    if !image.is_set() && !nested.is_set() {
         return Value::Null;
     }
     if image.is_object() {

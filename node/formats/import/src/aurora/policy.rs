@@ -7,7 +7,7 @@ use shoal_workload::model::KillFirst;
 use super::container::literal;
 use super::ports::{Ports, escape_each, word};
 use super::processes::BASH;
-use super::{Kind, duration};
+use super::{Kind, duration, non_empty, refuse_zero, string};
 use crate::field::Field;
 
 const PREEMPTION: &str = "Shoal has no tiers; `priority.level` ranks services across all roles";
@@ -63,22 +63,15 @@ pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) ->
             "update": { "auto_rollback": false },
         }),
         Kind::Cron => {
-            if instances.count().is_some_and(|it| it != 1) {
-                instances.warn("not converted: each run of a scheduled job has one task");
-            }
             if !health.is_null() {
                 job.get("health_check_config")
                     .warn("not converted: a scheduled job has no health check; set `timeout`");
             }
-            if attempts.is_none() {
-                failures.unsupported("set `retries` to a number");
+            if shutdown.get("pre_stop").is_some() {
+                job.get("lifecycle")
+                    .warn("not converted: a scheduled job gets no ports");
             }
-            partition.unsupported("set `delivery`");
-            let schedule = job.get("cron_schedule").text();
-            return merged(
-                common,
-                json!({ "schedule": schedule, "overlap": overlap, "retries": attempts.map(|it| it - 1) }),
-            );
+            return merged(common, cron(job, overlap, attempts));
         }
     };
     let unreachable = match (
@@ -97,8 +90,35 @@ pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) ->
     [own, service, shutdown].into_iter().fold(common, merged)
 }
 
+fn cron(job: &Field<'_>, overlap: &str, attempts: Option<u64>) -> Value {
+    let (instances, partition) = (job.get("instances"), job.get("partition_policy"));
+    refuse_zero(&instances);
+    if instances.count() > Some(1) {
+        instances.warn("not converted: each run of a scheduled job has one task");
+    }
+    if attempts.is_none() {
+        job.get("max_task_failures")
+            .unsupported("set `retries` to a number");
+    }
+    partition
+        .get("delay_secs")
+        .unsupported("`delivery` has no delay");
+    let delivery = match partition.get("reschedule").flag() {
+        Some(false) => "at-most-once",
+        Some(true) | None => "at-least-once",
+    };
+    json!({
+        "schedule": job.get("cron_schedule").text(),
+        "overlap": overlap,
+        "retries": attempts.map(|it| it - 1),
+        "delivery": delivery,
+        // Aurora skips the times that pass while it has no scheduler.
+        "catch_up": "none",
+    })
+}
+
 fn overlap(policy: &Field<'_>) -> &'static str {
-    match policy.text().map(str::to_ascii_uppercase).as_deref() {
+    match non_empty(policy).map(str::to_ascii_uppercase).as_deref() {
         None | Some("KILL_EXISTING") => return "replace",
         // Aurora treats the deprecated RUN_OVERLAP as CANCEL_NEW.
         Some("CANCEL_NEW" | "RUN_OVERLAP") => {}
@@ -116,6 +136,9 @@ fn constraint(name: &str, field: &Field<'_>, kind: Kind) -> Option<String> {
         field.warn("the attribute does not keep other work off these agents; reserve their resources for a role");
     }
     if let Some(limit) = value.strip_prefix("limit:") {
+        if !limit.trim().parse::<u32>().is_ok_and(|it| it > 0) {
+            field.error("expected a limit of at least 1");
+        }
         // The single task of a scheduled job meets every limit.
         return (kind != Kind::Cron).then(|| format!("max {} per {name}", limit.trim()));
     }
@@ -142,7 +165,25 @@ fn health<'a>(config: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     if successes.count() > Some(1) {
         successes.unsupported("one success makes an instance healthy");
     }
-    let checker = config.get("health_checker");
+    let probe = probe(&config.get("health_checker"), ports);
+    if probe.is_null() {
+        return probe;
+    }
+    let (grace, interval) = (
+        config.get("initial_interval_secs"),
+        config.get("interval_secs"),
+    );
+    refuse_zero(&interval);
+    refuse_zero(&config.get("timeout_secs"));
+    // The difference shows only if a second check falls into the period.
+    if grace.number().unwrap_or(15.0) > interval.number().unwrap_or(10.0) {
+        grace.warn("`health.grace` ends at the first success; raise `health.failures` to tolerate a later failure");
+    }
+    merged(timing, probe)
+}
+
+/// The command or the request of a health check. Null if the task has no check.
+fn probe<'a>(checker: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     let (shell, http) = (checker.get("shell"), checker.get("http"));
     let [path, body, status] =
         ["endpoint", "expected_response", "expected_response_code"].map(|key| http.get(key));
@@ -152,23 +193,30 @@ fn health<'a>(config: &Field<'a>, ports: &mut Ports<'a>) -> Value {
             "unset BASH_ENV; {BASH} -c {}",
             ports.command(&shell.get("shell_command"))
         );
-        return merged(timing, json!({ "command": command }));
+        return json!({ "command": command });
     }
     let Some(port) = ports.find("health") else {
         return Value::Null;
     };
+    if checker.is_set() && !http.is_set() {
+        checker.warn("has neither `http` nor `shell`, so the default HTTP check applies");
+    }
     if !body.is_set() || body.text().is_some() {
         body.warn(
             "not converted: the check tests the status of the response, and ignores its body",
         );
+    } else if status.count().unwrap_or(0) == 0 {
+        body.warn(
+            "not converted: Aurora accepts any response, and Shoal only a status from 200 to 399",
+        );
     }
     status.unsupported("every status from 200 to 399 passes");
-    let path = if path.is_set() {
-        literal(&path)
-    } else {
-        "/health"
+    let path = match string(&path) {
+        None => "/health",
+        Some("") => "/",
+        Some(_) => literal(&path),
     };
-    merged(timing, json!({ "http": path, "port": port }))
+    json!({ "http": path, "port": port })
 }
 
 /// The requests with which Thermos asks a task to exit.
@@ -180,11 +228,11 @@ fn shutdown<'a>(lifecycle: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     ]
     .map(|(step, path)| {
         (
-            http.get(&format!("{step}_endpoint")).text().unwrap_or(path),
+            string(&http.get(&format!("{step}_endpoint"))).unwrap_or(path),
             http.get(&format!("{step}_wait_secs")).count().unwrap_or(5),
         )
     });
-    let port = ports.find(http.get("port").text().unwrap_or("health"));
+    let port = ports.find(string(&http.get("port")).unwrap_or("health"));
     let Some(port) = port.filter(|_| http.is_set() || !lifecycle.is_set()) else {
         return json!({});
     };
@@ -213,6 +261,10 @@ fn update(job: &Field<'_>) -> Value {
     ] {
         config.get(key).unsupported(why);
     }
+    let failures = config.get("max_total_failures");
+    if failures.count() > Some(0) {
+        failures.warn("`update.max_failures` also counts repeated failures of one instance");
+    }
     let strategy = config.get("update_strategy");
     // Only the strategies that wait for a whole batch have this key.
     if strategy.get("autopause_after_batch").is_set() {
@@ -234,7 +286,7 @@ fn update(job: &Field<'_>) -> Value {
         "surge": "0%",
         "min_healthy": format!("{}%", instances.saturating_sub(batch) * 100 / instances),
         "watch": duration(config.get("watch_secs").number().unwrap_or(45.0)),
-        "max_failures": config.get("max_total_failures").count().unwrap_or(0),
+        "max_failures": failures.count().unwrap_or(0),
         "on_failure": (config.get("rollback_on_failure").flag() == Some(false)).then_some("pause"),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::{Kind, references};
+use super::{Kind, non_empty, references, string};
 use crate::field::Field;
 use crate::limits::TASK_ENTRIES;
 
@@ -21,7 +21,7 @@ impl<'a> Ports<'a> {
     pub(super) fn new(job: &Field<'a>, kind: Kind) -> Ports<'a> {
         let announce = job.get("announce");
         let (primary, map) = (
-            announce.get("primary_port").text().unwrap_or("http"),
+            non_empty(&announce.get("primary_port")).unwrap_or("http"),
             announce.get("portmap"),
         );
         let mut ports = Ports {
@@ -75,7 +75,8 @@ impl<'a> Ports<'a> {
     ///
     /// Thermos replaces bindings before Bash parses the line, so they also work in single quotes.
     pub(super) fn command(&mut self, field: &Field<'a>) -> String {
-        let (mut text, mut quoted) = (field.required(), String::new());
+        let mut text = string(field).unwrap_or_else(|| field.required());
+        let mut quoted = String::new();
         while let Some((before, reference, after)) = references::split(text) {
             quoted += &escape(before);
             if before.contains("{{thermos.ports[") {
@@ -124,7 +125,10 @@ impl<'a> Ports<'a> {
                     "not converted: a scheduled job gets no ports, so the port `{name}` is 0"
                 ));
             }
-            return announce.unsupported("only services have a serverset");
+            if announce.is_set() {
+                announce.warn("not converted: only services have a serverset");
+            }
+            return announce.skip();
         }
         announce
             .get("zk_path")

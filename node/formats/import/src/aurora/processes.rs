@@ -85,6 +85,9 @@ pub(super) fn convert<'a>(
         list.error(&format!("expected 1 to {TASK_ENTRIES} processes"));
         return json!({});
     }
+    if fields.is_empty() {
+        list.warn("there is no process, so the task runs the image's command as the image's user");
+    }
     let mut all = Vec::from_iter(fields.iter().map(|it| Process::read(it, ports)));
     if BTreeSet::from_iter(all.iter().map(|it| it.name)).len() < all.len() {
         list.error("two processes have the same name");

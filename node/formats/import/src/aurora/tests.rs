@@ -50,6 +50,59 @@ fn run(test: &str, native: &Value) -> (i32, String) {
     )
 }
 
+/// Converts a job after setting the value at a dotted path.
+fn with_field(job: &Value, path: &str, value: Value) -> (Value, Report) {
+    let mut job = job.clone();
+    let mut field = &mut job;
+    for step in path.split('.') {
+        field = match step.parse::<usize>() {
+            Ok(index) => &mut field[index],
+            Err(_) => &mut field[step],
+        };
+    }
+    *field = value;
+    converted(&job.to_string())
+}
+
+#[test]
+fn every_field_keeps_its_meaning_or_is_reported() {
+    let base = json!({ "cluster": "c", "role": "r", "environment": "e", "service": true, "task": {
+        "resources": { "cpu": 1, "ram": 1 << 26, "disk": 1 << 26 },
+        "processes": [{ "name": "p", "cmdline": "x" }],
+    } });
+    let parse = |text: &str| serde_json::from_str::<Value>(text).expect(text);
+    let (mut job, mut wrong) = (base.clone(), Vec::new());
+    let rows = include_str!("fields.txt").lines();
+    for row in rows.filter(|it| !it.is_empty() && !it.starts_with('#')) {
+        if let Some(keys) = row.strip_prefix("with ") {
+            job = merged(base.clone(), parse(keys));
+            continue;
+        }
+        let cells = Vec::from_iter(row.split('|').map(str::trim));
+        assert!(cells.len() > 2, "{row}");
+        let (native, report) = with_field(&job, cells[0], parse(cells[1]));
+        let (absent, _) = with_field(&job, cells[0], Value::Null);
+        let (errors, warnings) = (report.errors.concat(), report.warnings.concat());
+        let holds = |cell: &&str| match cell.split_once(' ') {
+            Some(("error", text)) => errors.contains(text),
+            _ if !errors.is_empty() || warnings.contains("unknown key") => false,
+            Some(("warning", text)) => warnings.contains(text),
+            Some((pointer, expected)) => {
+                let found = native.pointer(pointer).unwrap_or(&Value::Null);
+                match expected.strip_prefix('~') {
+                    Some(part) => found.as_str().is_some_and(|it| it.contains(part)),
+                    None => *found == parse(expected),
+                }
+            }
+            None => *cell == "same" && native == absent,
+        };
+        if !cells[2..].iter().all(holds) {
+            wrong.push(format!("{row}\n  {native}\n  {report:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
 #[test]
 fn a_service_keeps_its_policies_and_names_the_rest() {
     let (service, report) = converted(&SERVICE.replace("\"gpu\"", "\"tpu\""));
@@ -69,9 +122,11 @@ fn a_service_keeps_its_policies_and_names_the_rest() {
         [
             "announce.portmap",
             body,
+            "health_check_config.initial_interval_secs",
             "name",
             "task.resources.tpu",
-            "tier"
+            "tier",
+            "update_config.max_total_failures"
         ]
     );
 }
