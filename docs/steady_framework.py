@@ -1,14 +1,16 @@
-"""A Mesos framework whose scheduler runs as a service: it keeps some tasks running, and whoever is started after its end
-goes on as the same framework.
+"""A Mesos framework whose scheduler runs as a service: it keeps three tasks running, and a restarted scheduler
+resumes as the same framework.
 
 Usage: steady_framework.py HOST:PORT[,HOST:PORT...] FILE
 
 The addresses are those of masters. FILE keeps the framework's id: put it on a persistent volume.
+On a secure cluster, use the masters' `plain_http` addresses, and set SHOAL_TOKEN to a deployer token.
 """
 
 import os
 import sys
 import time
+import uuid
 
 from pymesos import MesosSchedulerDriver, Scheduler
 
@@ -27,7 +29,12 @@ class Steady(Scheduler):
     def registered(self, driver, framework_id, master_info):
         with open(self.path + ".new", "w") as file:
             file.write(framework_id["value"])
+            file.flush()
+            os.fsync(file.fileno())
         os.replace(self.path + ".new", self.path)
+        directory = os.open(os.path.dirname(self.path) or ".", os.O_RDONLY)
+        os.fsync(directory)
+        os.close(directory)
         print("registered as", framework_id["value"], flush=True)
         self.ask(driver)
 
@@ -41,6 +48,7 @@ class Steady(Scheduler):
         driver.reconcileTasks([{"task_id": {"value": task}} for task in TASKS])
 
     def statusUpdate(self, driver, update):
+        print(update["task_id"]["value"], update["state"], flush=True)
         self.there[update["task_id"]["value"]] = update["state"] in RUNS
 
     def resourceOffers(self, driver, offers):
@@ -63,7 +71,7 @@ class Steady(Scheduler):
             "task_id": {"value": name},
             "agent_id": agent_id,
             "name": name,
-            "command": {"shell": True, "value": "exec sleep 100000"},
+            "command": {"shell": True, "value": f"echo started {uuid.uuid4()}; exec sleep 100000"},
             "resources": [
                 {"name": "cpus", "type": "SCALAR", "scalar": {"value": CPUS}},
                 {"name": "mem", "type": "SCALAR", "scalar": {"value": MEM}},
@@ -77,20 +85,23 @@ class Steady(Scheduler):
             driver.change_master(self.masters[(at + 1) % len(self.masters)])
 
     def error(self, driver, message):
-        # It was away for longer than its failover_timeout: the next one begins anew.
-        print(message, flush=True)
-        os.remove(self.path)
+        print(message, file=sys.stderr, flush=True)
+        # After any other error the tasks still run, and the next scheduler needs the id.
+        if message == "Framework has been removed":
+            os.remove(self.path)
         os._exit(1)
 
 
 def main():
     masters, path = sys.argv[1].split(","), sys.argv[2]
-    framework = {"user": "root", "name": "steady", "failover_timeout": 3600}
+    # An empty user selects the agent's default_user. The master takes the principal from the token.
+    framework = {"user": "", "name": "steady", "failover_timeout": 3600, "checkpoint": True}
     if os.path.exists(path):
         with open(path) as file:
             framework["id"] = {"value": file.read()}
     # With failover, the end of the driver is not that of the framework.
-    driver = MesosSchedulerDriver(Steady(masters, path), framework, masters[0], failover=True)
+    driver = MesosSchedulerDriver(Steady(masters, path), framework, masters[0], failover=True,
+                                  principal="steady", secret=os.environ.get("SHOAL_TOKEN"))
     driver.run()
     # The driver has given up: the service starts another one.
     sys.exit(1)

@@ -266,7 +266,10 @@ fn run(path: &Path) {
                     && let Err(why) = machine::pymesos()
                 {
                     shoal_testkit::skip_missing_tool(&why);
-                } else if let Err(why) = session.run(command) {
+                    // Later steps may depend on this one.
+                    break;
+                }
+                if let Err(why) = session.run(command) {
                     panic!("{why}");
                 }
             }

@@ -185,7 +185,8 @@ impl Https {
     /// `driver` is the address of a Mesos v0 driver. It discards responses, so its refusal is logged.
     fn refuse_plain(&self, driver: Option<SocketAddr>) -> Reply {
         self.refused_plain.increment(1);
-        let mut why = "This port requires TLS. Use https:// in place of http://, or pass --context to shoal.\n";
+        let mut why = "This port requires TLS. Use https:// in place of http://, or pass --context to shoal. \
+            For a client without TLS, such as pymesos, set `plain_http` on the node and use that address.\n";
         if let Some(from) = driver {
             why = DRIVER_NEEDS_TLS;
             tracing::warn!(%from, why, "refused a message of a v0 driver");
