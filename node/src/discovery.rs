@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// them for good.
 pub fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
     let mut addresses = config.join.clone();
-    if memory.left && !config.rejoin_after_leave {
+    if memory.left && !config.serf.rejoin_after_leave {
         tracing::info!(
             "this node left the cluster permanently; not rejoining previously known members"
         );

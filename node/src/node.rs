@@ -14,12 +14,13 @@ use shoal_auth::authorize::{Policy, Reach};
 use shoal_auth::credentials::Realm;
 use shoal_auth::rate_limits::Limiter;
 use shoal_config::node::NodeConfig;
+use shoal_config::serf::Leave;
 use shoal_disk::DataDirectory;
 use shoal_disk::Minted;
 use shoal_floating::{Departure, Floating};
 use shoal_gossip_shell::gossip::memory::{self, Memory};
 use shoal_gossip_shell::gossip::{self, Given, Gossip};
-use shoal_gossip_shell::handlers::{self, Handlers};
+use shoal_gossip_shell::handlers::{self, Dialect, Handlers};
 use shoal_gossip_shell::keyring::{self, Keys};
 use shoal_gossip_shell::{master_tags, tags};
 use shoal_host::entropy;
@@ -73,7 +74,11 @@ pub async fn run(
     }
     let (mut node, handlers) = Node::open(config, isolation, found, trust).await?;
     shoal_host::telemetry::log::file::start(&facts::log_dir(&node.config));
-    reload(node.gossip.clone(), handlers, Arc::clone(&node.keys));
+    reload(
+        node.gossip.clone(),
+        handlers.clone(),
+        Arc::clone(&node.keys),
+    );
     let for_guards = lifeline.as_ref().and_then(|it| it.try_clone().ok());
     let for_guards = for_guards.map(Arc::new);
     crate::chaos::start(&node.api, &node.config, for_guards.as_ref());
@@ -84,7 +89,7 @@ pub async fn run(
         node.floating.stop(Departure::Final).await;
         shoal_dataplane::dismiss(&node.data.agent());
     }
-    node.close().await;
+    node.close(&handlers).await;
     outcome
 }
 
@@ -117,6 +122,14 @@ fn start_gossip(
         changes: running.changes,
         keys,
     })
+}
+
+fn start_handlers(config: &NodeConfig, gossip: &Gossip) -> Handlers {
+    let dialect = match config.serf.serf_compatible {
+        true => Dialect::Serf(config.plain.serf_rpc),
+        false => Dialect::Native,
+    };
+    handlers::start(gossip.clone(), config.event_handlers.clone(), dialect)
 }
 
 /// An API that knows everything but this node's master and agent, which have not started.
@@ -222,7 +235,7 @@ impl Node {
         security::equip(&api, &me);
         let listeners = listeners.serve(&config, &api);
         tokio::spawn(show_members(gossip.watch_members(), Arc::clone(&api)));
-        let handlers = handlers::start(gossip.clone(), config.event_handlers.clone());
+        let handlers = start_handlers(&config, &gossip);
         let joined = gossip.join(whom_to_join(&config, &memory)).await;
         joined.map_err(|error| refused(&error))?;
         discover(&config, &gossip, &dice);
@@ -559,7 +572,7 @@ impl Node {
     }
 
     /// Leaves the gossip, then closes the listeners.
-    async fn close(self) {
+    async fn close(self, handlers: &Handlers) {
         self.floating.stop(Departure::Restart).await;
         if let Some((stopper, remembering)) = self.remembering {
             stopper.stop();
@@ -568,13 +581,19 @@ impl Node {
                 tracing::warn!("timed out saving the gossip state");
             }
         }
-        if tokio::time::timeout(limits::NODE_END, self.gossip.leave())
+        let leave = match self.leaving.is_wanted() {
+            true => Leave::Permanent,
+            false => self.config.serf.leave(crate::shutdown::cause()),
+        };
+        if leave == Leave::Skipped {
+            tracing::info!("stopping without a leave; other members will see this node fail");
+        } else if tokio::time::timeout(limits::NODE_END, handlers.leave(&self.gossip))
             .await
             .is_err()
         {
             tracing::warn!("gossip did not shut down cleanly");
         }
-        if self.leaving.is_wanted() {
+        if leave == Leave::Permanent || self.leaving.is_wanted() {
             memory::leave(self.config.data.clone()).await;
             tracing::info!("left the cluster permanently");
         }

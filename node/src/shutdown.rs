@@ -1,14 +1,27 @@
 //! Distinguishes a stop of the node, which leaves tasks running, from a shutdown of the machine, which stops them.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::Signal;
+use shoal_config::serf::StopSignal;
 use shoal_host::stop::Stop;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::systemd;
 
 static IS_SIGNALLED: AtomicBool = AtomicBool::new(false);
+static CAUSE: OnceLock<StopSignal> = OnceLock::new();
+
+/// Records the signal that stops the node. The first one counts.
+pub fn record_cause(cause: StopSignal) {
+    CAUSE.get_or_init(|| cause);
+}
+
+/// The signal that stops the node, if any.
+pub fn cause() -> Option<StopSignal> {
+    CAUSE.get().copied()
+}
 
 /// Records SIGPWR. A listener that stops the node calls this first, because [`wait`] can see the stop before the signal.
 pub fn record_signal() {
@@ -25,7 +38,10 @@ pub async fn wait(stop: &mut Stop, stop_tasks: Option<impl Future<Output = ()>>)
     };
     let is_signalled = tokio::select! {
         biased;
-        Some(()) = power => true,
+        Some(()) = power => {
+            record_cause(StopSignal::Terminate);
+            true
+        }
         () = stop.wanted() => IS_SIGNALLED.load(Ordering::Acquire),
     };
     let Some(stop_tasks) = stop_tasks else { return };

@@ -35,6 +35,7 @@ pub mod proxy;
 mod raft_profile;
 pub mod reference;
 pub mod resource_names;
+pub mod serf;
 pub mod settings;
 mod site;
 pub mod site_name;

@@ -35,6 +35,7 @@ use shoal_membership::{Label, Profile, Tuning};
 use crate::images::Providers;
 use crate::kv::KvSettings;
 use crate::limits::ACLS_BYTES;
+use crate::serf::SerfSettings;
 use crate::settings::Settings;
 use crate::site_name::SiteName;
 use crate::{backups, gossip, gpus, key};
@@ -173,8 +174,8 @@ pub struct NodeConfig {
     pub event_handlers: Vec<HandlerSpec>,
     /// Whether it is told the events of before it joined.
     pub replay_events: bool,
-    /// Whether it joins those that it knew, though it left for good.
-    pub rejoin_after_leave: bool,
+    /// How it leaves and rejoins, and whether it follows Serf's rules.
+    pub serf: SerfSettings,
     /// Who must have a key of the gossip, and where keys come from.
     pub keys: keyring::Given,
     /// Whether strangers may reach it.
@@ -273,6 +274,7 @@ impl NodeConfig {
             backups: backups::schedule(&settings, &data),
             kv: KvSettings::of(&settings),
             chaos: Chaos::of(&settings),
+            serf: SerfSettings::of(&settings),
             plain: plain_ports(&settings),
             roles: NodeRoles::of(&settings.roles),
             storage: storage(&settings),
@@ -327,7 +329,6 @@ impl NodeConfig {
             tags: settings.tags.get().clone(),
             event_handlers: settings.event_handlers,
             replay_events: settings.replay_events,
-            rejoin_after_leave: settings.rejoin_after_leave,
             insecure: settings.insecure,
             http_hosts: settings.http_hosts.0.clone(),
             upgrade_keys: settings.upgrade_keys.0.clone(),

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use rustix::process::Signal;
 use shoal_config::node::NodeConfig;
+use shoal_config::serf::StopSignal;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers::{self, Layers};
 use shoal_config::warnings;
@@ -130,18 +131,27 @@ async fn serve(
     loop {
         end = Some(tokio::select! {
             biased;
-            _ = interrupt.recv() => End::Stopped,
+            _ = interrupt.recv() => stopped_by(StopSignal::Interrupt),
             _ = power.recv() => {
                 crate::shutdown::record_signal();
-                End::Stopped
+                stopped_by(StopSignal::Terminate)
             }
-            _ = terminate.recv() => End::Stopped,
+            _ = terminate.recv() => match shoal_host::trial::is_active() {
+                // The watcher ends a trial with SIGTERM, and then restarts the node.
+                true => End::Stopped,
+                false => stopped_by(StopSignal::Terminate),
+            },
             result = &mut life => return result.map(|()| end.unwrap_or(End::Stopped)),
             () = &mut moved, if end.is_none() => End::Moved,
             () = upgrade::due(flags), if end.is_none() => End::Upgrading,
         });
         stop.stop();
     }
+}
+
+fn stopped_by(cause: StopSignal) -> End {
+    crate::shutdown::record_cause(cause);
+    End::Stopped
 }
 
 /// Ends this process at once when standard input does, and gives a copy of it for the keeper.

@@ -88,7 +88,7 @@ impl Watcher {
             tokio::select! {
                 biased;
                 _ = terminate.recv() => self.stop(Signal::TERM),
-                _ = interrupt.recv() => self.stop(Signal::TERM),
+                _ = interrupt.recv() => self.stop(Signal::INT),
                 _ = power.recv() => self.stop(Signal::POWER),
                 _ = hang_up.recv() => self.send(Signal::HUP),
                 status = self.child.wait() => {

@@ -385,6 +385,9 @@ mod tests {
         ("event_handlers", "user:deploy=/bin/true"),
         ("replay_events", "true"),
         ("rejoin_after_leave", "true"),
+        ("leave_on_terminate", "false"),
+        ("skip_leave_on_interrupt", "true"),
+        ("serf_compatible", "true"),
         ("http_hosts", "shoal.example,*.lan"),
         (
             "upgrade_keys",

@@ -351,6 +351,12 @@ settings! {
         "whether a new node receives the user events that were sent before it joined";
     rejoin_after_leave: bool, Value("false"), Restart,
         "whether a node that left with `shoal leave` rejoins its previous members when it starts";
+    leave_on_terminate: bool, Value("true"), Restart,
+        "whether a node announces that it leaves on SIGTERM and SIGPWR; otherwise the other members see it fail";
+    skip_leave_on_interrupt: bool, Value("false"), Restart,
+        "whether a node stops on SIGINT without announcing it, so that the other members see it fail";
+    serf_compatible: bool, Value("false"), Restart,
+        "whether, as in Serf, event handlers run in sequence and see no built-in tags, and a leave on a signal is permanent; set by `shoal import serf`";
     http_hosts: HttpHosts, Unset("IP addresses, `localhost` and the node's own names"), Restart,
         "further host names under which browsers may call the HTTP ports; other names are refused to prevent DNS rebinding";
     upgrade_keys: UpgradeKeys, Unset("`shoal upgrade apply` skips this node"), Restart,

@@ -5,7 +5,8 @@ use std::fmt::Write;
 use shoal_api::member::Member;
 use shoal_membership::{Query, QueryKey, UserEvent};
 
-use super::role;
+use super::{Dialect, role};
+use crate::tags::OWN;
 
 /// What scripts run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,11 +48,14 @@ pub struct Job {
     pub input: Vec<u8>,
     /// The query that its output answers.
     pub answers: Option<QueryKey>,
+    /// The rules by which it runs.
+    pub dialect: Dialect,
 }
 
 impl Job {
     /// For a node, on an occasion.
-    pub fn of(me: &Member, occasion: &Occasion) -> Job {
+    pub fn of(me: &Member, occasion: &Occasion, dialect: Dialect) -> Job {
+        let me = &visible(me, dialect);
         let name = me.name.as_ref().map_or("", |name| name.as_str());
         let mut variables = vec![
             ("SERF_EVENT".to_owned(), occasion.word().to_owned()),
@@ -64,7 +68,8 @@ impl Job {
         let mut put = |name: &str, value: String| variables.push((name.to_owned(), value));
         let (input, answers) = match occasion {
             Occasion::Members(_, members) => {
-                (members.iter().map(line).collect::<String>().into(), None)
+                let lines = members.iter().map(|it| line(&visible(it, dialect)));
+                (lines.collect::<String>().into(), None)
             }
             Occasion::Event(event) => {
                 put("SERF_USER_EVENT", event.name.as_str().to_owned());
@@ -81,8 +86,18 @@ impl Job {
             variables,
             input,
             answers,
+            dialect,
         }
     }
+}
+
+/// A member with the tags that scripts see.
+fn visible(member: &Member, dialect: Dialect) -> Member {
+    let mut member = member.clone();
+    if dialect != Dialect::Native {
+        member.tags.retain(|key, _| !OWN.contains(&&**key));
+    }
+    member
 }
 
 /// A payload, ended by a line's end so that a shell's `read` takes it.
@@ -144,9 +159,29 @@ mod tests {
     }
 
     #[test]
+    fn only_native_handlers_see_built_in_tags() {
+        let me = Member {
+            tags: [("roles".into(), "member".into())].into(),
+            ..member()
+        };
+        let joined = Occasion::Members("member-join", vec![me.clone()]);
+        for (dialect, role, tags) in [
+            (Dialect::Native, "member", "roles=member"),
+            (Dialect::Serf(None), "", ""),
+        ] {
+            let job = Job::of(&me, &joined, dialect);
+            assert_eq!(job.variables[2].1, role);
+            assert_eq!(
+                job.input,
+                format!("db-1\t10.0.0.7\t{role}\t{tags}\n").as_bytes()
+            );
+        }
+    }
+
+    #[test]
     fn scripts_get_what_serf_gives_them() {
         let joined = Occasion::Members("member-join", vec![member(), member()]);
-        let job = Job::of(&member(), &joined);
+        let job = Job::of(&member(), &joined, Dialect::Native);
         let line = "db-1\t10.0.0.7\tdb\trole=db,x.y=a b\n";
         assert_eq!(String::from_utf8_lossy(&job.input), line.repeat(2));
         let pairs = [
@@ -166,7 +201,7 @@ mod tests {
             payload: Bytes::from("1.4"),
             coalesce: false,
         });
-        let job = Job::of(&member(), &told);
+        let job = Job::of(&member(), &told, Dialect::Native);
         assert_eq!(job.input, b"1.4\n");
         let last: Vec<_> = job.variables[5..]
             .iter()

@@ -11,6 +11,7 @@ mod job;
 mod run;
 pub mod spec;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shoal_api::member::Member;
@@ -31,44 +32,87 @@ pub use spec::HandlerSpec;
 /// Each is shown from the start, so that the first one is a change.
 const OUTCOMES: [&str; 5] = ["succeeded", "failed", "slow", "dropped", "missed"];
 
+/// The rules by which handlers run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Each handler has its own queue, and sees the built-in tags.
+    Native,
+    /// Handlers share one queue, see no built-in tags, and respond with both output streams. Holds the node's RPC address.
+    Serf(Option<SocketAddr>),
+}
+
+/// Scripts with their jobs, which run in order.
+type Queue = mpsc::Sender<(Arc<str>, Job)>;
+
 /// Gives running handlers other specifications.
 #[derive(Clone, Debug)]
-pub struct Handlers(watch::Sender<Arc<[HandlerSpec]>>);
+pub struct Handlers {
+    specs: watch::Sender<Arc<[HandlerSpec]>>,
+    dialect: Dialect,
+}
 
 impl Handlers {
     /// Other scripts from here on; what runs or waits is not cut off.
     pub fn set(&self, specs: Vec<HandlerSpec>) {
-        self.0.send_replace(specs.into());
+        self.specs.send_replace(specs.into());
+    }
+
+    /// Leaves the gossip. In Serf's dialect, it then runs the `member-leave` handlers for this node itself.
+    pub async fn leave(&self, gossip: &Gossip) {
+        let picture = gossip.picture().await;
+        gossip.leave().await;
+        let (Ok(picture), Dialect::Serf(_)) = (picture, self.dialect) else {
+            return;
+        };
+        let occasion = Occasion::Members("member-leave", vec![picture.me.clone()]);
+        let job = Job::of(&picture.me, &occasion, self.dialect);
+        let specs = Arc::clone(&self.specs.borrow());
+        for spec in specs.iter() {
+            for _ in 0..spec.runs(&occasion, self.dialect) {
+                run::run(&spec.script, &job).await;
+            }
+        }
     }
 }
 
 /// Starts the handlers of a node. They end with its gossip.
-pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>) -> Handlers {
+pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>, dialect: Dialect) -> Handlers {
     for outcome in OUTCOMES {
         counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(0);
     }
     let (sender, watched) = watch::channel(Arc::from(specs));
     // Before it returns: the node may join at once.
     let known = (gossip.happenings(), Coalescer::new(&gossip.members()));
-    tokio::spawn(serve(gossip, known, watched));
-    Handlers(sender)
+    tokio::spawn(serve(gossip, known, watched, dialect));
+    Handlers {
+        specs: sender,
+        dialect,
+    }
 }
 
 /// One script with what waits for it: what happened first runs first.
 struct Worker {
     spec: HandlerSpec,
-    jobs: mpsc::Sender<Job>,
+    jobs: Queue,
 }
 
 async fn serve(
     gossip: Gossip,
     (mut happenings, mut coalescer): (Receiver<Happening>, Coalescer),
     mut watched: watch::Receiver<Arc<[HandlerSpec]>>,
+    dialect: Dialect,
 ) {
     if let Ok(picture) = gossip.picture().await {
         coalescer.starts(picture.me, Instant::now());
     }
-    let mut workers = hire(&gossip, &watched.borrow_and_update(), Vec::new());
+    let shared = (dialect != Dialect::Native)
+        .then(|| start_queue(&gossip, limits::HANDLER_JOBS * limits::HANDLERS));
+    let mut workers = hire(
+        &gossip,
+        shared.as_ref(),
+        &watched.borrow_and_update(),
+        Vec::new(),
+    );
     // Whether others may still come.
     let mut told = true;
     loop {
@@ -78,7 +122,7 @@ async fn serve(
             happening = happenings.recv() => match happening {
                 Ok(happening) => {
                     if let Some(occasion) = coalescer.take(happening, Instant::now()) {
-                        dispatch(&gossip, &workers, vec![occasion]).await;
+                        dispatch(&gossip, dialect, &workers, vec![occasion]).await;
                     }
                 }
                 Err(RecvError::Lagged(missed)) => {
@@ -88,25 +132,31 @@ async fn serve(
                 Err(RecvError::Closed) => return,
             },
             changed = watched.changed(), if told => match changed {
-                Ok(()) => workers = hire(&gossip, &watched.borrow_and_update(), workers),
+                Ok(()) => workers = hire(&gossip, shared.as_ref(), &watched.borrow_and_update(), workers),
                 Err(_) => told = false,
             },
             () = sleep_until(wake) => {
                 let occasions = coalescer.flush(Instant::now());
-                dispatch(&gossip, &workers, occasions).await;
+                dispatch(&gossip, dialect, &workers, occasions).await;
             }
         }
     }
 }
 
 /// One for each specification; who has one already goes on, with all that waits.
-fn hire(gossip: &Gossip, specs: &[HandlerSpec], mut old: Vec<Worker>) -> Vec<Worker> {
+fn hire(
+    gossip: &Gossip,
+    shared: Option<&Queue>,
+    specs: &[HandlerSpec],
+    mut old: Vec<Worker>,
+) -> Vec<Worker> {
     let hire = |spec: &HandlerSpec| {
         if let Some(same) = old.iter().position(|worker| worker.spec == *spec) {
             return old.swap_remove(same);
         }
-        let (jobs, waiting) = mpsc::channel(limits::HANDLER_JOBS);
-        tokio::spawn(work(gossip.clone(), spec.script.clone(), waiting));
+        let jobs = shared
+            .cloned()
+            .unwrap_or_else(|| start_queue(gossip, limits::HANDLER_JOBS));
         Worker {
             spec: spec.clone(),
             jobs,
@@ -115,8 +165,14 @@ fn hire(gossip: &Gossip, specs: &[HandlerSpec], mut old: Vec<Worker>) -> Vec<Wor
     specs.iter().map(hire).collect()
 }
 
-async fn work(gossip: Gossip, script: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
-    while let Some(job) = jobs.recv().await {
+fn start_queue(gossip: &Gossip, capacity: usize) -> Queue {
+    let (jobs, waiting) = mpsc::channel(capacity);
+    tokio::spawn(work(gossip.clone(), waiting));
+    jobs
+}
+
+async fn work(gossip: Gossip, mut jobs: mpsc::Receiver<(Arc<str>, Job)>) {
+    while let Some((script, job)) = jobs.recv().await {
         let answered = run::run(&script, &job).await;
         if let (Some(key), Some(body)) = (job.answers, answered) {
             // The gossip's end is seen by who drives this.
@@ -125,7 +181,7 @@ async fn work(gossip: Gossip, script: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
-async fn dispatch(gossip: &Gossip, workers: &[Worker], occasions: Vec<Occasion>) {
+async fn dispatch(gossip: &Gossip, dialect: Dialect, workers: &[Worker], occasions: Vec<Occasion>) {
     if occasions.is_empty() || workers.is_empty() {
         return;
     }
@@ -133,9 +189,16 @@ async fn dispatch(gossip: &Gossip, workers: &[Worker], occasions: Vec<Occasion>)
         return;
     };
     for occasion in occasions {
-        for worker in workers.iter().filter(|w| w.spec.wants(&occasion)) {
-            let job = Job::of(&picture.me, &occasion);
-            if worker.jobs.try_send(job).is_err() {
+        let runs = workers
+            .iter()
+            .flat_map(|it| std::iter::repeat_n(it, it.spec.runs(&occasion, dialect)));
+        for worker in runs {
+            let job = Job::of(&picture.me, &occasion, dialect);
+            if worker
+                .jobs
+                .try_send((Arc::clone(&worker.spec.script), job))
+                .is_err()
+            {
                 tracing::warn!(
                     script = &*worker.spec.script,
                     "an event handler's queue is full"

@@ -13,11 +13,17 @@ use tokio::process::{Child, ChildStderr, ChildStdout};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use super::Dialect;
 use super::job::Job;
 use crate::limits;
 
+/// Where the `serf` command connects. A value in the node's own environment takes precedence.
+const RPC_VARIABLE: &str = "SERF_RPC_ADDR";
+
 /// Places for scripts that run, whatever the configuration said when they began.
 static RUNNING: Semaphore = Semaphore::const_new(limits::HANDLERS_RUNNING);
+/// Keeps the handlers of the node's own leave from overlapping with queued ones, in Serf's dialect.
+static RUNNING_ALONE: Semaphore = Semaphore::const_new(1);
 /// Places for scripts that ended and left something behind that may still write.
 static LEFT_BEHIND: Semaphore = Semaphore::const_new(limits::HANDLERS_LEFT_BEHIND);
 
@@ -28,7 +34,11 @@ fn count(outcome: &'static str) {
 /// Runs a script to its end, however long that takes, and gives what it wrote to standard output as
 /// an answer, if it wrote anything and succeeded.
 pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
-    let _place = RUNNING.acquire().await.expect("it is never closed");
+    let places = match job.dialect {
+        Dialect::Native => &RUNNING,
+        Dialect::Serf(_) => &RUNNING_ALONE,
+    };
+    let _place = places.acquire().await.expect("it is never closed");
     let mut child = match spawn(script, job) {
         Ok(child) => child,
         Err(error) => {
@@ -39,7 +49,12 @@ pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
     };
     let output = attend(script, &mut child, &job.input).await;
     if output.code != Some(0) {
-        let said = String::from_utf8_lossy(&output.errors);
+        let is_merged = job.dialect != Dialect::Native && output.errors.is_empty();
+        let said = String::from_utf8_lossy(if is_merged {
+            &output.out
+        } else {
+            &output.errors
+        });
         let said: String = said.trim().chars().take(200).collect();
         tracing::warn!(script, code = ?output.code, said, "an event handler failed");
         count("failed");
@@ -50,7 +65,16 @@ pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
 }
 
 fn spawn(script: &str, job: &Job) -> std::io::Result<Child> {
-    scripts::shell(script)
+    let mut command = match job.dialect {
+        Dialect::Native => scripts::shell(script),
+        Dialect::Serf(_) => scripts::shell(&format!("exec 2>&1; {script}")),
+    };
+    if let Dialect::Serf(Some(address)) = job.dialect
+        && std::env::var_os(RPC_VARIABLE).is_none()
+    {
+        command.env(RPC_VARIABLE, address.to_string());
+    }
+    command
         .envs(job.variables.iter().map(|(name, value)| (name, value)))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -187,6 +211,7 @@ mod tests {
             variables: vec![("SERF_EVENT".to_owned(), "query".to_owned())],
             input: input.to_vec(),
             answers: None,
+            dialect: Dialect::Native,
         }
     }
 
@@ -208,6 +233,17 @@ mod tests {
         assert_eq!(much.len(), shoal_membership::limits::ANSWER_BYTES);
         assert_eq!(said("/no/such/program", b"").await, None);
         assert_eq!(said("echo half an answer; exit 1", b"").await, None);
+    }
+
+    #[tokio::test]
+    async fn only_serf_handlers_respond_with_standard_error() {
+        let script = "echo a; echo b >&2; echo c";
+        assert_eq!(said(script, b"").await.as_deref(), Some("a\nc\n"));
+        let serf = Job {
+            dialect: Dialect::Serf(None),
+            ..job(b"")
+        };
+        assert_eq!(run(script, &serf).await.unwrap().into_bytes(), "a\nb\nc\n");
     }
 
     /// Time runs as fast as nothing else happens: whatever waited for a script has been over for long.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::Dialect;
 use super::job::Occasion;
 
 /// Serf's words for what a script can be run on.
@@ -59,9 +60,20 @@ impl HandlerSpec {
         })
     }
 
-    /// Whether it runs on that.
-    pub fn wants(&self, occasion: &Occasion) -> bool {
-        self.on.is_empty() || self.on.iter().any(|kind| selects(kind, occasion))
+    /// How often the script runs for an event. Serf runs it once for each type that matches.
+    pub fn runs(&self, occasion: &Occasion, dialect: Dialect) -> usize {
+        if self.on.is_empty() {
+            return 1;
+        }
+        let matches = self
+            .on
+            .iter()
+            .filter(|kind| selects(kind, occasion))
+            .count();
+        match dialect {
+            Dialect::Native => matches.min(1),
+            Dialect::Serf(_) => matches,
+        }
     }
 }
 
