@@ -69,6 +69,10 @@ impl serf::Host for Lenient {
         Err("no such file".to_owned())
     }
 
+    fn resolve(&self, _: &str) -> Vec<std::net::SocketAddr> {
+        Vec::new()
+    }
+
     fn refusal(&self, _: &str) -> Option<String> {
         None
     }

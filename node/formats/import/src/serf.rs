@@ -16,10 +16,11 @@ use crate::limits::LIST_ENTRIES;
 
 const GOSSIP_PORT: u16 = 7946;
 const RPC_PORT: u16 = 7373;
+const RECONNECT_MILLIS: i64 = 30_000;
 const KEY_BYTES: usize = 32;
 
 /// Keys without an equivalent, separated by spaces, and what applies in their place.
-const UNSUPPORTED: [(&str, &str); 9] = [
+const UNSUPPORTED: [(&str, &str); 8] = [
     (
         "rpc_auth",
         "with `tls`, the auth key is an API token; without it, every local user can call the node",
@@ -31,10 +32,6 @@ const UNSUPPORTED: [(&str, &str); 9] = [
     (
         "query_size_limit query_response_size_limit user_event_size_limit",
         "the limit is fixed at 1024 bytes",
-    ),
-    (
-        "leave_on_terminate skip_leave_on_interrupt",
-        "the effect of signals is fixed; `shoal leave` leaves the cluster",
     ),
     (
         "retry_max_attempts retry_interval",
@@ -58,6 +55,24 @@ const UNSUPPORTED: [(&str, &str); 9] = [
     ),
 ];
 
+/// Keys whose default a node does not keep, and what applies in its place.
+const CHANGED_DEFAULTS: [(&str, &str); 5] = [
+    (
+        "snapshot_path",
+        "the node stores its state in ./shoal-data, and rejoins after a restart",
+    ),
+    ("tags_file", "changes of tags survive a restart"),
+    (
+        "user_event_size_limit query_size_limit",
+        "events and queries can be larger",
+    ),
+    ("validate_node_names", "names are always validated"),
+    (
+        "protocol enable_compression broadcast_timeout retry_interval",
+        "Shoal has its own gossip protocol and timing",
+    ),
+];
+
 /// What the conversion needs from its caller.
 pub trait Host {
     /// Reads a file that the configuration names.
@@ -65,6 +80,9 @@ pub trait Host {
     /// # Errors
     /// Why it cannot be read.
     fn read(&self, path: &str) -> Result<String, String>;
+
+    /// The addresses of `HOST:PORT`, or none if the lookup fails.
+    fn resolve(&self, address: &str) -> Vec<SocketAddr>;
 
     /// Why a node refuses the values in this TOML, if it does.
     fn refusal(&self, settings: &str) -> Option<String>;
@@ -100,6 +118,7 @@ pub fn convert(
                 .push(field);
         }
     }
+    let changed_defaults = agent.defaults();
     agent.scalars();
     agent.lists();
     agent.tags();
@@ -121,6 +140,11 @@ pub fn convert(
     for ((reader, _), (name, _)) in parsed.into_iter().zip(files) {
         reader.finish(name, report);
     }
+    if let Some((name, _)) = files.last() {
+        report
+            .warnings
+            .extend(changed_defaults.iter().map(|it| format!("{name}: {it}")));
+    }
     (settings, keys)
 }
 
@@ -132,6 +156,28 @@ struct Agent<'a> {
 }
 
 impl<'a> Agent<'a> {
+    /// Sets Serf's defaults where a node has others. Returns warnings about those that it cannot set.
+    fn defaults(&mut self) -> Vec<String> {
+        self.put("serf_compatible", true);
+        self.put("leave_on_terminate", false);
+        self.put("gossip_profile", "lan");
+        self.put("gossip_reconnect_interval", RECONNECT_MILLIS);
+        let is_default = |key: &&str| {
+            let mut values = self.given.get(*key).into_iter().flatten();
+            values.all(|it| matches!(it.text(), None | Some("0" | "false")))
+        };
+        let mut warnings = Vec::new();
+        for (keys, instead) in CHANGED_DEFAULTS {
+            let keys = Vec::from_iter(keys.split(' ').filter(is_default)).join("`, `");
+            if !keys.is_empty() {
+                warnings.push(format!(
+                    "Serf's default is not kept for `{keys}`: {instead}"
+                ));
+            }
+        }
+        warnings
+    }
+
     fn scalars(&mut self) {
         for (from, to) in [("node_name", "name"), ("profile", "gossip_profile")] {
             if let Some((field, text)) = self.last(from) {
@@ -152,6 +198,8 @@ impl<'a> Agent<'a> {
         for (from, to) in [
             ("replay_on_join", "replay_events"),
             ("rejoin_after_leave", "rejoin_after_leave"),
+            ("leave_on_terminate", "leave_on_terminate"),
+            ("skip_leave_on_interrupt", "skip_leave_on_interrupt"),
         ] {
             for field in self.all(from).iter().filter(|it| it.flag() == Some(true)) {
                 self.set(field, to, true);
@@ -173,7 +221,11 @@ impl<'a> Agent<'a> {
     }
 
     fn lists(&mut self) {
-        let joins = [self.all("start_join"), self.all("retry_join")].concat();
+        let at_start = self.all("start_join");
+        for field in at_start.iter().filter(|it| !it.elements().is_empty()) {
+            field.warn("changed: if the join fails, the node keeps trying and does not exit");
+        }
+        let joins = [at_start, self.all("retry_join")].concat();
         let joins = joins.iter().flat_map(Field::elements).map(|field| {
             // Serf accepts NAME/ADDRESS.
             let address = field.required().rsplit('/').next().unwrap_or_default();
@@ -181,18 +233,10 @@ impl<'a> Agent<'a> {
         });
         self.set_list("join", joins.collect());
         let handlers = self.all("event_handlers");
-        let handlers = handlers.iter().flat_map(Field::elements).map(|field| {
-            let text = field.required();
-            // An empty filter matches every event.
-            (
-                field,
-                if text.starts_with('=') {
-                    format!("*{text}")
-                } else {
-                    text.to_owned()
-                },
-            )
-        });
+        let handlers = handlers
+            .iter()
+            .flat_map(Field::elements)
+            .filter_map(|field| field.text().and_then(handler).map(|it| (field, it)));
         self.set_list("event_handlers", handlers.collect());
     }
 
@@ -323,12 +367,28 @@ impl<'a> Agent<'a> {
 
     fn address(&mut self, key: &str, port: u16) -> Option<(Field<'a>, SocketAddr)> {
         let (field, text) = self.last(key)?;
-        let text = with_port(&text.replace("localhost", "127.0.0.1"), port);
-        let host = if text.starts_with(':') { "0.0.0.0" } else { "" };
-        let address = format!("{host}{text}")
-            .parse()
-            .map_err(|_| field.error("expected IP or IP:PORT"));
-        Some((field, address.ok()?))
+        let text = with_port(text, port);
+        let text = match text.split_once(':') {
+            Some(("", port)) => format!("0.0.0.0:{port}"),
+            Some(("localhost", port)) => format!("127.0.0.1:{port}"),
+            Some(_) | None => text,
+        };
+        if let Ok(address) = text.parse() {
+            return Some((field, address));
+        }
+        // Serf prefers IPv4.
+        let found = self
+            .host
+            .resolve(&text)
+            .into_iter()
+            .min_by_key(SocketAddr::is_ipv6);
+        match found {
+            Some(address) => field.warn(&format!(
+                "changed to {address}: the node does not resolve the name again"
+            )),
+            None => field.error("expected HOST[:PORT], with an IP or a name that resolves"),
+        }
+        Some((field, found?))
     }
 
     fn put(&mut self, key: &str, value: impl Into<Value>) {
@@ -363,6 +423,20 @@ impl<'a> Agent<'a> {
             }
         }
     }
+}
+
+/// Converts an event handler, unless its script is empty. An empty filter or name matches everything.
+fn handler(text: &str) -> Option<String> {
+    let Some((filter, script)) = text.split_once('=') else {
+        return Some(text.to_owned());
+    };
+    let types = filter.split(',').map(|it| match it {
+        "" if filter.is_empty() => "*",
+        "user:" => "user",
+        "query:" => "query",
+        other => other,
+    });
+    (!script.is_empty()).then(|| format!("{}={script}", Vec::from_iter(types).join(",")))
 }
 
 fn with_port(address: &str, port: u16) -> String {
