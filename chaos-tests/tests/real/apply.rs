@@ -34,6 +34,13 @@ fn a_file_is_saved_completely_or_not_at_all() {
     for command in ["plan", "apply"] {
         fails(&[command, name], "'/zdb' has persistent volumes");
     }
+    let refused = cluster.output(&["plan", "-o=json", name]);
+    assert_eq!(refused.status.code(), Some(1));
+    let plan: serde_json::Value = serde_json::from_slice(&refused.stdout).unwrap();
+    let error = plan["refusal"]["error"].as_str().unwrap();
+    assert!(error.contains("'/zdb' has persistent volumes"), "{plan}");
+    assert_eq!(plan["plan"].as_array().unwrap().len(), 3, "{plan}");
+    assert_eq!(plan["lanes"][0]["changes"], "new", "{plan}");
     assert_eq!(cluster.run(&["get"]), before);
 
     fs::write(&path, file("exit 1", "16MiB", rest)).unwrap();

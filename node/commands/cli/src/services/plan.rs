@@ -12,13 +12,14 @@ use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
 use super::dependencies::Outlook;
 use super::diff::changed_keys;
 use super::project::Preparation;
-use super::{PlanFlags, fit, list, native};
+use super::project_plan::{self, Planned};
+use super::{PlanFlags, fit, list, many_sites, native};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::foreign::plan::{LEGACY, gather};
 use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
 use crate::placement::effect;
-use crate::{foreign, jobs, lanes};
+use crate::{foreign, jobs, lanes, site_rollouts};
 
 /// The JSON output of a plan.
 #[derive(Default)]
@@ -26,16 +27,13 @@ struct Rows {
     services: Vec<Value>,
     jobs: Vec<Value>,
     lanes: Vec<Value>,
+    sites: Vec<Value>,
+    placement: Option<Forecast>,
 }
 
 impl Rows {
-    /// Plans definitions. The master plans the native ones, and checks all.
-    fn of(
-        client: &Client,
-        all: &[Definition],
-        orphans: &[String],
-        flags: &PlanFlags,
-    ) -> Result<(Rows, Option<Forecast>), Failure> {
+    /// The rows and the request for the orphans that the command removes.
+    fn removing(orphans: &[String]) -> (Rows, PlanRequest) {
         let (mut rows, mut request) = (Rows::default(), PlanRequest::default());
         request.removed = orphans.to_vec();
         rows.services.extend(
@@ -43,9 +41,20 @@ impl Rows {
                 .iter()
                 .map(|id| json!({ "service": id, "changes": "removed", "instances": "" })),
         );
+        (rows, request)
+    }
+
+    /// Plans definitions. The master plans the native ones, and checks all.
+    fn of(
+        client: &Client,
+        all: &[Definition],
+        orphans: &[String],
+        force: bool,
+    ) -> Result<Rows, Failure> {
+        let (mut rows, mut request) = Rows::removing(orphans);
         let (own, foreign): (Vec<_>, Vec<_>) = all.iter().partition(|one| one.native.is_some());
         (foreign.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
-        request.apply.insert(native::request(all.iter())).force = flags.force;
+        request.apply.insert(native::request(all.iter())).force = force;
         let plan = match fit::ask(client, &request) {
             Err(failure) if native::lacks_field(&failure, "apply") => None,
             response => response?,
@@ -53,7 +62,8 @@ impl Rows {
         let Some(Plan { forecast, changes }) = plan else {
             request.apply = None;
             (own.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
-            return Ok((rows, fit::ask(client, &request)?.map(|it| it.forecast)));
+            rows.placement = fit::ask(client, &request)?.map(|it| it.forecast);
+            return Ok(rows);
         };
         let changes =
             BTreeMap::from_iter(changes.iter().map(|it| ((it.kind == "lane", &it.name), it)));
@@ -65,7 +75,67 @@ impl Rows {
                 None => rows.add(client, one, change.outcome, &change.keys)?,
             }
         }
-        Ok((rows, Some(forecast)))
+        rows.placement = Some(forecast);
+        Ok(rows)
+    }
+
+    /// What a refused change asks for. A definition that cannot be compared has no row.
+    fn of_refused(client: &Client, mut all: Vec<Definition>, orphans: &[String]) -> Rows {
+        let many = many_sites::split(&mut all);
+        // With `force`, the master plans a change that only a deployment in progress blocks.
+        let mut rows = Rows::of(client, &all, orphans, true).unwrap_or_else(|_| {
+            let (mut rows, mut request) = Rows::removing(orphans);
+            for one in &all {
+                let _omitted = rows.compare(client, one, &mut request);
+            }
+            let plan = fit::ask(client, &request).ok().flatten();
+            rows.placement = plan.map(|it| it.forecast);
+            rows
+        });
+        for one in &many {
+            let plan = site_rollouts::plan(client, one, true, orphans);
+            rows.sites.extend(plan.ok().map(|(row, _)| row));
+        }
+        rows
+    }
+
+    /// Prints the plan with the refusal in `verdict`, and returns `verdict`.
+    fn print_json(&self, verdict: Result<(), Failure>) -> Result<(), Failure> {
+        let refusal = verdict.as_ref().err();
+        let printed = print_json(&json!({
+            "plan": self.services,
+            "jobs": self.jobs,
+            "lanes": self.lanes,
+            "sites": self.sites,
+            "placement": self.placement,
+            "refusal": refusal.map(|it| json!({ "error": it.error, "hint": it.hint })),
+        }));
+        verdict.and(printed)
+    }
+
+    fn text(&self, site_lines: &str) -> String {
+        let columns = [
+            Column {
+                heading: "SERVICE",
+                cell: |row| text_at(row, "/service"),
+            },
+            Column {
+                heading: "CHANGES",
+                cell: |row| text_at(row, "/changes"),
+            },
+            Column {
+                heading: "INSTANCES",
+                cell: |row| text_at(row, "/instances"),
+            },
+        ];
+        let mut text: String = self.jobs.iter().map(jobs::tell).collect();
+        text.extend(self.lanes.iter().map(lanes::describe));
+        text += site_lines;
+        if !self.services.is_empty() {
+            text += &table(&self.services, &columns);
+        }
+        text.extend(self.placement.as_ref().map(fit::describe));
+        text
     }
 
     /// Adds a native job or lane.
@@ -138,61 +208,52 @@ fn service_row(change: &PlannedChange, counts: PlannedInstances) -> Value {
 }
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
-    let (mut definitions, planned) =
-        super::project_plan::load(client, &flags.input, flags.project)?;
+    let is_json = |failure: &Failure| form == OutputForm::Json && failure.exit != Exit::NoMaster;
+    let (definitions, planned) = match project_plan::load(client, &flags.input, flags.project) {
+        Err(failure) if is_json(&failure) => return Rows::default().print_json(Err(failure)),
+        loaded => loaded?,
+    };
+    let (rows, site_lines) = match checked(client, definitions.clone(), &planned, flags) {
+        Err(failure) if is_json(&failure) => {
+            return Rows::of_refused(client, definitions, &planned.removed)
+                .print_json(Err(failure));
+        }
+        result => result?,
+    };
+    let verdict = match &rows.placement {
+        Some(forecast) if flags.input.strict => fit::require_fit(forecast),
+        Some(_) => Ok(()),
+        None => {
+            say("shoal: placement was not checked, because the master is too old");
+            Ok(())
+        }
+    };
+    match form {
+        OutputForm::Json => rows.print_json(verdict),
+        OutputForm::Table => print_text(&rows.text(&site_lines)).and(verdict),
+    }
+}
+
+/// Plans with the checks of `shoal apply`. Also returns the lines of the definitions with `sites`.
+fn checked(
+    client: &Client,
+    mut definitions: Vec<Definition>,
+    planned: &Planned,
+    flags: &PlanFlags,
+) -> Result<(Rows, String), Failure> {
     planned.check(client)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
     Preparation::review(
         client,
         Project::of(&definitions).as_deref(),
         &definitions,
-        &planned,
+        planned,
     )?;
     super::local_edits::preview(client, &definitions);
-    let (many, lines) =
-        super::many_sites::plan(client, &mut definitions, flags.force, &planned.removed)?;
+    let (sites, lines) = many_sites::plan(client, &mut definitions, flags.force, &planned.removed)?;
     check_together(client, &definitions)?;
-    let (all, forecast) = Rows::of(client, &definitions, &planned.removed, flags)?;
-    let (rows, jobs, lanes) = (all.services, all.jobs, all.lanes);
-    let columns = [
-        Column {
-            heading: "SERVICE",
-            cell: |row| text_at(row, "/service"),
-        },
-        Column {
-            heading: "CHANGES",
-            cell: |row| text_at(row, "/changes"),
-        },
-        Column {
-            heading: "INSTANCES",
-            cell: |row| text_at(row, "/instances"),
-        },
-    ];
-    match form {
-        OutputForm::Json => {
-            print_json(
-                &json!({ "plan": rows, "jobs": jobs, "lanes": lanes, "sites": many, "placement": forecast }),
-            )?;
-        }
-        OutputForm::Table => {
-            let mut text: String = jobs.iter().map(jobs::tell).collect();
-            text.extend(lanes.iter().map(lanes::describe));
-            text += &lines;
-            if !rows.is_empty() {
-                text += &table(&rows, &columns);
-            }
-            text.extend(forecast.as_ref().map(fit::describe));
-            print_text(&text)?;
-        }
-    }
-    match forecast {
-        Some(forecast) if flags.input.strict => fit::require_fit(&forecast),
-        Some(_) => Ok(()),
-        None => {
-            say("shoal: placement was not checked, because the master is too old");
-            Ok(())
-        }
-    }
+    let rows = Rows::of(client, &definitions, &planned.removed, flags.force)?;
+    Ok((Rows { sites, ..rows }, lines))
 }
 
 /// Checks that every parent job exists or is among the definitions, and that the dependencies of services have no cycle.
