@@ -32,6 +32,15 @@ pub struct Config {
     /// An IPv4 address on which it listens even while the machine lacks it.
     #[prost(fixed32, optional, tag = "55")]
     pub floating: Option<u32>,
+    /// The files that [`Options::basic_auth`] names.
+    #[prost(message, repeated, tag = "123")]
+    pub password_files: Vec<PasswordFile>,
+    /// Hides the addresses of instances in cookies. Set by the agent, and the same on all agents.
+    #[prost(bytes = "vec", tag = "124")]
+    pub sticky_key: Vec<u8>,
+    /// The directory of the access logs. Set by the agent. Empty for no logs.
+    #[prost(string, tag = "125")]
+    pub access_logs: String,
 }
 
 /// The instances behind one path of one host.
@@ -40,7 +49,7 @@ pub struct Route {
     /// The service id.
     #[prost(string, tag = "1")]
     pub service: String,
-    /// The host name, in lower case.
+    /// The host name, in lower case. `*.example.org` matches one label, unless that name has its own routes.
     #[prost(string, tag = "2")]
     pub host: String,
     /// A prefix of whole segments without a trailing slash, such as `/api`. Empty for all paths.
@@ -52,6 +61,120 @@ pub struct Route {
     /// The ready instances, each as `HOST:PORT`.
     #[prost(string, repeated, tag = "5")]
     pub backends: Vec<String>,
+    /// Set through [`Route::with_options`].
+    #[prost(message, optional, boxed, tag = "123")]
+    pub options: Option<Box<Options>>,
+    /// Replaces `backends` in a protected route. Version 0.3.0 then sees a route without instances, and answers 503.
+    #[prost(string, repeated, tag = "124")]
+    pub protected_backends: Vec<String>,
+}
+
+impl Route {
+    /// Sets the options. If they protect the route, hides its instances from versions that would ignore them.
+    pub fn with_options(mut self, options: Options) -> Route {
+        if options.is_protected() {
+            self.protected_backends.append(&mut self.backends);
+        }
+        self.options = (options != Options::default()).then(|| Box::new(options));
+        self
+    }
+
+    /// The ready instances, whether or not the route is protected.
+    pub fn instances(&self) -> impl Iterator<Item = &String> {
+        self.backends.iter().chain(&self.protected_backends)
+    }
+}
+
+/// How the ingress treats the requests of one route.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Options {
+    /// Whether a client stays with one instance.
+    #[prost(bool, tag = "1")]
+    pub sticky: bool,
+    /// Whether instances speak HTTP/2 without TLS.
+    #[prost(bool, tag = "2")]
+    pub grpc: bool,
+    /// Replaces [`Config::response_timeout_ms`].
+    #[prost(uint64, optional, tag = "3")]
+    pub response_timeout_ms: Option<u64>,
+    /// Replaces [`Config::max_body_bytes`]. Zero removes the limit.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_body_bytes: Option<u64>,
+    /// Answers every request in place of the instances.
+    #[prost(message, optional, tag = "5")]
+    pub redirect: Option<Redirect>,
+    /// Whether [`Route::path`] is removed from requests, and sent in `X-Forwarded-Prefix`.
+    #[prost(bool, tag = "6")]
+    pub strip_prefix: bool,
+    /// Headers that are set in responses. An empty value removes the header.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub response_headers: BTreeMap<String, String>,
+    /// The addresses or CIDR ranges of the allowed clients. Empty for all clients.
+    #[prost(string, repeated, tag = "8")]
+    pub allow: Vec<String>,
+    /// The name of one of [`Config::password_files`]. While that is missing, requests get 503.
+    #[prost(string, optional, tag = "9")]
+    pub basic_auth: Option<String>,
+    /// The service that approves each request.
+    #[prost(message, optional, tag = "10")]
+    pub forward_auth: Option<ForwardAuth>,
+    /// Whether requests are left out of the access log.
+    #[prost(bool, tag = "11")]
+    pub no_access_log: bool,
+}
+
+impl Options {
+    /// Whether the options restrict access.
+    pub fn is_protected(&self) -> bool {
+        !self.allow.is_empty() || self.basic_auth.is_some() || self.forward_auth.is_some()
+    }
+}
+
+/// A redirect of a whole route.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Redirect {
+    /// A URL without a query. The path after [`Route::path`] and the query are appended to it.
+    #[prost(string, tag = "1")]
+    pub to: String,
+    /// The status code, or zero for 308.
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+}
+
+/// A service that receives the headers of each request, and approves it with a 2xx status.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ForwardAuth {
+    /// The service id.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// Its ready instances, each as `HOST:PORT`. While there are none, requests get 503.
+    #[prost(string, repeated, tag = "2")]
+    pub backends: Vec<String>,
+    /// The path and query to request. Empty for `/`.
+    #[prost(string, tag = "3")]
+    pub path: String,
+    /// The identity headers, which are removed from the request and copied from the approval.
+    #[prost(string, repeated, tag = "4")]
+    pub headers: Vec<String>,
+}
+
+/// The users of basic authentication.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct PasswordFile {
+    /// The name by which routes refer to it.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Lines of `USER:HASH`, as `htpasswd -B` writes them.
+    #[prost(string, tag = "2")]
+    pub htpasswd: String,
+}
+
+impl std::fmt::Debug for PasswordFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("PasswordFile");
+        fields.field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 /// A certificate with its private key.
