@@ -40,6 +40,7 @@ pub mod scaling;
 pub mod services;
 pub mod session;
 pub mod sites;
+pub mod sso;
 pub mod status;
 pub mod targets;
 pub mod tasks;
