@@ -12,7 +12,7 @@ use shoal_api::extension::{Exposure, Extension};
 use shoal_api::job::JobSpec;
 
 use crate::Workload;
-use crate::model::{Port, Service, ServiceEvent, Snapshots};
+use crate::model::{Percent, Port, Service, ServiceEvent, Snapshots};
 
 /// A stored definition.
 #[derive(Debug, PartialEq)]
@@ -39,6 +39,10 @@ pub struct Summary {
     pub ports_with_publish_options: Vec<(String, Port)>,
     /// See [`Service::tls_secrets`].
     pub tls_secrets: BTreeMap<String, String>,
+    /// The `issuer` of each port that has one, by the name of the port.
+    pub issuers: BTreeMap<String, String>,
+    /// The key `update.max_error_rate`.
+    pub max_error_rate: Option<Percent>,
     /// The key `notify`.
     pub notify: Vec<ServiceEvent>,
     /// Whether the key `project` is set.
@@ -85,6 +89,16 @@ impl Decoded {
         }
     }
 
+    /// The `issuer` of a port.
+    pub fn issuer(&self, port: &str) -> Option<&str> {
+        self.native()?.issuers.get(port).map(String::as_str)
+    }
+
+    /// The key `update.max_error_rate`.
+    pub fn max_error_rate(&self) -> Option<Percent> {
+        self.native()?.max_error_rate
+    }
+
     /// The reason why the definition is unreadable, if it is.
     pub fn error(&self) -> Option<&str> {
         match self {
@@ -123,6 +137,10 @@ impl Summary {
             tls_secrets: secrets
                 .map(|(port, name)| (port.to_owned(), name.to_owned()))
                 .collect(),
+            issuers: (service.all_ports())
+                .filter_map(|(name, port)| Some((name.clone(), port.issuer.clone()?)))
+                .collect(),
+            max_error_rate: service.update.max_error_rate,
             notify: service.notify.clone(),
             is_in_project: service.project.is_some(),
             owner: service.owner.clone(),

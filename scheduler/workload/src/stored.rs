@@ -40,10 +40,15 @@ impl Workload {
 }
 
 impl Service {
+    /// The ports of all containers, by name.
+    pub fn all_ports(&self) -> impl Iterator<Item = (&String, &Port)> {
+        let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
+        self.ports.iter().chain(of_sidecars)
+    }
+
     /// The published ports, by name, that an [`Extension`] cannot describe.
     pub fn ports_with_publish_options(&self) -> impl Iterator<Item = (&String, &Port)> {
-        let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
-        self.ports.iter().chain(of_sidecars).filter(|(_, port)| {
+        self.all_ports().filter(|(_, port)| {
             port.publish.is_some()
                 && (port.published_protocol() != Protocol::Tcp
                     || self.project.is_some()
@@ -54,8 +59,7 @@ impl Service {
 
     /// The `tls_secret` of each port that has one, with the name of the port.
     pub fn tls_secrets(&self) -> impl Iterator<Item = (&str, &str)> {
-        let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
-        let ports = self.ports.iter().chain(of_sidecars);
+        let ports = self.all_ports();
         ports.filter_map(|(name, port)| Some((name.as_str(), port.tls_secret.as_deref()?)))
     }
 

@@ -72,6 +72,7 @@ pub(super) fn ports(
             );
             check_port(&key, service, written);
             check_tls_secret(&key, written);
+            check_issuer(&key, written);
             let port = port(name, written, NetworkMode::of(&service.network.0));
             if written.service_port.is_some() {
                 let why = "is for external load balancers, which do not see a service with sidecars; use `publish`";
@@ -207,6 +208,15 @@ fn check_tls_secret(key: &Key, own: &Port) {
     key.refuse_if(!parts.all(is_part), "tls_secret", why);
     let why = "needs `hostnames` and `tls = true`";
     key.refuse_if(!own.tls || own.hostnames.is_empty(), "tls_secret", why);
+}
+
+fn check_issuer(key: &Key, own: &Port) {
+    let Some(name) = &own.issuer else { return };
+    key.refuse_if(name.is_empty(), "issuer", "must be the name of an issuer");
+    let why = "needs `hostnames` and `tls = true`";
+    key.refuse_if(!own.tls || own.hostnames.is_empty(), "issuer", why);
+    let why = "cannot be combined with `tls_secret`";
+    key.refuse_if(own.tls_secret.is_some(), "issuer", why);
 }
 
 fn port(name: &str, own: &Port, mode: NetworkMode) -> ServicePort {

@@ -98,6 +98,15 @@ fn scaling(key: &Key, own: &Autoscale) -> Scaling {
     }
 }
 
+pub(super) fn check_error_rate(key: &Key, service: &Service) {
+    if let Some(rate) = service.update.max_error_rate {
+        key.refuse_if(rate >= Percent(100.0), "", "must be less than 100%");
+        let is_unrouted = service.all_ports().all(|(_, it)| it.hostnames.is_empty());
+        let why = "needs a port with `hostnames`, because the ingress measures the rate";
+        key.refuse_if(is_unrouted, "", why);
+    }
+}
+
 pub(super) fn trial(key: &Key, own: &Update) -> Trial {
     let (counts, rolls_back) = (own.max_failures.is_some(), own.auto_rollback != Some(false));
     let why = "cannot be false with `max_failures`; set `on_failure = \"pause\"`";

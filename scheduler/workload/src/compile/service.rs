@@ -65,6 +65,7 @@ pub fn service(name: &str, service: &Service) -> Result<(ServiceId, ServiceSpec)
     super::named::of_service(&root, &id, service.site.as_deref(), &mut spec);
     super::private_network::of_service(&root, &id, service, &mut spec);
     policy::check_snapshots(&root.at("snapshots"), service);
+    policy::check_error_rate(&root.at("update.max_error_rate"), service);
     super::exclusive::check(&root, service, &spec);
     super::supervision::add(&root, service, &mut spec);
     let network = NetworkMode::of(&service.network.0);

@@ -63,6 +63,8 @@ table! {
         pub tls: bool,
         /// The secret with the certificate chain and private key for `hostnames`, in PEM. Default: the ingress obtains one.
         pub tls_secret: Option<String>,
+        /// The issuer of the certificates for `hostnames`, which an administrator has granted. Default: the cluster's issuer.
+        pub issuer: Option<String>,
         /// Announces the healthy instances with this port as a ZooKeeper serverset. Default: false.
         pub serverset: bool,
         /// A fixed port on the instance's agent. In a CNI network, `false` asks for none. Default: any free port, but none in a private network.

@@ -20,6 +20,8 @@ table! {
         pub watch: Option<Duration>,
         /// How many new instances may fail before the update fails. It takes the place of `auto_rollback`.
         pub max_failures: Option<u32>,
+        /// The update fails if a larger share of the ingress's requests to new instances fails, such as `"5%"`. Default: no limit.
+        pub max_error_rate: Option<Percent>,
         /// The update fails if it takes longer. Default: no limit.
         pub timeout: Option<Duration>,
         /// What a failed update does. Default: `"rollback"`.
