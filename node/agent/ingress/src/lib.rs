@@ -19,6 +19,7 @@ mod refusal;
 mod table;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
 mod upload;
 mod watchdog;
 

@@ -60,3 +60,7 @@ pub const FAILING_COUNT: u32 = 3;
 pub const FAILING_AFTER: Duration = Duration::from_secs(10);
 /// How long a failure is remembered.
 pub const FAILING_MEMORY: Duration = Duration::from_secs(30);
+/// The resolution of the recent traffic of a service.
+pub const TRAFFIC_STEP: Duration = Duration::from_secs(10);
+/// The complete steps that count as recent.
+pub const TRAFFIC_STEPS: u64 = 6;

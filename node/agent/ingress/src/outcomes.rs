@@ -1,8 +1,9 @@
 //! Passive health checking: finds the instances that fail all of their clients.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use http::{HeaderMap, StatusCode};
 use tokio::time::Instant;
 
 use crate::limits::{FAILING_AFTER, FAILING_COUNT, FAILING_MEMORY};
@@ -21,13 +22,15 @@ pub struct Suspect {
     pub accepts: bool,
 }
 
-/// The failed exchanges with one instance since its last successful one.
+/// The failed exchanges with one instance since its last successful one, and the totals of its HTTP requests.
 #[derive(Debug, Default)]
 pub struct Outcomes {
     /// Keeps successes from locking.
     has_failed: AtomicBool,
     /// The first failure, the latest, and their number.
     streak: Mutex<Option<(Instant, Instant, u32)>>,
+    requests: AtomicU64,
+    errors: AtomicU64,
 }
 
 /// An exchange in progress. Dropping it counts as a failure, because a client gives up on an instance that hangs.
@@ -38,6 +41,30 @@ impl Outcomes {
     /// Starts an exchange.
     pub fn begin(&self) -> Exchange<'_> {
         Exchange(self)
+    }
+
+    /// Counts a response head for the instance's error rate.
+    pub fn answered(&self, status: StatusCode, headers: &HeaderMap) {
+        self.requests.fetch_add(1, Relaxed);
+        if crate::traffic::is_error(status, headers) {
+            self.count_error();
+        }
+    }
+
+    /// Counts a request that the instance received, and whose client gets 502 or 504. A retried attempt, a failed
+    /// connection and a client's fault do not count.
+    pub fn unanswered(&self) {
+        self.requests.fetch_add(1, Relaxed);
+        self.count_error();
+    }
+
+    pub(crate) fn count_error(&self) {
+        self.errors.fetch_add(1, Relaxed);
+    }
+
+    /// The numbers of requests and of errors.
+    pub fn tally(&self) -> (u64, u64) {
+        (self.requests.load(Relaxed), self.errors.load(Relaxed))
     }
 
     /// Records a success.
