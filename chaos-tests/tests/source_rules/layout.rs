@@ -64,7 +64,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("gossip-shell", "peer"),
     ("telemetry", "http"),
     ("seccomp", ""),
-    ("ingress", ""),
+    ("ingress", "keeper"),
     ("wireguard", ""),
     ("network", "host site wireguard"),
     ("chaos", "http network program"),

@@ -14,6 +14,7 @@ mod forward;
 mod headers;
 mod ingress;
 pub mod limits;
+pub mod liveness;
 pub mod outcomes;
 mod refusal;
 mod table;

@@ -64,3 +64,10 @@ pub const FAILING_MEMORY: Duration = Duration::from_secs(30);
 pub const TRAFFIC_STEP: Duration = Duration::from_secs(10);
 /// The complete steps that count as recent.
 pub const TRAFFIC_STEPS: u64 = 6;
+
+/// How long a connection to an instance is idle before the kernel probes the host, and the time between probes.
+pub const HOST_PROBE: Duration = Duration::from_secs(4);
+/// How long the host of an instance may acknowledge nothing. Longer: the connection is reset.
+pub const HOST_SILENCE: Duration = Duration::from_secs(18);
+/// The probes or retransmissions that the host must have missed by then.
+pub const HOST_UNANSWERED: u8 = 3;

@@ -49,6 +49,7 @@ mod spawn;
 mod stack;
 mod table;
 mod tag;
+mod tcp_info;
 mod terminal;
 mod termination;
 
@@ -74,6 +75,7 @@ pub use protection::protect_children;
 pub use resolve::openat2;
 pub use rights::{give_up, landlock};
 pub use spawn::{defer_term, unshare_cgroups};
+pub use tcp_info::TcpSilence;
 
 /// How a keeper is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
