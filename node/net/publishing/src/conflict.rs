@@ -11,7 +11,7 @@ use shoal_api::{AgentInfo, ServiceId, ServiceSpec, host_ports};
 use shoal_builtin::placement::FixedPorts;
 use shoal_master::listeners::{self, Listener};
 
-use crate::exposure::{Exposures, Location, Selection, exposures, is_hostname};
+use crate::exposure::{Exposures, Location, Selection, exposures};
 
 /// What the check knows about an agent.
 #[derive(Clone, Debug)]
@@ -244,8 +244,14 @@ impl Cluster<'_> {
             let error = format!("{service} cannot use the host name {hostname:?}: {why}");
             Err(Conflict { error, hint })
         };
-        if !hostname.split('/').take(1).all(is_hostname) {
-            let hint = "use letters, digits, hyphens and dots, as in shop.example.org";
+        if hostname
+            .split('/')
+            .next()
+            .and_then(Location::parse)
+            .is_none()
+        {
+            let hint =
+                "use letters, digits, hyphens and dots, as in shop.example.org or *.example.org";
             return refuse("it is not a valid DNS name", hint);
         }
         let Some(own) = Location::parse(hostname) else {
@@ -344,6 +350,9 @@ mod tests {
                 false,
                 Some("another service already uses it"),
             ),
+            ("a", "*.x.test/api", false, None),
+            ("a", "a.*.x.test", true, Some("it is not a valid DNS name")),
+            ("a", "*a.x.test", true, Some("it is not a valid DNS name")),
             ("a", "y.test/*", true, Some("its path is not valid")),
             ("a", "y.test/a/../b", true, Some("its path is not valid")),
         ] {

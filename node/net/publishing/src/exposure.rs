@@ -43,17 +43,17 @@ impl Selection {
     }
 }
 
-/// One entry of `hostnames`. Neither part needs escaping in a router's rule.
+/// One entry of `hostnames`. Neither part can contain a quote.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Location {
-    /// The host name, in lower case.
+    /// The host name or wildcard, in lower case.
     pub host: String,
     /// A path prefix without a trailing slash. Empty for all paths.
     pub path: String,
 }
 
 impl Location {
-    /// Reads `shop.example.org` or `shop.example.org/api`.
+    /// Reads `shop.example.org`, `shop.example.org/api` or `*.example.org`.
     pub fn parse(entry: &str) -> Option<Location> {
         let entry = entry.strip_suffix('/').unwrap_or(entry);
         let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
@@ -63,7 +63,7 @@ impl Location {
         };
         let is_path = path.len() <= crate::limits::ROUTE_PATH_BYTES
             && path.split('/').skip(1).all(is_segment);
-        (is_hostname(host) && is_path).then(|| Location {
+        ((is_hostname(host) || is_wildcard(host)) && is_path).then(|| Location {
             host: host.to_ascii_lowercase(),
             path: path.to_owned(),
         })
@@ -79,4 +79,10 @@ pub fn is_hostname(name: &str) -> bool {
             && (label.bytes()).all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     name.len() <= 253 && name.split('.').all(is_label)
+}
+
+/// Whether a string is a wildcard such as `*.example.org`. The star stands for one label, and at least two follow it.
+pub fn is_wildcard(name: &str) -> bool {
+    let domain = name.strip_prefix("*.");
+    name.len() <= 253 && domain.is_some_and(|it| it.contains('.') && is_hostname(it))
 }

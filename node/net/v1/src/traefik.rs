@@ -35,7 +35,7 @@ pub struct Http {
 pub struct Router {
     /// Matches the host names.
     pub rule: String,
-    /// Present if the rule has a path. A longer path has a higher priority.
+    /// Present if the rule has a path or a wildcard. A longer path has a higher priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
     /// A key of `services`.

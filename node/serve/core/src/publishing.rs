@@ -83,15 +83,21 @@ pub fn check_as(
     cluster.check(&redefined)
 }
 
-/// Masters of release 0.2.0 ignore a host name that has a path.
+/// Masters of release 0.2.0 ignore a host name that has a path, and those of 0.3.0 ignore a wildcard.
 fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict> {
     let specs = changes.iter().filter_map(|change| change.wanted.spec());
-    let mut entries = specs.flat_map(exposures).flat_map(|(_, it)| it.hostnames);
-    if state.level() < FormatLevel(3) && entries.any(|it| it.contains('/')) {
-        return Err(Conflict {
-            error: "a path in `hostnames` needs format level 3".to_owned(),
-            hint: "upgrade all masters, then run `shoal upgrade finalize`",
-        });
+    for entry in specs.flat_map(exposures).flat_map(|(_, it)| it.hostnames) {
+        let (what, level) = match (entry.starts_with("*."), entry.contains('/')) {
+            (true, _) => ("wildcard", 4),
+            (false, true) => ("path", 3),
+            (false, false) => continue,
+        };
+        if state.level() < FormatLevel(level) {
+            return Err(Conflict {
+                error: format!("a {what} in `hostnames` needs format level {level}"),
+                hint: "upgrade all masters, then run `shoal upgrade finalize`",
+            });
+        }
     }
     Ok(())
 }

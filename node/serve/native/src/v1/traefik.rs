@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_proxy::exposure::Location;
+use shoal_proxy::exposure::{Location, is_wildcard};
 use shoal_proxy::table::{Deriver, Endpoint};
 use shoal_v1::traefik::{Configuration, Http, Middleware, Router, Server, Service, Tls};
 
@@ -14,6 +14,8 @@ const RETRY: &str = "shoal-retry";
 const RETRY_ATTEMPTS: u32 = 3;
 /// Ranks a path above every router for whole hosts, whose default priority is the length of its rule.
 const PATH_PRIORITY: u32 = 1_000_000;
+/// The highest priority of a wildcard. The rule of any name that it matches is longer, and so ranks above it.
+const WILDCARD_PRIORITY: u32 = 12;
 
 impl Call<'_> {
     pub(super) async fn traefik(&self) -> Outcome {
@@ -48,7 +50,7 @@ fn configuration(
         let (paths, hosts): (Vec<_>, Vec<_>) = hostnames
             .filter_map(|entry| Location::parse(entry))
             .filter(|location| used.insert(location.clone()))
-            .partition(|location| !location.path.is_empty());
+            .partition(|location| !location.path.is_empty() || is_wildcard(&location.host));
         if (hosts.is_empty() && paths.is_empty()) || !is_visible(endpoint) {
             continue;
         }
@@ -64,9 +66,9 @@ fn configuration(
         if let Some(rule) = hosts.reduce(|all, next| all + " || " + &next) {
             http.routers.insert(name.clone(), router(rule, None));
         }
-        for (index, Location { host, path }) in paths.iter().enumerate() {
-            let rule = format!("Host(`{host}`) && (Path(`{path}`) || PathPrefix(`{path}/`))");
-            let router = router(rule, Some(PATH_PRIORITY + path.len() as u32));
+        for (index, location) in paths.iter().enumerate() {
+            let (rule, priority) = ranked_rule(location);
+            let router = router(rule, Some(priority));
             http.routers.insert(format!("{name}-path{index}"), router);
         }
         let servers = endpoint.backends.iter().map(|backend| Server {
@@ -79,6 +81,24 @@ fn configuration(
         http.services.insert(name, service);
     }
     Configuration { http }
+}
+
+/// The rule and the priority of a wildcard or a path, in the syntax of Traefik 3.
+fn ranked_rule(Location { host, path }: &Location) -> (String, u32) {
+    let (rule, priority) = match host.strip_prefix('*') {
+        Some(domain) => (
+            format!("HostRegexp(`^[^.]+{}$`)", domain.replace('.', r"\.")),
+            WILDCARD_PRIORITY.min(path.split('/').count() as u32),
+        ),
+        None => (format!("Host(`{host}`)"), PATH_PRIORITY + path.len() as u32),
+    };
+    match path.is_empty() {
+        true => (rule, priority),
+        false => (
+            format!("{rule} && (Path(`{path}`) || PathPrefix(`{path}/`))"),
+            priority,
+        ),
+    }
 }
 
 /// Such as `shop-web-http-7`. The service's number keeps /shop/web apart from /shop-web.
@@ -95,6 +115,15 @@ mod tests {
     use shoal_api::{HostPort, ServiceId};
 
     use super::*;
+
+    #[test]
+    fn a_wildcard_ranks_below_the_names_that_it_matches() {
+        let of = |entry: &str| ranked_rule(&Location::parse(entry).unwrap());
+        assert_eq!(of("*.B.c"), (r"HostRegexp(`^[^.]+\.b\.c$`)".to_owned(), 1));
+        assert_eq!(of("*.b.c/api").1, 2);
+        let deep = of(&format!("*.b.c{}", "/a".repeat(20))).1;
+        assert!((deep as usize) < "Host(`a.b.c`)".len());
+    }
 
     #[test]
     fn each_valid_host_name_is_routed_to_its_oldest_service() {
