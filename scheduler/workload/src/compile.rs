@@ -17,6 +17,7 @@ mod network;
 mod nfs;
 mod policy;
 mod private_network;
+mod route;
 mod runtime;
 mod service;
 mod supervision;

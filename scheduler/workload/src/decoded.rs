@@ -12,7 +12,7 @@ use shoal_api::extension::{Exposure, Extension};
 use shoal_api::job::JobSpec;
 
 use crate::Workload;
-use crate::model::{Percent, Port, Service, ServiceEvent, Snapshots};
+use crate::model::{HttpOptions, Percent, Port, Service, ServiceEvent, Snapshots, is_default};
 
 /// A stored definition.
 #[derive(Debug, PartialEq)]
@@ -39,6 +39,8 @@ pub struct Summary {
     pub ports_with_publish_options: Vec<(String, Port)>,
     /// See [`Service::tls_secrets`].
     pub tls_secrets: BTreeMap<String, String>,
+    /// The `http` table of each port that has one, by the name of the port.
+    pub http: BTreeMap<String, HttpOptions>,
     /// The `issuer` of each port that has one, by the name of the port.
     pub issuers: BTreeMap<String, String>,
     /// The key `update.max_error_rate`.
@@ -89,6 +91,16 @@ impl Decoded {
         }
     }
 
+    /// The `http` table of a port, unless it is empty.
+    pub fn http(&self, port: &str) -> Option<&HttpOptions> {
+        self.native()?.http.get(port)
+    }
+
+    /// The `http` tables of all ports that have one.
+    pub fn all_http(&self) -> impl Iterator<Item = &HttpOptions> {
+        self.native().into_iter().flat_map(|it| it.http.values())
+    }
+
     /// The `issuer` of a port.
     pub fn issuer(&self, port: &str) -> Option<&str> {
         self.native()?.issuers.get(port).map(String::as_str)
@@ -136,6 +148,10 @@ impl Summary {
                 .collect(),
             tls_secrets: secrets
                 .map(|(port, name)| (port.to_owned(), name.to_owned()))
+                .collect(),
+            http: (service.all_ports())
+                .filter(|(_, port)| !is_default(&port.http))
+                .map(|(name, port)| (name.clone(), port.http.clone()))
                 .collect(),
             issuers: (service.all_ports())
                 .filter_map(|(name, port)| Some((name.clone(), port.issuer.clone()?)))

@@ -57,3 +57,5 @@ pub const NETWORK_NAME_BYTES: usize = 253;
 
 /// Mount options of one NFS volume. More: refused. Ours: they fit in the page that mount(2) reads.
 pub const NFS_OPTIONS: usize = 32;
+/// Bytes of a port's `http` table as JSON, times its host names. Ours: every agent receives a copy for each name.
+pub const ROUTE_OPTIONS_BYTES: usize = 64 * 1024;

@@ -27,6 +27,7 @@ pub const KEY_LEVELS: &[(&str, u16)] = &[
     ("no_new_privileges", 4),
     ("pid", 4),
     ("pids_limit", 4),
+    ("ports.*.http", 4),
     ("ports.*.issuer", 4),
     ("post_start", 4),
     ("private_network.numbered_aliases", 4),
@@ -80,6 +81,7 @@ mod level;
 mod network;
 mod policy;
 mod private_network;
+mod route;
 mod scalar;
 mod sites;
 mod task;
@@ -102,6 +104,7 @@ pub use policy::{
     Snapshots, Unreachable, Update,
 };
 pub use private_network::PrivateNetwork;
+pub use route::{ForwardAuth, HttpOptions, HttpProtocol, Redirect};
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;
 pub use sites::is_site_name;

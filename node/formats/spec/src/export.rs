@@ -199,9 +199,21 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
         [None, Some(mut after)]
             if after.snapshots.is_some()
                 || after.restart.per_index
+                || after.update.max_error_rate.is_some()
+                || after.all_ports().any(|(_, it)| {
+                    it.issuer.is_some() || it.http != crate::model::HttpOptions::default()
+                })
                 || after.kill_first == highest =>
         {
             after.snapshots = None;
+            after.update.max_error_rate = None;
+            let of_sidecars = after
+                .sidecars
+                .values_mut()
+                .flat_map(|it| it.ports.values_mut());
+            for port in after.ports.values_mut().chain(of_sidecars) {
+                (port.issuer, port.http) = Default::default();
+            }
             after.restart.per_index = false;
             if after.kill_first == highest {
                 after.kill_first = service(old).native.kill_first;

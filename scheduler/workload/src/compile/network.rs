@@ -10,6 +10,7 @@ use shoal_api::service::ServicePort;
 use shoal_api::task::Demand;
 
 use super::key::Key;
+use super::route::{self, is_secret_name};
 use crate::defaults::port_variable;
 use crate::limits::PORTS;
 use crate::model::{Container, Network, NetworkMode, Port, PortMapping, Protocol, Service, Short};
@@ -73,6 +74,7 @@ pub(super) fn ports(
             check_port(&key, service, written);
             check_tls_secret(&key, written);
             check_issuer(&key, written);
+            route::check(&key, service, written);
             let port = port(name, written, NetworkMode::of(&service.network.0));
             if written.service_port.is_some() {
                 let why = "is for external load balancers, which do not see a service with sidecars; use `publish`";
@@ -201,11 +203,8 @@ fn check_port(key: &Key, service: &Service, own: &Port) {
 
 fn check_tls_secret(key: &Key, own: &Port) {
     let Some(name) = &own.tls_secret else { return };
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let is_part = |part: &str| !matches!(part, "" | "." | "..") && part.bytes().all(is_allowed);
-    let mut parts = name.strip_prefix('/').unwrap_or(name).split('/');
     let why = "must be the name of a secret, such as \"shop/tls\"";
-    key.refuse_if(!parts.all(is_part), "tls_secret", why);
+    key.refuse_if(!is_secret_name(name), "tls_secret", why);
     let why = "needs `hostnames` and `tls = true`";
     key.refuse_if(!own.tls || own.hostnames.is_empty(), "tls_secret", why);
 }

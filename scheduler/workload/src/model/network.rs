@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 
 use super::constraint::Constraint;
 use super::forms::{Forms, Shorthand, by_forms};
+use super::route::HttpOptions;
 
 table! {
     /// A network to join. A string is short for `{ name = "..." }`.
@@ -65,6 +66,8 @@ table! {
         pub tls_secret: Option<String>,
         /// The issuer of the certificates for `hostnames`, which an administrator has granted. Default: the cluster's issuer.
         pub issuer: Option<String>,
+        /// How the ingress treats the requests for `hostnames`. A change restarts no instance.
+        pub http: HttpOptions,
         /// Announces the healthy instances with this port as a ZooKeeper serverset. Default: false.
         pub serverset: bool,
         /// A fixed port on the instance's agent. In a CNI network, `false` asks for none. Default: any free port, but none in a private network.

@@ -441,3 +441,34 @@ fn a_named_volume_belongs_to_its_group_and_site() {
     let error = KeyError::join(&job("shop_backup", &own, LEVEL, VALIDATED_AT).unwrap_err());
     assert!(error.contains(r#"write "shop/data" or "/data""#), "{error}");
 }
+
+#[test]
+fn route_options_need_level_4_restart_nothing_and_survive_marathon() {
+    let plain = "ports.a.hostnames = ['a.test']\nports.a.tls = true";
+    for key in [
+        "ports.a.http = { sticky = true, basic_auth = 'users' }",
+        "ports.a.issuer = 'lab'",
+        "update.max_error_rate = '5%'",
+    ] {
+        let text = format!("{plain}\n{key}");
+        assert!(stored(&text, 3).is_err(), "{key}");
+        let wanted = stored(&text, 4).unwrap();
+        for level in [2, 4] {
+            let (old, mut new) = (stored(plain, level).unwrap(), wanted.clone());
+            export::keep_equivalent(&id(), &old, &mut new);
+            assert_eq!(
+                (new.config, &new.definition),
+                (old.config, &wanted.definition)
+            );
+        }
+        let mut given = shoal_marathon::with_defaults(shoal_marathon::stored(&wanted));
+        given["labels"]["team"] = json!("shop");
+        let new = marathon_update(&id(), Some(&wanted), &given)
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            Ok(new.spec),
+            stored(&format!("{text}\nlabels.team = 'shop'"), 4)
+        );
+    }
+}
