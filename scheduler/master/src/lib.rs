@@ -57,6 +57,7 @@ mod repeats;
 mod replicate;
 mod requests;
 mod required_level;
+mod routes;
 mod scans;
 mod sessions;
 pub mod site_settings;

@@ -290,6 +290,15 @@ pub struct HttpPort {
     /// Whether they are served over HTTPS.
     #[prost(bool, tag = "3")]
     pub tls: bool,
+    /// Further host names. Release 0.3.0 ignores `options`, so it must see no path of a host with a protected route.
+    #[prost(string, repeated, tag = "130")]
+    pub hidden_hostnames: Vec<String>,
+    /// Its `http` table, as JSON.
+    #[prost(string, optional, tag = "131")]
+    pub options: Option<String>,
+    /// The id of the service for forward authentication, if the site has it.
+    #[prost(string, optional, tag = "132")]
+    pub auth_service: Option<String>,
 }
 
 /// A Marathon constraint.

@@ -31,7 +31,7 @@ pub(crate) fn judge(
     });
     let hosted = hosts
         .iter()
-        .flat_map(|route| route.backends.iter().map(|it| (&route.service, it.clone())));
+        .flat_map(|route| route.instances().map(|it| (&route.service, it.clone())));
     let suspects = BTreeSet::from_iter(
         suspects
             .iter()

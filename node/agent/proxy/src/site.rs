@@ -71,12 +71,18 @@ impl Entrances {
                     .collect(),
             }
         });
-        let hosts = site.http.iter().map(|route| Entrance {
+        let hosts = site.http.iter().filter(|route| {
+            route
+                .options
+                .as_ref()
+                .is_none_or(|it| it.redirect.is_none())
+        });
+        let hosts = hosts.map(|route| Entrance {
             service: route.service.clone(),
             port: INGRESS,
             is_selected: runs_ingress,
             is_tcp: true,
-            backends: route.backends.clone(),
+            backends: route.instances().cloned().collect(),
         });
         Entrances(ports.chain(hosts).collect())
     }

@@ -27,7 +27,17 @@ pub(crate) trait Stored: Message + Default + Clone + PartialEq + 'static {
 impl Stored for Routes {
     fn durable_part(mut self) -> Routes {
         self.routes.iter_mut().for_each(|it| it.backends.clear());
-        self.http.iter_mut().for_each(|it| it.backends.clear());
+        for route in &mut self.http {
+            route.backends.clear();
+            route.protected_backends.clear();
+            if let Some(auth) = route
+                .options
+                .as_mut()
+                .and_then(|it| it.forward_auth.as_mut())
+            {
+                auth.backends.clear();
+            }
+        }
         self
     }
 }

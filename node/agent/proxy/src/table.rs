@@ -7,6 +7,7 @@ use shoal_api::extension::Exposure;
 use shoal_api::{AgentId, HostPort, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::services::ServiceRow;
 use shoal_master::{State, services_framework};
+use shoal_workload::Decoded;
 
 use crate::exposure::{Exposures, exposures};
 use crate::http;
@@ -27,6 +28,8 @@ pub struct Endpoint {
     pub exposure: Exposure,
     /// The options of the published port, if it has any.
     pub listener: Option<Listener>,
+    /// The options of its routes in the ingress.
+    pub options: http::Options,
     /// The instances that are healthy, ready and not being killed.
     pub backends: Vec<HostPort>,
     /// The instance of each backend.
@@ -42,7 +45,7 @@ impl Endpoint {
             tls: self.exposure.tls,
             backends: &self.backends,
         };
-        port.routes()
+        port.routes(&self.options)
     }
 }
 
@@ -109,11 +112,25 @@ impl Deriver {
                 name: name.clone(),
                 exposure: exposure.clone(),
                 listener: ports.listeners.get(name).or(implied.as_ref()).cloned(),
+                options: self.options(state, &row.spec, name),
                 backends,
                 instances,
             });
         }
         all
+    }
+
+    fn options(&mut self, state: &State, spec: &ServiceSpec, port: &str) -> http::Options {
+        let decoded = Decoded::of(spec);
+        let Some(own) = decoded.http(port) else {
+            return http::Options::default();
+        };
+        let backends = own.forward_auth.as_ref().and_then(|auth| {
+            let (_, row) = state.auth_service(spec, &auth.0).ok()?;
+            let (_, backends) = self.backends(state, row, auth.0.port_name(), &Exposure::default());
+            Some(backends)
+        });
+        http::options(own, &backends.unwrap_or_default())
     }
 
     fn ports(&mut self, spec: &Arc<ServiceSpec>) -> Arc<Ports> {

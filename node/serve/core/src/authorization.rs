@@ -241,6 +241,15 @@ pub fn define(
     for name in tls_secrets(new).values() {
         caller.may_use_secret(SecretUse::Mount, name)?;
     }
+    for options in shoal_workload::Decoded::of(new).all_http() {
+        if let Some(name) = &options.basic_auth {
+            caller.may_use_secret(SecretUse::Mount, name)?;
+        }
+        if let Some(path) = options.forward_auth.as_ref().map(|it| &it.0.service) {
+            let action = format_args!("use the service '{path}' for forward authentication");
+            caller.check_prefix(action, |prefix| prefix.covers(path))?;
+        }
+    }
     crate::teams::may_define(caller, state, new, old)
 }
 

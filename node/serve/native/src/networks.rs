@@ -112,6 +112,17 @@ impl Agents for Fleet {
                 .into_values()
                 .map(move |port| (site.map(|it| Arc::clone(&it.site)), port))
         });
+        for id in state.auth_services() {
+            let row = state
+                .services
+                .service(&id)
+                .filter(|_| private.contains(id.as_str()));
+            let agents =
+                row.and_then(|row| routers.get(&row.spec.site().map(|it| Arc::clone(&it.site))));
+            let agents = agents.into_iter().flatten();
+            let serving = agents.filter(|agent| runs_ingress.as_ref().is_some_and(|it| it(agent)));
+            gateways.extend(serving.map(|it| it.node));
+        }
         for (site, port) in ports {
             let Some(others) = routers.get_mut(&site) else {
                 continue;

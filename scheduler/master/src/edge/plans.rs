@@ -12,14 +12,13 @@ use shoal_builtin::services::ServiceRow;
 use shoal_feed::{Publisher, Table, Version};
 use shoal_ledger::StateHash;
 use shoal_offers::AgentRow;
-use shoal_site::plan::{
-    FEED_LEVEL, HttpPort, Job, Listener, Member, Plan, Published, Selector, Service,
-};
+use shoal_site::plan::{FEED_LEVEL, Job, Listener, Member, Plan, Published, Selector, Service};
 
 use super::Site;
 use crate::input::Conn;
 use crate::limits::{SITE_MEMBERS, SITE_PLAN_INTERVAL};
 use crate::master::Master;
+use crate::routes::protected_hosts;
 use crate::state::State;
 
 /// The plans that this master has sent.
@@ -80,13 +79,18 @@ impl State {
     /// The plan of a site, with an index of 0.
     pub fn site_plan(&self, name: &str, site: &Site<'_>) -> Plan {
         let services = site.services.iter();
+        let protected = BTreeSet::from_iter(
+            services
+                .clone()
+                .flat_map(|(_, row)| protected_hosts(&row.spec)),
+        );
         Plan {
             site: name.to_owned(),
             incarnation: self.incarnation().0,
             index: 0,
             members: self.plan_members(site),
             services: services
-                .map(|(id, row)| service(site, self, id, row))
+                .map(|(id, row)| service(site, self, id, row, &protected))
                 .collect(),
             jobs: self.plan_jobs(site),
             drained: self.drained_nodes(site.members.iter().copied()),
@@ -169,18 +173,17 @@ fn supports_sites(agent: &AgentRow) -> bool {
     FormatLevel::of_agent(&agent.info.version) > FormatLevel::FIRST
 }
 
-fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> Service {
+fn service(
+    site: &Site<'_>,
+    state: &State,
+    id: &ServiceId,
+    row: &ServiceRow,
+    protected: &BTreeSet<String>,
+) -> Service {
     let goal = &row.goal;
     let policy = goal.spec.site();
     let definitions = || goal.former.iter().map(|it| &it.spec).chain([&goal.spec]);
     let ports = shoal_workload::Decoded::of(&row.spec).exposures().to_vec();
-    let named = ports.iter().filter(|(_, port)| !port.hostnames.is_empty());
-    let http = named.map(|(name, port)| HttpPort {
-        name: name.clone(),
-        hostnames: port.hostnames.clone(),
-        tls: port.tls,
-    });
-    let http = http.collect();
     let mut listeners = crate::listeners::of(&row.spec);
     let published = ports.into_iter().filter_map(|(name, port)| {
         let selectors = port.publish_on.into_iter();
@@ -207,7 +210,7 @@ fn service(site: &Site<'_>, state: &State, id: &ServiceId, row: &ServiceRow) -> 
         minority_may_start: site.is_dark() && definitions().all(|it| it.may_start_on_minority()),
         is_movable: definitions().all(|it| it.is_movable()),
         is_exclusive: goal.spec.is_exclusive(),
-        http,
+        http: state.plan_http(&row.spec, protected),
     }
 }
 

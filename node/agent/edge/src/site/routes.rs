@@ -8,35 +8,62 @@ use shoal_site::{ProcessView, ServiceView, View};
 
 /// The routes of a site, oldest service first.
 pub(crate) fn of(view: &View) -> Routes {
-    let services = view.plan.services.iter().zip(&view.services);
-    let http = services
-        .clone()
-        .flat_map(|(plan, seen)| plan.http.iter().flat_map(|port| http_routes(seen, port)));
-    let routes =
-        services.flat_map(|(plan, seen)| plan.published.iter().map(|port| route(seen, port)));
-    Routes {
-        routes: routes.collect(),
-        http: http.collect(),
+    let mut all = Routes {
         drained: view.plan.drained.clone(),
         ..Routes::default()
+    };
+    for (plan, seen) in view.plan.services.iter().zip(&view.services) {
+        let mut options = plan.http.iter().filter_map(|it| it.options.as_deref());
+        let is_protected =
+            options.any(|it| http::HttpOptions::decode(it).is_none_or(|it| it.is_protected()));
+        let exact = is_protected.then(|| without_renames(seen));
+        let seen = exact.as_ref().unwrap_or(seen);
+        for port in &plan.http {
+            all.http.extend(http_routes(&view.services, seen, port));
+        }
+        all.routes
+            .extend(plan.published.iter().map(|port| route(seen, port)));
     }
+    all
 }
 
-fn http_routes(service: &ServiceView, port: &HttpPort) -> Vec<http::Route> {
-    let named = Published {
-        name: port.name.clone(),
-        ..Published::default()
-    };
-    let backends = route(service, &named).backends.into_iter();
-    let backends =
-        backends.filter_map(|it| Some(HostPort::new(&it.host, it.port.try_into().ok()?)));
+fn http_routes(all: &[ServiceView], service: &ServiceView, port: &HttpPort) -> Vec<http::Route> {
+    // Options of a later release may restrict access, so a route with unknown ones has no instances.
+    let options = http::HttpOptions::decode(port.options.as_deref().unwrap_or("{}"));
+    let own = options.as_ref().map(|_| backends(service, &port.name));
+    let options = options.unwrap_or_default();
+    let auth = all
+        .iter()
+        .find(|it| Some(&it.id) == port.auth_service.as_ref());
+    let auth = auth
+        .zip(options.forward_auth.as_ref())
+        .map(|(service, it)| backends(&without_renames(service), it.0.port_name()));
     let port = http::Port {
         service: &service.id,
-        hostnames: &port.hostnames,
+        hostnames: &[&port.hostnames[..], &port.hidden_hostnames[..]].concat(),
         tls: port.tls,
-        backends: &backends.collect::<Vec<_>>(),
+        backends: &own.unwrap_or_default(),
     };
-    port.routes()
+    port.routes(&http::options(&options, &auth.unwrap_or_default()))
+}
+
+/// Makes [`route`] match ports only by name. A guess could lead to a protected port, or approve every request.
+fn without_renames(service: &ServiceView) -> ServiceView {
+    let mut service = service.clone();
+    for process in &mut service.processes {
+        process.is_current = true;
+    }
+    service
+}
+
+fn backends(service: &ServiceView, port: &str) -> Vec<HostPort> {
+    let named = Published {
+        name: port.to_owned(),
+        ..Published::default()
+    };
+    let all = route(service, &named).backends.into_iter();
+    all.filter_map(|it| Some(HostPort::new(&it.host, it.port.try_into().ok()?)))
+        .collect()
 }
 
 fn route(service: &ServiceView, published: &Published) -> Route {
@@ -122,12 +149,22 @@ mod tests {
         let route = route(&service, &published);
         let ports: Vec<u32> = route.backends.iter().map(|backend| backend.port).collect();
         assert_eq!((route.port, ports), (8080, vec![1, 3]));
-        let port = HttpPort {
+        let mut port = HttpPort {
             name: published.name,
             hostnames: vec!["till.test".to_owned()],
-            tls: false,
+            ..HttpPort::default()
         };
-        let routes = http_routes(&service, &port);
+        let all = std::slice::from_ref(&service);
+        let routes = http_routes(all, &service, &port);
         assert_eq!(routes[0].backends, ["10.0.0.1:1", "10.0.0.1:3"]);
+
+        port.options = Some(r#"{"forward_auth":{"service":"till","port":"admin"}}"#.to_owned());
+        port.auth_service = Some("/till".to_owned());
+        let protected = http_routes(all, &service, &port).remove(0);
+        assert!(protected.backends.is_empty());
+        let auth = protected.options.unwrap().forward_auth.unwrap();
+        assert_eq!(auth.backends, ["10.0.0.1:4"]);
+        port.options = Some(r#"{"future":true}"#.to_owned());
+        assert_eq!(http_routes(all, &service, &port)[0].instances().count(), 0);
     }
 }

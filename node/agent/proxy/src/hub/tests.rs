@@ -73,7 +73,9 @@ fn offer(hub: &Hub, services: u32, instances: u32, phase: u32) -> (Routes, Netwo
             tls: true,
             backends: &backends,
         };
-        routes.http.extend(port.routes());
+        routes
+            .http
+            .extend(port.routes(&crate::http::Options::default()));
         table.tasks.extend(ids.map(|address| Task {
             id: format!("web.instance-{address:032}"),
             service: service.clone(),

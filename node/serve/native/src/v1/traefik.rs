@@ -44,6 +44,8 @@ fn configuration(
         services: BTreeMap::new(),
         middlewares: [(RETRY.to_owned(), retry)].into(),
     };
+    let protected = endpoints.iter().filter(|it| it.options.is_protected());
+    let protected = BTreeSet::from_iter(protected.flat_map(hosts_of));
     let mut used = BTreeSet::new();
     for endpoint in endpoints {
         let hostnames = endpoint.exposure.hostnames.iter();
@@ -71,7 +73,11 @@ fn configuration(
             let router = router(rule, Some(priority));
             http.routers.insert(format!("{name}-path{index}"), router);
         }
-        let servers = endpoint.backends.iter().map(|backend| Server {
+        // Traefik would not enforce the options. It also compares paths differently, so the service's other paths on that
+        // host could lead to the protected one. Without servers, the router stays and answers 503.
+        let is_open = hosts_of(endpoint).all(|it| !protected.contains(&it));
+        let backends = endpoint.backends.iter().filter(|_| is_open);
+        let servers = backends.map(|backend| Server {
             url: format!("http://{backend}"),
         });
         let service = Service::LoadBalancer {
@@ -99,6 +105,12 @@ fn ranked_rule(Location { host, path }: &Location) -> (String, u32) {
             priority,
         ),
     }
+}
+
+/// Each host name, with the number of the service.
+fn hosts_of(endpoint: &Endpoint) -> impl Iterator<Item = (u64, String)> {
+    let entries = endpoint.exposure.hostnames.iter();
+    entries.filter_map(move |it| Some((endpoint.number, Location::parse(it)?.host)))
 }
 
 /// Such as `shop-web-http-7`. The service's number keeps /shop/web apart from /shop-web.
@@ -140,6 +152,7 @@ mod tests {
             backends: vec![HostPort::new("fd00::1", 31_000)],
             instances: Vec::new(),
             listener: None,
+            options: Default::default(),
         };
         let endpoints = [
             endpoint("/hidden", 1, &["a.example"]),
@@ -178,5 +191,19 @@ mod tests {
             "middlewares": { "shoal-retry": { "retry": { "attempts": 3 } } },
         } });
         assert_eq!(serde_json::to_value(found).unwrap(), expected);
+
+        let mut admin = endpoint("/a", 1, &["a.example/admin"]);
+        admin.name = "admin".to_owned();
+        admin.options.basic_auth = Some("users".to_owned());
+        let endpoints = [admin, endpoint("/a", 1, &["a.example"])];
+        let found = configuration(
+            &endpoints,
+            |_| true,
+            &Tls {
+                cert_resolver: None,
+            },
+        );
+        assert_eq!(found.http.routers.len(), 2);
+        assert!(!json!(found).to_string().contains("31000"));
     }
 }
