@@ -4,6 +4,7 @@
 
 mod files;
 pub mod parameters;
+pub mod protection;
 pub mod site;
 pub mod template;
 

@@ -284,6 +284,10 @@ impl Services {
         if !level1::rolls_back_to_unfinished(now.level) {
             self.aim_rollback(number);
         }
+        if let Some(lost) = crate::extension::protection::lost_by_revert(self, DeploymentId(number))
+        {
+            return self.pause(number, format!("{why}; a rollback {lost}").into(), now, out);
+        }
         let why = self.spare_data(number, why, *now);
         match self.revert(now, number, Arc::clone(&why), Created::Keep, out) {
             Ok(_) if level1::keeps_no_history(now.level) => {}

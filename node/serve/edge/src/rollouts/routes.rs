@@ -7,6 +7,8 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use shoal_api::ServiceId;
 use shoal_auth::authorize::{Action, Caller, List, Object};
+use shoal_builtin::extension::protection;
+use shoal_controllers::rollouts::Member;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -211,10 +213,31 @@ impl Call {
             let unreadable = || conflict("cannot read the earlier version".to_owned(), "");
             target = rollout.target.read().ok_or_else(unreadable)?;
             self.permit().define(state, &samples(&target)?)?;
+            check_protection(state, &rollout, &target)?;
         }
         let name = target.name.clone();
         Ok((json(&rollout.describe(target)), Some((name, rollout))))
     }
+}
+
+/// Refuses a rollback that weakens the access control of a route at any site.
+fn check_protection(
+    state: &State,
+    rollout: &Rollout,
+    target: &MultiSite,
+) -> Result<(), Box<Reply>> {
+    let (sites, now) = (target.sites(), shoal_host::clock::calendar());
+    let lost = rollout.sites.keys().find_map(|site| {
+        let rendered = target.render(&sites, site).ok()?;
+        match Member::read(&rendered, state.level(), now).ok()? {
+            Member::Service(new) => {
+                protection::lost(&new.id, &state.services.service(&new.id)?.spec, &new.spec)
+            }
+            Member::Job(_) => None,
+        }
+    });
+    let hint = "apply the earlier file with the protection that you want";
+    lost.map_or(Ok(()), |it| Err(conflict(format!("a rollback {it}"), hint)))
 }
 
 fn json(document: &impl Serialize) -> Reply {

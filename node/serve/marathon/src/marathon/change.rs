@@ -4,13 +4,14 @@
 use shoal_api::service::Deployed;
 use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
 use shoal_builtin::ServicesCommand;
+use shoal_builtin::extension::protection;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
 use shoal_marathon::{Problem, keep_equivalent};
 use shoal_master::{Answer, Request, View};
 use shoal_serve_core::{audit, authorization, changes, publishing};
 
-use super::{Call, Unchanged, allowed, refused};
+use super::{Call, Flag, Unchanged, allowed, refused};
 
 /// How often a change is planned because somebody else made one just then. Ours.
 const ATTEMPTS: usize = 5;
@@ -152,6 +153,22 @@ impl Call<'_> {
         let mut all = change.services.iter();
         if let Some(one) = all.find(|one| !self.is_native && changes::changes_kind(services, one)) {
             return Err(Unchanged::Ledger(ServiceRefusal::OtherKind(one.service.clone())).into());
+        }
+        let lost = change.services.iter().find_map(|one| {
+            protection::lost(
+                &one.service,
+                &services.service(&one.service)?.spec,
+                one.wanted.spec()?,
+            )
+        });
+        // Marathon's clients send `force` routinely, and cannot see the protection.
+        if let Some(lost) = lost
+            && !(self.is_native && self.flag("force", Flag::No) == Flag::Yes)
+        {
+            let why = format!(
+                "this change {lost}; use `shoal apply`, or confirm a rollback with `shoal rollback --force`"
+            );
+            return Err(refused(&Problem::Text(why)));
         }
         let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
         checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))

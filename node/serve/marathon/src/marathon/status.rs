@@ -7,6 +7,7 @@ use shoal_api::{InstanceId, ServiceId, TaskState};
 use shoal_auth::authorize::{Action, List, Object};
 use shoal_auth::prefix::Prefix;
 use shoal_builtin::ServicesCommand;
+use shoal_builtin::extension::protection;
 use shoal_builtin::limits::SERVICE_VERSIONS;
 use shoal_builtin::placement::Cause;
 use shoal_builtin::services::{Cancel, PORTS, Scale, ServiceRow, obstacles};
@@ -192,6 +193,12 @@ impl Call<'_> {
             Flag::Yes => Cancel::Stop,
             Flag::No => Cancel::Revert,
         };
+        if matches!(how, Cancel::Revert)
+            && let Some(lost) = protection::lost_by_revert(services, deployment)
+        {
+            let why = format!("a rollback {lost}; use `shoal apply` or `shoal rollback --force`");
+            return Err(Box::new(told(StatusCode::CONFLICT, &why)));
+        }
         let made = self
             .order(ServicesCommand::Cancel { deployment, how })
             .await;
