@@ -57,6 +57,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal site status --addr 192.168.1.10:5050",
         ],
     ),
+    (
+        &["login"],
+        &[
+            "shoal login prod --addr https://10.0.0.1:5050 --ca-file ca.pem",
+            "shoal login",
+            "shoal login --id-token-file id.jwt",
+        ],
+    ),
+    (&["logout"], &["shoal logout"]),
     (&["context", "list"], &["shoal context list"]),
     (
         &["context", "show"],

@@ -113,9 +113,8 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let form = flags.output;
     let (target, typed) = (target::given(matches).install(), target::typed(matches));
-    let client = || target.client();
+    let (form, client) = (flags.output, || target.client());
     match &flags.command {
         Command::Node(flags) => return node::run(flags),
         Command::Dev(flags) => return dev(flags),
@@ -129,6 +128,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Chaos { command } => return command.run(&client, form),
         Command::Config { command } => return config::run(form, command),
         Command::Context { command } => context::run(target, &typed, form, command),
+        Command::Login(command) => command.run(target, form),
         Command::Dashboards(flags) => dashboards::write(&client()?, flags),
         Command::Members(command) => members::run(&target::member(target, command)?, form, command),
         Command::Leader => list::leader(&client()?, form),

@@ -103,6 +103,9 @@ pub enum Command {
         #[command(subcommand)]
         command: ClusterCommand,
     },
+    /// Signing in and out.
+    #[command(flatten)]
+    Login(shoal_cli::login::LoginCommand),
     /// Manage contexts: the addresses, CA and token of each cluster.
     Context {
         /// What to do.

@@ -41,6 +41,7 @@ pub mod list;
 mod local;
 mod log_order;
 mod log_position;
+pub mod login;
 pub mod logs;
 pub mod maintenance;
 pub mod members;

@@ -88,6 +88,12 @@ pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
 pub const FAILURE_LINES: u64 = 10;
 /// How long `shoal upgrade wait` waits for a change when only deferred agents remain.
 pub const UPGRADE_SETTLE: Duration = Duration::from_secs(60);
+/// How long `shoal login` waits for a person. Longer: it fails. Ours.
+pub const LOGIN_WAIT: Duration = Duration::from_secs(600);
+/// How long a connection to the callback port of `shoal login` may be silent. Longer: it is closed. Ours.
+pub const LOGIN_CALLBACK_READ: Duration = Duration::from_secs(3);
+/// The request head that the callback port reads. The rest is ignored. Ours.
+pub const LOGIN_CALLBACK_BYTES: u64 = 64 * 1024;
 /// The longest gap between two versions that `shoal rollback PROJECT` counts as one release.
 pub const RELEASE_GAP: Duration = Duration::from_millis(250);
 /// How long `shoal upgrade finalize` waits for the nodes to report their packages. Ours.

@@ -39,6 +39,7 @@ pub struct Active {
     anchors: Option<Anchors>,
     token: Option<Secret>,
     is_refreshed: AtomicBool,
+    is_signing_in: bool,
 }
 
 /// The value of an `Authorization` header.
@@ -81,6 +82,19 @@ impl Secret {
 impl Active {
     pub fn load(located: Located) -> Result<Active, Failure> {
         let context = Context::load(&located.path)?;
+        Active::new(located, context)
+    }
+
+    /// A context whose file is not refreshed, and whose refusals keep the master's hint.
+    pub fn signing_in(located: Located, context: Context) -> Result<Active, Failure> {
+        Ok(Active {
+            is_refreshed: AtomicBool::new(true),
+            is_signing_in: true,
+            ..Active::new(located, context)?
+        })
+    }
+
+    fn new(located: Located, context: Context) -> Result<Active, Failure> {
         let invalid = |why: String| context::invalid(&located.label, &why);
         let source = format!("context {}", located.label);
         Ok(Active {
@@ -88,6 +102,7 @@ impl Active {
             anchors: context.anchors().map_err(invalid)?,
             token: context.token.as_ref().map(|it| Secret::token(it, source)),
             is_refreshed: AtomicBool::new(false),
+            is_signing_in: false,
             located,
             context,
         })
@@ -240,8 +255,16 @@ impl Access {
     }
 
     fn advice(&self, status: u16, sent: Option<&Secret>, endpoint: &Endpoint) -> Option<String> {
+        if self.context.as_ref().is_some_and(|it| it.is_signing_in) {
+            return None;
+        }
         let withheld = self.context.as_ref().filter(|it| it.token.is_some());
         match (status, sent.map(|secret| &secret.source), withheld) {
+            (401, Some(_), Some(active))
+                if self.login.is_none() && active.context.is_signed_in() =>
+            {
+                Some("sign in again with `shoal login`".to_owned())
+            }
             (401, Some(Some(source)), _) => Some(format!(
                 "replace the token from {source}: an admin creates one with `shoal token create`, and root on a \
                  master with `shoal cluster admin-token`"
@@ -253,7 +276,7 @@ impl Access {
                 context.label()
             )),
             (401, None, None) if endpoint.scheme == Scheme::Https => Some(format!(
-                "no token was sent; pass --context, --token-file or --credential, or set SHOAL_TOKEN; {GET_CONTEXT}"
+                "no token was sent; run `shoal login`, pass --context, --token-file or --credential, or set SHOAL_TOKEN; {GET_CONTEXT}"
             )),
             _ => None,
         }

@@ -52,6 +52,14 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// The JSON body of a success.
+    ///
+    /// # Errors
+    /// What the API says, as a [`Failure`].
+    pub fn into_json(self) -> Result<Value, Failure> {
+        parse_json(&expect_success(self)?)
+    }
+
     /// The value of a header, by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
@@ -251,8 +259,7 @@ impl Client {
     /// # Errors
     /// What the API says, as a [`Failure`].
     pub fn get(&self, path: &str) -> Result<Value, Failure> {
-        let answer = self.request("GET", path, None)?;
-        parse_json(&expect_success(answer)?)
+        self.request("GET", path, None)?.into_json()
     }
 
     /// Sends JSON, and expects JSON or nothing with a status of success.
@@ -420,7 +427,15 @@ impl Client {
     }
 
     /// A whole response of any status.
-    fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer, Failure> {
+    ///
+    /// # Errors
+    /// No master answers, or the client has advice about a refused token.
+    pub fn request(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Answer, Failure> {
         let request = Request::new(method, path, body.map(Value::to_string).unwrap_or_default());
         let Err::<Infallible, _>(answer) =
             self.exchange(request, |response| self.read(response).map(Err))?;

@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
-use shoal_pki::token::{hex, random};
+use shoal_pki::token::{Token, hex, random};
 
 use crate::limits::{CONTEXT_BYTES, TOKEN_BYTES};
 use crate::transport::{Endpoint, Scheme};
@@ -33,6 +33,9 @@ pub struct Context {
     /// The API token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// The id of the token that `shoal login` stored. The next sign-in may replace only that token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login_id: Option<String>,
 }
 
 impl fmt::Debug for Context {
@@ -50,6 +53,12 @@ impl Context {
             token,
             ..Context::default()
         }
+    }
+
+    /// Whether its token is from `shoal login`.
+    pub fn is_signed_in(&self) -> bool {
+        let token = self.token.as_deref().and_then(Token::parse_api);
+        token.is_some_and(|token| Some(token.id()) == self.login_id.as_deref())
     }
 
     /// Reads and validates a file.

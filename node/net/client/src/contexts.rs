@@ -148,6 +148,15 @@ impl Contexts {
     /// # Errors
     /// The name is invalid, or the file cannot be written.
     pub fn add(&self, name: &str, context: &Context) -> Result<PathBuf, Failure> {
+        let path = self.prepare(name)?.path;
+        context.save(&path).map(|()| path)
+    }
+
+    /// Creates the directory, and returns where the context with this name is stored.
+    ///
+    /// # Errors
+    /// The name is invalid, or the directory cannot be created.
+    pub fn prepare(&self, name: &str) -> Result<Located, Failure> {
         if !is_name(name) {
             let why = format!("{name:?} is not a valid context name");
             let hint = format!(
@@ -157,7 +166,8 @@ impl Contexts {
             return Err(Failure::new(Exit::Usage, why, hint));
         }
         let path = self.create()?.join("contexts").join(format!("{name}.toml"));
-        context.save(&path).map(|()| path)
+        let label = name.to_owned();
+        Ok(Located { label, path })
     }
 
     /// Deletes a named context. If it was the default, there is none afterwards.

@@ -12,7 +12,7 @@ use shoal_pki::certificate::pem;
 
 use crate::access::{Access, Active, Secret};
 use crate::client::{self, Client};
-use crate::context::parse_token;
+use crate::context::{Context, parse_token};
 use crate::contexts::{Contexts, Located, NODE_FILE};
 use crate::limits::CONTEXT_BYTES;
 use crate::transport::{Endpoint, Scheme};
@@ -68,6 +68,25 @@ pub fn master_client(
         client::endpoints(&format!("https://{address}"))?,
         access,
     ))
+}
+
+/// The client that signs in or out with exactly this context, which need not be saved. Its request bodies hold
+/// secrets, so it accepts only the servers that would get the context's token.
+///
+/// # Errors
+/// The context is invalid, or an address does not use TLS.
+pub fn sign_in_client(located: &Located, context: &Context) -> Result<Client, Failure> {
+    let active = Active::signing_in(located.clone(), context.clone())?;
+    let endpoints = active.endpoints.clone();
+    if endpoints.iter().any(|it| it.scheme != Scheme::Https) {
+        let hint = "pass --addr https://HOST:PORT";
+        return Err(Failure::new(Exit::Usage, "signing in needs TLS", hint));
+    }
+    let access = Access {
+        context: Some(active),
+        ..Access::default()
+    };
+    Ok(Client::with(endpoints, access))
 }
 
 /// The socket of a running agent that is not a master. A task keeps the other defaults, because the socket refuses it.
