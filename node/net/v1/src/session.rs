@@ -16,6 +16,8 @@ pub struct Session {
     pub role: Option<String>,
     /// The path to which the token is limited.
     pub prefix: Option<String>,
+    /// When the token expires, in seconds since 1970.
+    pub expires: Option<i64>,
     /// The operations that the caller may use on at least some objects, such as `POST agents/{agent}/drain`.
     pub allowed: Vec<String>,
     /// All masters.

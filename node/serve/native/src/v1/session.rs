@@ -24,6 +24,7 @@ impl Call<'_> {
             caller: grant.map(|grant| grant.name.clone()).or_else(principal),
             role: grant.map(|grant| grant.role.as_str().to_owned()),
             prefix: grant.and_then(|grant| Some(grant.prefix.as_ref()?.to_string())),
+            expires: grant.and_then(|grant| grant.expires),
             allowed: self.allowed_operations(),
             masters: masters.collect(),
         };

@@ -55,11 +55,11 @@ export function queryString(query) {
 /**
  * Sends one request, and throws an `ApiError` unless it succeeds. A `signal` replaces the timeout.
  * @param {string} route The path below /shoal/v1/.
- * @param {{method?: string, query?: Query, body?: unknown, signal?: AbortSignal, base?: string}} options
+ * @param {{method?: string, query?: Query, body?: unknown, signal?: AbortSignal, base?: string, bearer?: string}} options
  */
-export async function request(route, { method = "GET", query = {}, body, signal, base = master.value } = {}) {
+export async function request(route, { method = "GET", query = {}, body, signal, base = master.value, bearer = token.value } = {}) {
   const headers = new Headers();
-  if (token.value) headers.set("authorization", `Bearer ${token.value}`);
+  if (bearer) headers.set("authorization", `Bearer ${bearer}`);
   if (body !== undefined) headers.set("content-type", "application/json");
   const stale = method === "GET" && connection.value === "leaderless" ? "ok" : null;
   const response = await fetch(`${base}/shoal/v1/${route}${queryString({ stale, ...query })}`, {

@@ -2,31 +2,37 @@
 import { token } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { useResource } from "../lib/live.js";
+import { failure, signInOptions, startSignIn } from "../lib/sso.js";
+import { useStore } from "../lib/store.js";
 import { ErrorNotice } from "../ui/layout.js";
-import { useEffect } from "../vendor/preact.js";
+import { useEffect, useState } from "../vendor/preact.js";
 
 /** @param {{error: import("../lib/api.js").ApiError}} props */
 export function Gate({ error }) {
   const needsToken = error.status === 401 || error.status === 429;
+  const shown = useStore(failure) ?? ((!needsToken || token.value) && error);
   useEffect(() => void (document.title = needsToken ? "Sign in · Shoal" : "Shoal"), [needsToken]);
   return html`
     <main class="gate card stack">
       <div class="row"><img src="/console/logo.svg" alt="" width="36" height="36" /><h1>${needsToken ? "Sign in to Shoal" : "Shoal"}</h1></div>
-      ${(!needsToken || token.value) && html`<${ErrorNotice} error=${error} />`}
+      ${shown && html`<${ErrorNotice} error=${shown} />`}
       ${needsToken ? html`<${SignIn} />` : html`<${Masters} />`}
     </main>
   `;
 }
 
 function SignIn() {
+  const [providers, setProviders] = useState(/** @type {string[]} */ ([]));
+  useEffect(() => void signInOptions().then((options) => setProviders(options.providers), () => setProviders([])), []);
   const onSubmit = (/** @type {SubmitEvent & {currentTarget: HTMLFormElement}} */ event) => {
     event.preventDefault();
     token.set(String(new FormData(event.currentTarget).get("token")).trim());
   };
   return html`
+    ${providers.map((name) => html`<button class="primary" onClick=${() => startSignIn(name)}>Continue with ${name}</button>`)}
     <form class="stack" onSubmit=${onSubmit}>
       <label class="field">API token<input name="token" type="password" autocomplete="off" pattern="\\s*[!-~]+\\s*" required autofocus /></label>
-      <button class="primary">Sign in</button>
+      <button class=${providers.length > 0 ? "" : "primary"}>Sign in</button>
       <p class="muted">An admin creates a token with <code>shoal token create NAME --role viewer</code>. It is kept until you close this tab.</p>
     </form>
   `;

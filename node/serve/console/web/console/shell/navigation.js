@@ -3,10 +3,11 @@ import { connection, master, token } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { address, href } from "../lib/router.js";
 import { session } from "../lib/session.js";
+import { signOut } from "../lib/sso.js";
 import { useStore } from "../lib/store.js";
 import { isDark, toggleTheme } from "../lib/theme.js";
 import { Icon } from "../ui/icon.js";
-import { Badge } from "../ui/values.js";
+import { Badge, Time } from "../ui/values.js";
 import { sections } from "./sections.js";
 import { Search } from "./search.js";
 
@@ -48,7 +49,8 @@ export function TopBar({ isMenuOpen, onMenu }) {
         <${Icon} name="theme" />
       </button>
       ${caller && html`<span class="optional">${caller}</span>`}
-      ${token.value && html`<button class="small" onClick=${() => token.set("")}>Sign out</button>`}
+      ${current?.expires && html`<span class="muted optional">expires <${Time} at=${current.expires} /></span>`}
+      ${token.value && html`<button class="small" onClick=${signOut}>Sign out</button>`}
     </header>
   `;
 }
