@@ -233,10 +233,10 @@ pub struct Status {
     pub suspects: Vec<crate::outcomes::Suspect>,
 }
 
-/// A port or a certificate that the ingress cannot use.
+/// A port, a certificate or a route that the ingress cannot use.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Problem {
-    /// The port, or zero for a certificate.
+    /// The port, or zero for a certificate or a route.
     #[prost(uint32, tag = "1")]
     pub port: u32,
     /// The object and the cause.

@@ -111,7 +111,12 @@ impl Ingress {
     pub fn status(&self) -> Status {
         let open = self.max_connections - self.shared.client_slots.available_permits();
         Status {
-            problems: [&self.listener_problems[..], &self.certificate_problems].concat(),
+            problems: [
+                &self.listener_problems[..],
+                &self.certificate_problems,
+                &self.shared.table().problems,
+            ]
+            .concat(),
             open_connections: open as u64,
             suspects: self.shared.table().suspects(),
             ..self.shared.counters.status()

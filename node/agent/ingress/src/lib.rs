@@ -3,7 +3,10 @@
 //! [`Ingress`] owns the listeners. `connection` serves one client, `forward` one request, and `backend` pools the
 //! connections to one instance. This crate knows nothing of the cluster: it serves a [`config::Config`].
 
+mod access;
+pub mod access_files;
 mod backend;
+mod basic_auth;
 mod batch;
 mod certificates;
 pub mod config;
@@ -11,12 +14,15 @@ mod connection;
 mod counters;
 mod download;
 mod forward;
+mod forward_auth;
 mod headers;
 mod ingress;
 pub mod limits;
 pub mod liveness;
 pub mod outcomes;
 mod refusal;
+mod rules;
+mod sticky;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -24,6 +30,7 @@ pub mod traffic;
 mod upload;
 mod watchdog;
 
+pub use access::dropped_access_lines;
 pub use backend::{Dial, dial_directly};
 pub use counters::{CLASSES, REASONS};
 pub use ingress::Ingress;

@@ -54,6 +54,34 @@ pub const INGRESS_POOL_IDLE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(INGRESS_HEADER_BYTES <= INGRESS_BUFFER_BYTES);
 
+/// The highest bcrypt cost in a password file. Higher: the file is invalid.
+pub const BCRYPT_COST: u32 = 14;
+/// Passwords that wait to be checked against one file. More: 429.
+pub const BCRYPT_QUEUE: usize = 128;
+/// How long an authentication service may take for its whole response. Longer: 503.
+pub const FORWARD_AUTH: Duration = Duration::from_secs(10);
+/// Bytes in the body of that response. More: 503.
+pub const FORWARD_AUTH_BYTES: usize = 256 * 1024;
+
+/// Bytes of one service's access log on one agent. More: the oldest lines are removed.
+pub const ACCESS_LOG_BYTES: u64 = 16 * 1024 * 1024;
+/// Bytes of all access logs on one agent. Each service gets an equal share.
+pub const ACCESS_LOGS_BYTES: u64 = 256 * 1024 * 1024;
+/// Bytes of all access logs that wait for the disk. More: lines are dropped and counted.
+pub const ACCESS_LOG_BUFFER_BYTES: u64 = 8 * 1024 * 1024;
+/// Services whose lines wait for the disk. More: lines are dropped and counted.
+pub const ACCESS_LOG_PENDING: usize = 4096;
+/// Bytes in one field of a line. More: truncated.
+pub const ACCESS_LOG_FIELD_BYTES: usize = 1024;
+/// Bytes in one read of an access log.
+pub const ACCESS_LOG_PIECE_BYTES: u64 = 256 * 1024;
+/// How long lines are collected for one write.
+pub const ACCESS_LOG_DELAY: Duration = Duration::from_millis(100);
+/// How often the shares are computed while requests arrive.
+pub const ACCESS_LOG_SWEEP: Duration = Duration::from_secs(10);
+/// How long an access log is kept after its last line.
+pub const ACCESS_LOG_UNUSED: Duration = Duration::from_secs(7 * 24 * 3600);
+
 /// Consecutive failed exchanges after which an instance is reported.
 pub const FAILING_COUNT: u32 = 3;
 /// The least time from the first of them to the latest.

@@ -17,6 +17,10 @@ pub(crate) enum Refusal {
     NoCertificate,
     Overload,
     SlowInstance,
+    Forbidden,
+    ManyPasswords,
+    NoApprover,
+    Misconfigured,
 }
 
 impl Refusal {
@@ -31,6 +35,11 @@ impl Refusal {
             Self::NoCertificate => (StatusCode::SERVICE_UNAVAILABLE, Reason::Handshake),
             Self::Overload => (StatusCode::SERVICE_UNAVAILABLE, Reason::Overload),
             Self::SlowInstance => (StatusCode::GATEWAY_TIMEOUT, Reason::Timeout),
+            Self::Forbidden => (StatusCode::FORBIDDEN, Reason::BadRequest),
+            Self::ManyPasswords => (StatusCode::TOO_MANY_REQUESTS, Reason::BadRequest),
+            Self::NoApprover | Self::Misconfigured => {
+                (StatusCode::SERVICE_UNAVAILABLE, Reason::Backend)
+            }
         }
     }
 }
@@ -48,6 +57,10 @@ impl std::fmt::Display for Refusal {
             Self::NoCertificate => "this host requires HTTPS, but has no certificate yet",
             Self::Overload => "the ingress has too many open requests",
             Self::SlowInstance => "the service did not respond in time",
+            Self::Forbidden => "requests from this address are not allowed",
+            Self::ManyPasswords => "too many passwords are waiting to be checked; try again",
+            Self::NoApprover => "the authentication service is unavailable",
+            Self::Misconfigured => "the options of this route cannot be applied",
         })
     }
 }

@@ -1,0 +1,106 @@
+//! Forward authentication: another service approves each request by its headers.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, HOST};
+use http::request::Parts;
+use http::{HeaderName, HeaderValue, Request, Response, Uri, Version};
+use http_body_util::BodyExt;
+use tokio::time::timeout;
+
+use crate::config::ForwardAuth;
+use crate::forward::Client;
+use crate::refusal::Refusal;
+use crate::rules::{Rules, settable};
+use crate::upload::Upload;
+use crate::{headers, limits};
+
+/// The authentication service of one route.
+#[derive(Debug)]
+pub(crate) struct Approver {
+    rules: Rules,
+    uri: Uri,
+    pub headers: Vec<HeaderName>,
+}
+
+impl Approver {
+    pub fn new(config: &ForwardAuth, route: &Rules) -> Option<Approver> {
+        Some(Approver {
+            rules: Rules {
+                service: route.service.clone(),
+                host: route.host.clone(),
+                path: route.path.clone(),
+                is_approver: true,
+                response_timeout: limits::FORWARD_AUTH,
+                ..Rules::default()
+            },
+            uri: format!("/{}", config.path.trim_start_matches('/'))
+                .parse()
+                .ok()?,
+            headers: (config.headers.iter().map(|it| settable(it))).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Adds the identity headers to an approved request. Otherwise returns the service's denial or redirect.
+    pub async fn check(
+        &self,
+        client: &Client,
+        address: IpAddr,
+        head: &mut Parts,
+    ) -> Result<Option<Response<Bytes>>, Refusal> {
+        let request = self
+            .request(address, head)
+            .ok_or(Refusal::Malformed("the path is invalid"))?;
+        let response = timeout(limits::FORWARD_AUTH, self.ask(client, request)).await;
+        let response = response.ok().flatten().ok_or(Refusal::NoApprover)?;
+        match response.status().as_u16() {
+            200..300 => {}
+            300..500 => return Ok(Some(response)),
+            _ => return Err(Refusal::NoApprover),
+        }
+        for name in &self.headers {
+            head.headers.remove(name);
+            for value in response.headers().get_all(name) {
+                head.headers.append(name, value.clone());
+            }
+        }
+        Ok(None)
+    }
+
+    fn request(&self, address: IpAddr, head: &Parts) -> Option<Request<Upload>> {
+        let mut request = Request::new(Upload::default());
+        *request.uri_mut() = self.uri.clone();
+        let copy = request.headers_mut();
+        copy.clone_from(&head.headers);
+        headers::remove_hop_by_hop(copy, |name| {
+            matches!(name, "expect" | "trailer") || name.contains(['_', '.'])
+        });
+        copy.remove(CONTENT_LENGTH);
+        // The service decides by these, and even a trusted proxy may pass on a client's values.
+        copy.insert("x-forwarded-host", head.headers.get(HOST)?.clone());
+        for (name, value) in [
+            ("x-forwarded-method", head.method.to_string()),
+            ("x-forwarded-uri", head.uri.to_string()),
+            ("x-forwarded-for", address.to_string()),
+            ("x-real-ip", address.to_string()),
+        ] {
+            copy.insert(name, HeaderValue::try_from(value).ok()?);
+        }
+        Some(request)
+    }
+
+    async fn ask(&self, client: &Client, request: Request<Upload>) -> Option<Response<Bytes>> {
+        let (response, _lease) = client.send(&self.rules, None, request).await.ok()?;
+        let ((mut head, mut body), mut bytes) = (response.into_parts(), Vec::new());
+        while let Some(frame) = body.frame().await {
+            bytes.extend_from_slice(&frame.ok()?.into_data().unwrap_or_default());
+            if bytes.len() > limits::FORWARD_AUTH_BYTES {
+                return None;
+            }
+        }
+        headers::remove_hop_by_hop(&mut head.headers, |_| false);
+        head.version = Version::HTTP_11;
+        Some(Response::from_parts(head, Bytes::from(bytes)))
+    }
+}

@@ -1,0 +1,276 @@
+//! The options of one route, applied to its requests and responses.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::LOCATION;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, Version};
+use ipnet::IpNet;
+
+use crate::access::{Entry, Log};
+use crate::backend::Backend;
+use crate::basic_auth::Users;
+use crate::config::{Options, Redirect};
+use crate::forward::Client;
+use crate::forward_auth::Approver;
+use crate::refusal::Refusal;
+use crate::sticky::{Affinity, Sticky};
+use crate::table::{decode, range};
+use crate::traffic::Traffic;
+
+static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+
+/// What a request keeps of its route. It holds no instance, so a slow request keeps no removed one alive.
+#[derive(Debug, Default)]
+pub(crate) struct Rules {
+    pub service: String,
+    pub host: String,
+    pub path: String,
+    /// Whether requests go to the route's authentication service.
+    pub is_approver: bool,
+    pub is_grpc: bool,
+    pub max_body_bytes: u64,
+    pub response_timeout: Duration,
+    pub traffic: Arc<Traffic>,
+    pub log: Option<Arc<Log>>,
+    pub sticky: Option<Sticky>,
+    /// `None` if the options cannot be applied. The route then refuses all requests.
+    pub policy: Option<Policy>,
+}
+
+/// The options that can be invalid.
+#[derive(Debug)]
+pub(crate) struct Policy {
+    allow: Vec<IpNet>,
+    users: Option<Arc<Users>>,
+    approver: Option<Box<Approver>>,
+    redirect: Option<Redirect>,
+    strip_prefix: bool,
+    response_headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl Policy {
+    /// `users` are those of the password file that the options name, if that is valid.
+    pub fn new(
+        options: &Options,
+        rules: &Rules,
+        users: Option<Arc<Users>>,
+    ) -> Result<Policy, String> {
+        if let (Some(name), None) = (&options.basic_auth, &users) {
+            return Err(format!(
+                "secret `{name}` is missing, or is not the output of `htpasswd -B`"
+            ));
+        }
+        let allow: Option<Vec<_>> = options.allow.iter().map(|it| range(it)).collect();
+        let headers = options.response_headers.iter();
+        let headers: Option<Vec<_>> = headers
+            .map(|(name, value)| response_header(name, value))
+            .collect();
+        let approver = match &options.forward_auth {
+            Some(config) => Some(Box::new(
+                Approver::new(config, rules).ok_or("`forward_auth` is invalid")?,
+            )),
+            None => None,
+        };
+        Ok(Policy {
+            allow: allow.ok_or("`allow` has an invalid address")?,
+            users,
+            approver,
+            redirect: options.redirect.clone(),
+            strip_prefix: options.strip_prefix && !rules.path.is_empty(),
+            response_headers: headers.ok_or("a response header is invalid")?,
+        })
+    }
+}
+
+fn response_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
+    Some((settable(name)?, value.parse().ok()?))
+}
+
+/// Parses the name of a header that affects neither the framing nor the routing of a message.
+pub(crate) fn settable(name: &str) -> Option<HeaderName> {
+    let name: HeaderName = name.parse().ok()?;
+    let reserved = [
+        "connection",
+        "content-length",
+        "host",
+        "transfer-encoding",
+        "upgrade",
+    ];
+    (!reserved.contains(&name.as_str())).then_some(name)
+}
+
+impl Rules {
+    /// Begins the request's line in the access log.
+    pub fn entry(&self, address: IpAddr, head: &Parts, version: Version) -> Option<Entry> {
+        Some(Entry::new(self.log.as_ref()?, address, head, version))
+    }
+
+    /// Checks a request and prepares it for an instance. Returns a response if no instance may receive it.
+    pub async fn admit(
+        &self,
+        client: &Client,
+        address: IpAddr,
+        head: &mut Parts,
+    ) -> Result<Option<Response<Bytes>>, Refusal> {
+        let policy = self.policy.as_ref().ok_or(Refusal::Misconfigured)?;
+        if !policy.allow.is_empty() && !policy.allow.iter().any(|it| it.contains(&address)) {
+            return Err(Refusal::Forbidden);
+        }
+        if policy.users.is_some() || policy.approver.is_some() {
+            let named = policy.approver.as_ref().map(|it| &it.headers[..]);
+            remove_identity(&mut head.headers, named.unwrap_or_default());
+        }
+        if let Some(users) = &policy.users
+            && let Some(challenge) = Box::pin(users.check(&mut head.headers)).await?
+        {
+            return Ok(Some(challenge));
+        }
+        if let Some(approver) = &policy.approver
+            && let Some(denial) = Box::pin(approver.check(client, address, head)).await?
+        {
+            return Ok(Some(denial));
+        }
+        let invalid = Refusal::Malformed("the path is invalid");
+        if let Some(config) = &policy.redirect {
+            return redirect(config, &self.path, &head.uri)
+                .map(Some)
+                .ok_or(invalid);
+        }
+        if policy.strip_prefix {
+            let rest = rest(&self.path, &head.uri).ok_or(invalid)?;
+            let target = format!("/{}", rest.strip_prefix('/').unwrap_or(rest));
+            head.uri = Uri::try_from(target).map_err(|_| invalid)?;
+            let prefix = HeaderValue::from_str(&self.path).map_err(|_| invalid)?;
+            head.headers.insert(&FORWARDED_PREFIX, prefix);
+        }
+        Ok(None)
+    }
+
+    /// What selects the request's instance, if the route is sticky.
+    pub fn affinity(&self, address: IpAddr, headers: &HeaderMap) -> Option<Affinity> {
+        Some(self.sticky.as_ref()?.affinity(address, headers))
+    }
+
+    /// Binds the client to the instance that has responded.
+    pub fn stick(&self, affinity: Option<Affinity>, backend: &Backend, headers: &mut HeaderMap) {
+        if let Some((sticky, affinity)) = self.sticky.as_ref().zip(affinity) {
+            sticky.set_cookie(affinity, &backend.address, headers);
+        }
+    }
+
+    /// Sets the route's headers in a response.
+    pub fn finish(&self, headers: &mut HeaderMap) {
+        for (name, value) in self.policy.iter().flat_map(|it| &it.response_headers) {
+            match value.is_empty() {
+                true => headers.remove(name),
+                false => headers.insert(name, value.clone()),
+            };
+        }
+    }
+}
+
+/// Removes the `named` headers, and those in which common authentication proxies state the user or the original
+/// request. CGI and PHP read `_` and `.` like `-`.
+fn remove_identity(headers: &mut HeaderMap, named: &[HeaderName]) {
+    const PREFIXES: [&str; 12] = [
+        "remote-",
+        "x-auth-request-",
+        "x-authentik-",
+        "x-forwarded-access-token",
+        "x-forwarded-email",
+        "x-forwarded-groups",
+        "x-forwarded-preferred-username",
+        "x-forwarded-user",
+        "x-original-",
+        "x-remote-",
+        "x-rewrite-url",
+        "x-webauth-",
+    ];
+    let fold = |name: &HeaderName| {
+        name.as_str()
+            .replace(|it: char| !it.is_ascii_alphanumeric(), "-")
+    };
+    let named: Vec<_> = named.iter().map(fold).collect();
+    let is_identity = |name: &&HeaderName| {
+        let name = fold(name);
+        // The authentication service needs the credentials. Its approval replaces them.
+        let is_credential = name == "authorization" || name == "cookie";
+        !is_credential && (named.contains(&name) || PREFIXES.iter().any(|it| name.starts_with(it)))
+    };
+    let removed: Vec<_> = headers.keys().filter(is_identity).cloned().collect();
+    for name in removed {
+        headers.remove(name);
+    }
+}
+
+/// The path after a route's prefix and the query, as the client spelled them. `None` if a slash of the prefix is escaped.
+fn rest<'a>(prefix: &str, uri: &'a Uri) -> Option<&'a str> {
+    let target = uri.path_and_query()?.as_str();
+    let mut rest = target;
+    for _ in prefix.matches('/') {
+        rest = rest.trim_start_matches('/');
+        rest = &rest[rest.find(['/', '?']).unwrap_or(rest.len())..];
+    }
+    (decode(&target[..target.len() - rest.len()]) == prefix.as_bytes()).then_some(rest)
+}
+
+fn redirect(config: &Redirect, prefix: &str, uri: &Uri) -> Option<Response<Bytes>> {
+    // Browsers read a location that starts with two slashes as another host.
+    let rest = rest(prefix, uri)?.trim_start_matches(['/', '\\']);
+    let location = match rest.is_empty() || rest.starts_with('?') {
+        true => format!("{}{rest}", config.to),
+        false => format!("{}/{rest}", config.to.trim_end_matches('/')),
+    };
+    let status = match config.status {
+        301..=308 => StatusCode::from_u16(config.status as u16).ok()?,
+        _ => StatusCode::PERMANENT_REDIRECT,
+    };
+    let response = Response::builder().status(status);
+    response.header(LOCATION, location).body(Bytes::new()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_keeps_the_rest_of_the_path_but_takes_no_host_from_it() {
+        for (to, target, location) in [
+            (
+                "https://b.test",
+                "/old/a%20b?c",
+                Some("https://b.test/a%20b?c"),
+            ),
+            ("/new", "//%6fld?c=/", Some("/new?c=/")),
+            ("/", "/old//b.test", Some("/b.test")),
+            ("/", "/old%2fa", None),
+        ] {
+            let config = Redirect {
+                to: to.to_owned(),
+                status: 0,
+            };
+            let response = redirect(&config, "/old", &Uri::from_static(target));
+            let found = response
+                .as_ref()
+                .map(|it| it.headers()[LOCATION].to_str().unwrap());
+            assert_eq!(found, location);
+        }
+    }
+
+    #[test]
+    fn identity_headers_are_removed_in_every_spelling() {
+        let mut headers = HeaderMap::new();
+        for name in ["x-team", "x_team", "x.team", "remote_user", "accept"] {
+            headers.append(name, HeaderValue::from_static("a"));
+        }
+        remove_identity(&mut headers, &[HeaderName::from_static("x-team")]);
+        assert_eq!(
+            Vec::from_iter(headers.keys().map(HeaderName::as_str)),
+            ["accept"]
+        );
+    }
+}
