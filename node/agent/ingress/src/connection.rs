@@ -16,6 +16,7 @@ use crate::batch::Batch;
 use crate::counters::Reason;
 use crate::forward::Client;
 use crate::limits;
+use crate::query::Encoded;
 use crate::watchdog::{Verdict, Watchdog};
 
 pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: TlsAcceptor) {
@@ -48,7 +49,7 @@ pub(crate) async fn serve_http1(
         .header_read_timeout(None)
         .max_header_size(limits::INGRESS_HEADER_BYTES)
         .max_buf_size(limits::INGRESS_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(stream), service)
+        .serve_connection(TokioIo::new(Encoded::new(stream)), service)
         .with_upgrades();
     supervise(&client, pin!(connection), |connection, verdict| {
         // An active client may have a request under way. Its next response has `Connection: close`.
