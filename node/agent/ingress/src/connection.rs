@@ -31,6 +31,9 @@ pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: 
     let service = service_fn(move |request| Box::pin(Arc::clone(&own).answer(request)));
     let connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(limits::INGRESS_STREAMS)
+        .initial_stream_window_size(limits::INGRESS_WINDOW_BYTES)
+        // Stalled streams cannot use up the window that all streams share.
+        .initial_connection_window_size(limits::INGRESS_WINDOW_BYTES * limits::INGRESS_STREAMS)
         .max_header_list_size(limits::INGRESS_HEADER_BYTES as u32)
         .max_send_buf_size(limits::INGRESS_BUFFER_BYTES)
         .serve_connection(TokioIo::new(batch.clone()), service);

@@ -10,6 +10,8 @@ pub const INGRESS_BACKLOG: u32 = 4096;
 pub const INGRESS_ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Concurrent requests on one HTTP/2 connection. More: the stream is refused.
 pub const INGRESS_STREAMS: u32 = 100;
+/// Bytes of a body that one HTTP/2 stream may send ahead of its reader. More: only that stream waits.
+pub const INGRESS_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes in the request line and the headers. More: 431.
 pub const INGRESS_HEADER_BYTES: usize = 32 * 1024;
 /// Bytes buffered in each direction of a request. Full: the sender waits.
