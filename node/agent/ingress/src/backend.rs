@@ -25,9 +25,10 @@ pub fn dial_directly(address: SocketAddr) -> Dialing {
     Box::pin(TcpStream::connect(address))
 }
 
-/// Disables Nagle's algorithm and enables keepalive. Accepted sockets inherit both from their listener.
+/// Disables Nagle's algorithm, bounds unsent data and enables keepalive. Accepted sockets inherit their listener's options.
 pub(crate) fn tune(socket: SockRef<'_>) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_notsent_lowat(limits::INGRESS_UNSENT_BYTES)?;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(limits::INGRESS_KEEPALIVE))
 }
 

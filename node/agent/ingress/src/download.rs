@@ -39,6 +39,9 @@ impl Body for Download {
         context: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
+        if let Poll::Ready(Some(Ok(frame))) = &frame {
+            self.activity.sent(frame.data_ref().map_or(0, Bytes::len));
+        }
         self.activity.progress();
         self.waiting = frame.is_pending().then(|| self.activity.wait());
         frame

@@ -147,6 +147,7 @@ fn listen(
 ) -> io::Result<TcpListener> {
     if let Some(socket) = inherited.map(std::net::TcpListener::from) {
         socket.set_nonblocking(true)?;
+        tune(SockRef::from(&socket))?;
         return TcpListener::from_std(socket);
     }
     let address = address.parse().map_err(io::Error::other)?;

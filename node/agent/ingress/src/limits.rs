@@ -32,6 +32,12 @@ pub const INGRESS_FIRST_REQUEST: Duration = Duration::from_secs(10);
 pub const INGRESS_IDLE: Duration = Duration::from_secs(75);
 /// How often a connection checks those two limits, and whether its listener has closed.
 pub const INGRESS_TICK: Duration = Duration::from_secs(1);
+/// The bytes per second at which a client must read a response. Slower: closed.
+pub const INGRESS_READ_RATE_BYTES: u32 = 2048;
+/// The most time that a client gets for reading what is buffered on the way to it. Longer: closed.
+pub const INGRESS_READ_LAG: Duration = Duration::from_secs(15 * 60);
+/// Unsent bytes that the kernel buffers for one connection. Full: the sender waits.
+pub const INGRESS_UNSENT_BYTES: u32 = 128 * 1024;
 /// How long a connection is idle before the kernel probes the other end. No answer: closed.
 pub const INGRESS_KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a WebSocket stays open after one end has closed. Longer: closed.

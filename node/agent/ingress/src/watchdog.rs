@@ -2,9 +2,12 @@
 //!
 //! A connection that makes no progress and waits for no instance is idle, receives headers slowly, or has a client
 //! that does not read. One rule covers all three, in both versions of HTTP, without a timer for each request.
+//!
+//! Buffers hide the progress of a slow reader for minutes. A connection is therefore cut only after its client has
+//! had the time to read all that was sent.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::limits;
@@ -13,12 +16,17 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     has_progressed: AtomicBool,
+    sent_bytes: AtomicU64,
     waiting: AtomicUsize,
 }
 
 impl Activity {
     pub fn progress(&self) {
         self.has_progressed.store(true, Relaxed);
+    }
+
+    pub fn sent(&self, bytes: usize) {
+        self.sent_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
     pub fn wait(self: &Arc<Self>) -> Waiting {
@@ -50,22 +58,33 @@ pub(crate) enum Verdict {
 
 /// The time that a client has left.
 #[derive(Debug)]
-pub(crate) struct Watchdog(Duration);
+pub(crate) struct Watchdog {
+    idle: Duration,
+    /// How long the slowest acceptable client still needs for the bytes that were sent.
+    reading: Duration,
+}
 
 impl Watchdog {
     pub fn new() -> Watchdog {
-        Watchdog(limits::INGRESS_FIRST_REQUEST)
+        Watchdog {
+            idle: limits::INGRESS_FIRST_REQUEST,
+            reading: Duration::ZERO,
+        }
     }
 
     /// Accounts for one [`limits::INGRESS_TICK`].
     pub fn tick(&mut self, activity: &Activity) -> Verdict {
+        let earned = Duration::from_secs(activity.sent_bytes.swap(0, Relaxed))
+            / limits::INGRESS_READ_RATE_BYTES;
+        self.reading = limits::INGRESS_READ_LAG
+            .min(self.reading.saturating_sub(limits::INGRESS_TICK) + earned);
         if activity.has_progressed.swap(false, Relaxed) || activity.waiting.load(Relaxed) > 0 {
-            self.0 = limits::INGRESS_IDLE;
+            self.idle = limits::INGRESS_IDLE;
             return Verdict::Active;
         }
-        self.0 = self.0.saturating_sub(limits::INGRESS_TICK);
-        match self.0 {
-            Duration::ZERO => Verdict::Expired,
+        self.idle = self.idle.saturating_sub(limits::INGRESS_TICK);
+        match self.idle {
+            Duration::ZERO if self.reading.is_zero() => Verdict::Expired,
             limits::INGRESS_TICK => Verdict::Expiring,
             _ => Verdict::Quiet,
         }
@@ -85,5 +104,9 @@ mod tests {
         assert_eq!(ticks(), None);
         drop(waiting);
         assert_eq!(ticks(), Some(76));
+        activity.sent(200 * limits::INGRESS_READ_RATE_BYTES as usize);
+        assert_eq!(ticks(), Some(201));
+        activity.sent(1 << 30);
+        assert_eq!(ticks(), Some(901));
     }
 }
