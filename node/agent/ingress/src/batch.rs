@@ -9,19 +9,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
-use tokio::net::TcpStream;
-use tokio_rustls::server::TlsStream;
 
 use crate::limits;
 
-type Buffered = BufWriter<TlsStream<TcpStream>>;
-
 /// A stream that ignores flushes. Its user must run inside [`Batch::drive`], which performs them.
-#[derive(Clone, Debug)]
-pub(crate) struct Batch(Arc<Mutex<Buffered>>);
+#[derive(Debug)]
+pub(crate) struct Batch<S>(Arc<Mutex<BufWriter<S>>>);
 
-impl Batch {
-    pub fn new(stream: TlsStream<TcpStream>) -> Batch {
+impl<S> Clone for Batch<S> {
+    fn clone(&self) -> Batch<S> {
+        Batch(Arc::clone(&self.0))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Batch<S> {
+    pub fn new(stream: S) -> Batch<S> {
         let buffered = BufWriter::with_capacity(limits::INGRESS_BATCH_BYTES, stream);
         Batch(Arc::new(Mutex::new(buffered)))
     }
@@ -44,13 +46,13 @@ impl Batch {
         .await;
     }
 
-    fn with<T>(&self, action: impl FnOnce(Pin<&mut Buffered>) -> T) -> T {
+    fn with<T>(&self, action: impl FnOnce(Pin<&mut BufWriter<S>>) -> T) -> T {
         let mut stream = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         action(Pin::new(&mut *stream))
     }
 }
 
-impl AsyncRead for Batch {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Batch<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -60,7 +62,7 @@ impl AsyncRead for Batch {
     }
 }
 
-impl AsyncWrite for Batch {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Batch<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

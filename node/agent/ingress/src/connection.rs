@@ -27,6 +27,30 @@ pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: 
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
         return serve_http1(client, stream).await;
     }
+    serve_http2(client, stream).await;
+}
+
+/// Serves HTTP/2 to a client that starts with its preface, as gRPC does (RFC 9113, section 3.3).
+pub(crate) async fn serve_plain(client: Arc<Client>, stream: TcpStream) {
+    let (mut start, mut watchdog) = ([0; 4], Watchdog::new());
+    while timeout(limits::INGRESS_TICK, stream.peek(&mut start))
+        .await
+        .is_err()
+    {
+        if watchdog.tick(&client.activity) == Verdict::Expired || client.is_draining.load(Relaxed) {
+            return;
+        }
+    }
+    if start == *b"PRI " {
+        return serve_http2(client, stream).await;
+    }
+    serve_http1(client, stream).await;
+}
+
+async fn serve_http2(
+    client: Arc<Client>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) {
     let (own, batch) = (Arc::clone(&client), Batch::new(stream));
     let service = service_fn(move |request| Box::pin(Arc::clone(&own).answer(request)));
     let connection = http2::Builder::new(TokioExecutor::new())
@@ -42,7 +66,7 @@ pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: 
     batch.drive(pin!(supervised)).await;
 }
 
-pub(crate) async fn serve_http1(
+async fn serve_http1(
     client: Arc<Client>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) {

@@ -205,7 +205,7 @@ async fn accept(
             _slot: slot,
         });
         match scheme {
-            Scheme::Http => tokio::spawn(connection::serve_http1(client, stream)),
+            Scheme::Http => tokio::spawn(connection::serve_plain(client, stream)),
             Scheme::Https => tokio::spawn(connection::serve_tls(client, stream, acceptor.clone())),
         };
     }
