@@ -98,6 +98,7 @@ impl Backend {
         let mut builder = Builder::new();
         builder
             .writev(false)
+            .max_headers(limits::INGRESS_RESPONSE_HEADERS)
             .max_buf_size(limits::INGRESS_BUFFER_BYTES);
         let (sender, connection) = builder.handshake(TokioIo::new(stream.ok()?)).await.ok()?;
         tokio::spawn(async move {

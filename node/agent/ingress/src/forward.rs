@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_TYPE, LOCATION};
+use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
@@ -63,6 +63,7 @@ pub(crate) struct Client {
 impl Client {
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Reply, Infallible> {
         let (_waiting, version) = (self.activity.wait(), request.version());
+        let expects = headers::expects_continue(request.headers());
         let is_head = request.method() == Method::HEAD;
         let mut reply = self.route(request).await.unwrap_or_else(|refusal| {
             let (status, reason) = refusal.class();
@@ -77,7 +78,9 @@ impl Client {
             )
         });
         self.shared.counters.response(reply.status());
-        if version != Version::HTTP_2 && self.is_draining.load(Relaxed) {
+        // If the client omits a refused body, its next request must not be read as that body.
+        let may_omit_body = expects && !reply.status().is_success();
+        if version != Version::HTTP_2 && (may_omit_body || self.is_draining.load(Relaxed)) {
             let connection = reply.headers_mut().entry(CONNECTION);
             connection.or_insert(HeaderValue::from_static("close"));
         }
@@ -103,14 +106,23 @@ impl Client {
         drop(table);
         headers::set_framing(&mut head.headers, body.size_hint().exact());
         let upgrade = head.extensions.remove::<OnUpgrade>();
-        let upgrade = upgrade.filter(|_| headers::is_websocket(&head.headers));
-        let request = Request::from_parts(head, body);
+        let upgrade = upgrade.and_then(|it| Some((it, head.headers.get(UPGRADE)?.clone())));
+        let mut request = Request::from_parts(head, body);
+        if headers::expects_continue(request.headers()) {
+            Upload::await_approval(&mut request);
+        }
         let (mut response, lease) = self.send(&host, request, limit).await?;
+        let upgrade = upgrade.and_then(|(client, offered)| {
+            Some((
+                client,
+                headers::accepted_upgrade(&offered, response.headers())?,
+            ))
+        });
         headers::remove_hop_by_hop(response.headers_mut(), |_| false);
         *response.version_mut() = Version::HTTP_11;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let client = upgrade.ok_or(Refusal::NoResponse)?;
-            headers::set_websocket(response.headers_mut());
+            let (client, protocol) = upgrade.ok_or(Refusal::NoResponse)?;
+            headers::set_upgrade(response.headers_mut(), protocol);
             tokio::spawn(Arc::clone(self).tunnel(client, hyper::upgrade::on(&mut response)));
         }
         let activity = Arc::clone(&self.activity);
@@ -185,7 +197,7 @@ impl Client {
         Ok(backend.connect(self.shared.dial, slot).await)
     }
 
-    /// Relays a WebSocket. It holds the client's slot.
+    /// Relays an upgraded connection. It holds the client's slot.
     async fn tunnel(self: Arc<Self>, client: OnUpgrade, instance: OnUpgrade) {
         let Ok((client, instance)) = tokio::try_join!(client, instance) else {
             return;

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, Version};
@@ -57,13 +59,20 @@ pub(crate) fn rewrite(head: &mut Parts, peer: &Peer, is_trusted: bool) -> Result
             "only the transfer coding `chunked` is supported",
         ));
     }
-    // After any other upgrade, such as h2c, the client could send requests that the ingress does not see.
-    let upgrades = head.version == Version::HTTP_11 && is_websocket(headers);
-    remove_hop_by_hop(headers, |name| {
-        matches!(name, "expect" | "proxy") || (!is_trusted && is_forwarding(name))
+    let is_http11 = head.version == Version::HTTP_11;
+    let upgrade = offered_upgrade(headers).filter(|_| is_http11);
+    let accepts_trailers = has_token(headers, &TE, b"trailers");
+    let expects = is_http11 && expects_continue(headers);
+    remove_hop_by_hop(headers, |name| match name {
+        "proxy" | "http2-settings" => true,
+        "expect" => !expects,
+        name => !is_trusted && is_forwarding(name),
     });
-    if upgrades {
-        set_websocket(headers);
+    if let Some(protocols) = upgrade {
+        set_upgrade(headers, protocols);
+    }
+    if accepts_trailers {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     if head.version == Version::HTTP_2 {
         // HTTP/2 splits this header (RFC 9113, section 8.2.3).
@@ -87,7 +96,8 @@ pub(crate) fn rewrite(head: &mut Parts, peer: &Peer, is_trusted: bool) -> Result
 /// Describes the body as the ingress has parsed it, so that an instance cannot find another end.
 pub(crate) fn set_framing(headers: &mut HeaderMap, length: Option<u64>) {
     let had_length = headers.remove(CONTENT_LENGTH).is_some();
-    match length {
+    // Only a chunked body can carry trailers.
+    match length.filter(|it| *it == 0 || !headers.contains_key(TRAILER)) {
         Some(0) if !had_length => None,
         Some(length) => headers.insert(CONTENT_LENGTH, length.into()),
         None => headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
@@ -101,13 +111,50 @@ pub(crate) fn is_secure(headers: &HeaderMap) -> bool {
         .is_some_and(|it| it == "https")
 }
 
-pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
-    tokens(headers, &UPGRADE).any(|it| it.eq_ignore_ascii_case(b"websocket"))
+pub(crate) fn expects_continue(headers: &HeaderMap) -> bool {
+    has_token(headers, &EXPECT, b"100-continue")
 }
 
-pub(crate) fn set_websocket(headers: &mut HeaderMap) {
+/// The protocols of a client's `Upgrade` that may be tunnelled.
+fn offered_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let allowed = Vec::from_iter(tokens(headers, &UPGRADE).filter(|it| may_tunnel(it)));
+    if allowed.is_empty()
+        || !(has_token(headers, &CONNECTION, b"upgrade")
+            || has_token(headers, &UPGRADE, b"websocket"))
+    {
+        return None;
+    }
+    HeaderValue::try_from(allowed.join(&b","[..])).ok()
+}
+
+/// In a tunnel that carries HTTP, a client could request any path, and bypass the protection of its route.
+fn may_tunnel(protocol: &[u8]) -> bool {
+    let protocol = protocol.to_ascii_lowercase();
+    let carries_http = ["h2", "http", "tls"]
+        .iter()
+        .any(|it| protocol.starts_with(it.as_bytes()))
+        || protocol.windows(3).any(|it| it == b"h2c");
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._+/".contains(byte);
+    !carries_http && !protocol.is_empty() && protocol.iter().all(is_plain)
+}
+
+/// The protocol to which a response switches, if it was offered.
+pub(crate) fn accepted_upgrade(offered: &HeaderValue, response: &HeaderMap) -> Option<HeaderValue> {
+    let chosen = response.get(UPGRADE)?;
+    let mut offered = offered.as_bytes().split(|byte| *byte == b',');
+    offered
+        .any(|it| it.eq_ignore_ascii_case(chosen.as_bytes()))
+        .then(|| chosen.clone())
+}
+
+pub(crate) fn set_upgrade(headers: &mut HeaderMap, protocols: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(UPGRADE, protocols);
+}
+
+/// Some servers merge the trailers of a request into its headers.
+pub(crate) fn clean_trailers(trailers: &mut HeaderMap) {
+    remove_hop_by_hop(trailers, |name| name == "proxy" || is_forwarding(name));
 }
 
 /// Removes the headers that describe one connection, and those that `also` selects.
@@ -152,6 +199,10 @@ fn host(head: &Parts) -> Option<(String, HeaderValue)> {
     let port = port.strip_prefix(':').unwrap_or(port);
     let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     (port.bytes().all(|it| it.is_ascii_digit())).then_some((name, value))
+}
+
+fn has_token(headers: &HeaderMap, name: &HeaderName, token: &[u8]) -> bool {
+    tokens(headers, name).any(|it| it.eq_ignore_ascii_case(token))
 }
 
 fn tokens<'a>(

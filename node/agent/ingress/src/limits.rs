@@ -14,6 +14,10 @@ pub const INGRESS_STREAMS: u32 = 100;
 pub const INGRESS_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes in the request line and the headers. More: 431.
 pub const INGRESS_HEADER_BYTES: usize = 32 * 1024;
+/// Headers in an instance's HTTP/1.1 response. More: 502.
+pub const INGRESS_RESPONSE_HEADERS: usize = 256;
+/// How long an instance may take to answer `Expect: 100-continue`. Longer: the ingress asks the client for the body.
+pub const INGRESS_CONTINUE: Duration = Duration::from_millis(500);
 /// Bytes buffered in each direction of a request. Full: the sender waits.
 pub const INGRESS_BUFFER_BYTES: usize = 64 * 1024;
 /// Bytes of HTTP/2 frames that are collected for one write. Full: written at once.
@@ -40,7 +44,7 @@ pub const INGRESS_READ_LAG: Duration = Duration::from_secs(15 * 60);
 pub const INGRESS_UNSENT_BYTES: u32 = 128 * 1024;
 /// How long a connection is idle before the kernel probes the other end. No answer: closed.
 pub const INGRESS_KEEPALIVE: Duration = Duration::from_secs(60);
-/// How long a WebSocket stays open after one end has closed. Longer: closed.
+/// How long an upgraded connection stays open after one end has closed. Longer: closed.
 pub const INGRESS_HALF_CLOSED: Duration = Duration::from_secs(5);
 
 /// How long an instance may take to read more of a request or to begin its response, by default. Longer: 504.

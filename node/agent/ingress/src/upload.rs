@@ -6,12 +6,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::sync::{Notify, futures::OwnedNotified};
+use tokio::time::{Instant, Sleep, Timeout, sleep, timeout};
 
-use crate::limits;
 use crate::refusal::Refusal;
+use crate::{headers, limits};
 
 /// Since when an upload has waited for the instance. `None` while it waits for the client.
 #[derive(Debug)]
@@ -39,6 +41,8 @@ struct Stream {
     /// How long the client may still pause. Each byte adds to it.
     credit: Duration,
     pause: Option<Pin<Box<Sleep>>>,
+    /// Polling the body sends `100 Continue` to the client, so it waits for the instance's.
+    approval: Option<Pin<Box<Timeout<OwnedNotified>>>>,
     progress: Arc<Progress>,
 }
 
@@ -50,9 +54,25 @@ impl Upload {
                 bytes_left: max_bytes,
                 credit: limits::INGRESS_BODY_LAG,
                 pause: None,
+                approval: None,
                 progress: Arc::new(Progress(Mutex::new(Some(Instant::now())))),
             })
         }))
+    }
+
+    /// Lets the instance answer `Expect: 100-continue`, so that it can refuse a body before the client sends it.
+    pub fn await_approval(request: &mut Request<Upload>) {
+        let Some(stream) = &mut request.body_mut().0 else {
+            return;
+        };
+        let approval = Arc::new(Notify::new());
+        let approved = Arc::clone(&approval).notified_owned();
+        stream.approval = Some(Box::pin(timeout(limits::INGRESS_CONTINUE, approved)));
+        hyper::ext::on_informational(request, move |response| {
+            if response.status() == StatusCode::CONTINUE {
+                approval.notify_one();
+            }
+        });
     }
 
     pub fn progress(&self) -> Option<Arc<Progress>> {
@@ -74,7 +94,10 @@ impl Drop for Upload {
 
 impl Stream {
     fn account(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Refusal> {
-        let frame = frame.map_err(|_| Refusal::Malformed("the request body is incomplete"))?;
+        let mut frame = frame.map_err(|_| Refusal::Malformed("the request body is incomplete"))?;
+        if let Some(trailers) = frame.trailers_mut() {
+            headers::clean_trailers(trailers);
+        }
         let bytes = frame.data_ref().map_or(0, Bytes::len) as u64;
         self.bytes_left = (self.bytes_left.checked_sub(bytes)).ok_or(Refusal::LargeBody)?;
         if let Some(pause) = self.pause.take() {
@@ -97,6 +120,10 @@ impl Body for Upload {
         let Some(stream) = self.0.as_deref_mut() else {
             return Poll::Ready(None);
         };
+        if let Some(approval) = &mut stream.approval {
+            let _approved_or_ignored = ready!(approval.as_mut().poll(context));
+            stream.approval = None;
+        }
         if let Poll::Ready(frame) = Pin::new(&mut stream.body).poll_frame(context) {
             stream.progress.set(Some(Instant::now()));
             return Poll::Ready(frame.map(|frame| stream.account(frame)));
