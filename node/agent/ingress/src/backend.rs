@@ -13,6 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits;
+use crate::liveness::Monitored;
 use crate::outcomes::{Outcomes, Suspect};
 use crate::upload::Upload;
 
@@ -100,7 +101,10 @@ impl Backend {
             .writev(false)
             .max_headers(limits::INGRESS_RESPONSE_HEADERS)
             .max_buf_size(limits::INGRESS_BUFFER_BYTES);
-        let (sender, connection) = builder.handshake(TokioIo::new(stream.ok()?)).await.ok()?;
+        let (sender, connection) = builder
+            .handshake(TokioIo::new(Monitored::new(stream.ok()?)))
+            .await
+            .ok()?;
         tokio::spawn(async move {
             let _reported_to_the_request = connection.with_upgrades().await;
             drop(slot);

@@ -212,7 +212,7 @@ impl Client {
         let mut down = pin!(relay(from_instance, to_client));
         let rest = tokio::select! {
             _ = &mut up => down,
-            _ = &mut down => up,
+            result = &mut down => if result.is_ok() { up } else { return },
         };
         let _closed_either_way = timeout(limits::INGRESS_HALF_CLOSED, rest).await;
     }
