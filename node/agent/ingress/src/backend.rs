@@ -1,21 +1,19 @@
-//! The HTTP/1.1 connections to one instance.
+//! The connections to one instance.
 
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper_util::rt::TokioIo;
+use http::Version;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits;
-use crate::liveness::Monitored;
 use crate::outcomes::{Outcomes, Suspect};
-use crate::upload::Upload;
+use crate::sender::Sender;
 
 type Dialing = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 /// Opens a connection to an instance, whose address may be in another network namespace.
@@ -36,7 +34,7 @@ pub(crate) fn tune(socket: SockRef<'_>) -> io::Result<()> {
 /// One instance. Dropping it closes its idle connections.
 #[derive(Debug)]
 pub(crate) struct Backend {
-    address: String,
+    pub address: String,
     pool: Mutex<Pool>,
     pub outcomes: Outcomes,
 }
@@ -44,7 +42,7 @@ pub(crate) struct Backend {
 #[derive(Debug, Default)]
 struct Pool {
     /// Oldest first, each with the time of its return.
-    idle: Vec<(SendRequest<Upload>, Instant)>,
+    idle: Vec<(Sender, Instant)>,
     is_swept: bool,
     /// When the instance last failed to accept a connection.
     failed: Option<Instant>,
@@ -70,9 +68,9 @@ impl Backend {
     }
 
     /// Takes the idle connection that was used last.
-    pub fn reuse(&self) -> Option<SendRequest<Upload>> {
+    pub fn reuse(&self, version: Version) -> Option<Sender> {
         let mut pool = self.pool();
-        let Some(at) = pool.idle.iter().rposition(|(it, _)| it.is_ready()) else {
+        let Some(at) = pool.idle.iter().rposition(|(it, _)| it.is_ready(version)) else {
             pool.idle.retain(|(sender, _)| !sender.is_closed());
             return None;
         };
@@ -84,8 +82,9 @@ impl Backend {
     pub async fn connect(
         &self,
         dial: Dial,
+        version: Version,
         slot: OwnedSemaphorePermit,
-    ) -> Option<SendRequest<Upload>> {
+    ) -> Option<Sender> {
         // The client may give up before the connection times out.
         let attempt = self.outcomes.begin();
         let stream = timeout(limits::INGRESS_CONNECT, self.open(dial)).await;
@@ -96,20 +95,7 @@ impl Backend {
         if let (Err(error), None) = (&stream, previous) {
             tracing::warn!(address = self.address, %error, "the ingress cannot connect to an instance");
         }
-        let mut builder = Builder::new();
-        builder
-            .writev(false)
-            .max_headers(limits::INGRESS_RESPONSE_HEADERS)
-            .max_buf_size(limits::INGRESS_BUFFER_BYTES);
-        let (sender, connection) = builder
-            .handshake(TokioIo::new(Monitored::new(stream.ok()?)))
-            .await
-            .ok()?;
-        tokio::spawn(async move {
-            let _reported_to_the_request = connection.with_upgrades().await;
-            drop(slot);
-        });
-        Some(sender)
+        Sender::new(stream.ok()?, version, slot).await.ok()
     }
 
     async fn open(&self, dial: Dial) -> io::Result<TcpStream> {
@@ -128,12 +114,17 @@ impl Backend {
     }
 }
 
-/// A connection in use. Dropping it returns it to the pool; after an incomplete exchange it never becomes ready there.
+/// A connection in use. Dropping it returns it to the pool; after an incomplete HTTP/1.1 exchange it never
+/// becomes ready there.
 #[derive(Debug)]
-pub(crate) struct Lease(Arc<Backend>, Option<SendRequest<Upload>>);
+pub(crate) struct Lease(Arc<Backend>, Option<Sender>);
 
 impl Lease {
-    pub fn new(backend: Arc<Backend>, sender: SendRequest<Upload>) -> Lease {
+    pub fn backend(&self) -> &Arc<Backend> {
+        &self.0
+    }
+
+    pub fn new(backend: Arc<Backend>, sender: Sender) -> Lease {
         Lease(backend, Some(sender))
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::backend::Lease;
+use crate::visit::Visit;
 use crate::watchdog::{Activity, Waiting};
 
 /// Streams an instance's response, and then returns the connection to its pool.
@@ -17,6 +18,7 @@ pub(crate) struct Download {
     _lease: Lease,
     activity: Arc<Activity>,
     waiting: Option<Waiting>,
+    pub visit: Option<Visit>,
 }
 
 impl Download {
@@ -26,6 +28,7 @@ impl Download {
             _lease: lease,
             activity,
             waiting: None,
+            visit: None,
         }
     }
 }
@@ -41,6 +44,9 @@ impl Body for Download {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         if let Poll::Ready(Some(Ok(frame))) = &frame {
             self.activity.sent(frame.data_ref().map_or(0, Bytes::len));
+            if let Some(visit) = &mut self.visit {
+                visit.frame(frame);
+            }
         }
         self.activity.progress();
         self.waiting = frame.is_pending().then(|| self.activity.wait());

@@ -1,7 +1,6 @@
 //! Answers one request: routes it, sends it to an instance, and retries where that is safe.
 
 use std::convert::Infallible;
-use std::error::Error;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -12,7 +11,6 @@ use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
-use hyper::client::conn::http1::SendRequest;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt;
@@ -26,8 +24,12 @@ use crate::download::Download;
 use crate::headers::{self, Peer};
 use crate::limits;
 use crate::refusal::Refusal;
+use crate::rules::Rules;
+use crate::sender::{Sender, into_http2};
+use crate::sticky::Affinity;
 use crate::table::Table;
 use crate::upload::{Progress, Upload};
+use crate::visit::Visit;
 use crate::watchdog::Activity;
 
 type Reply = Response<Either<Download, Full<Bytes>>>;
@@ -65,18 +67,24 @@ impl Client {
         let (_waiting, version) = (self.activity.wait(), request.version());
         let expects = headers::expects_continue(request.headers());
         let is_head = request.method() == Method::HEAD;
-        let mut reply = self.route(request).await.unwrap_or_else(|refusal| {
+        let mut visit = None;
+        let result = self.route(request, &mut visit).await;
+        let refusal = result.as_ref().err().copied();
+        let mut reply = result.unwrap_or_else(|refusal| {
             let (status, reason) = refusal.class();
             self.shared.counters.error(reason);
-            text(
-                status,
-                if is_head {
-                    String::new()
-                } else {
-                    format!("{refusal}\n")
-                },
-            )
+            text(status, format!("{refusal}\n"))
         });
+        if is_head && let Either::Right(body) = reply.body_mut() {
+            *body = Full::default();
+        }
+        if let Some(mut visit) = visit {
+            visit.respond(&mut reply, refusal);
+            match reply.body_mut() {
+                Either::Left(download) => download.visit = Some(visit),
+                Either::Right(body) => visit.sent(body.size_hint().lower() as usize),
+            }
+        }
         self.shared.counters.response(reply.status());
         // If the client omits a refused body, its next request must not be read as that body.
         let may_omit_body = expects && !reply.status().is_success();
@@ -87,9 +95,14 @@ impl Client {
         Ok(reply)
     }
 
-    async fn route(self: &Arc<Self>, request: Request<Incoming>) -> Result<Reply, Refusal> {
+    /// Sets `visit` once the request has a route.
+    async fn route(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        visit: &mut Option<Visit>,
+    ) -> Result<Reply, Refusal> {
         let (table, (mut head, body)) = (self.shared.table(), request.into_parts());
-        let body = Upload::new(body, table.max_body_bytes);
+        let (mut body, version) = (Upload::new(body), head.version);
         let host = headers::rewrite(&mut head, &self.peer, table.trusts(self.peer.ip))?;
         if let Some(answer) = table.challenge(head.uri.path()) {
             return Ok(text(StatusCode::OK, answer.to_owned()));
@@ -98,20 +111,31 @@ impl Client {
             (self.shared.certificates.find(&host)).ok_or(Refusal::NoCertificate)?;
             return redirect(&host, table.https_port, &head.uri);
         }
-        if body.size_hint().lower() > table.max_body_bytes {
-            return Err(Refusal::LargeBody);
-        }
-        let limit = table.response_timeout;
+        let rules = Arc::clone(&table.host(&host)?.target(head.uri.path())?.rules);
+        let address = table.client(self.peer.ip, &head.headers);
         // A slow request must not keep the connections of removed instances open.
         drop(table);
+        let entry = rules.entry(address, &head, version);
+        let Visit {
+            rules, instance, ..
+        } = visit.insert(Visit::new(rules, entry));
+        if let Some(answer) = rules.admit(self, address, &mut head).await? {
+            return Ok(answer.map(|body| Either::Right(Full::new(body))));
+        }
+        body.limit(rules.max_body_bytes)?;
+        let affinity = rules.affinity(address, &head.headers);
         headers::set_framing(&mut head.headers, body.size_hint().exact());
         let upgrade = head.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade.and_then(|it| Some((it, head.headers.get(UPGRADE)?.clone())));
         let mut request = Request::from_parts(head, body);
-        if headers::expects_continue(request.headers()) {
+        if rules.is_grpc {
+            request = into_http2(request).ok_or(Refusal::Malformed("the path is invalid"))?;
+        } else if headers::expects_continue(request.headers()) {
             Upload::await_approval(&mut request);
         }
-        let (mut response, lease) = self.send(&host, request, limit).await?;
+        let (mut response, lease) = self
+            .try_instances(rules, affinity, request, instance)
+            .await?;
         let upgrade = upgrade.and_then(|(client, offered)| {
             Some((
                 client,
@@ -119,6 +143,7 @@ impl Client {
             ))
         });
         headers::remove_hop_by_hop(response.headers_mut(), |_| false);
+        rules.stick(affinity, lease.backend(), response.headers_mut());
         *response.version_mut() = Version::HTTP_11;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let (client, protocol) = upgrade.ok_or(Refusal::NoResponse)?;
@@ -129,40 +154,51 @@ impl Client {
         Ok(response.map(|body| Either::Left(Download::new(body, lease, activity))))
     }
 
-    /// Tries instances, each time from the newest routes. A request that an instance may have received is repeated
-    /// only if it is idempotent and has no body.
-    async fn send(
+    /// Sends a request of the ingress itself.
+    pub async fn send(
         &self,
-        host: &str,
-        mut request: Request<Upload>,
-        limit: Duration,
+        rules: &Rules,
+        affinity: Option<Affinity>,
+        request: Request<Upload>,
     ) -> Result<(Response<Incoming>, Lease), Refusal> {
-        let progress = request.body().progress();
+        self.try_instances(rules, affinity, request, &mut None)
+            .await
+    }
+
+    /// Tries the current instances of the route that admitted the request, and notes each in `tried`. A request that an
+    /// instance may have received is repeated only if it is idempotent and has no body.
+    async fn try_instances(
+        &self,
+        rules: &Rules,
+        affinity: Option<Affinity>,
+        mut request: Request<Upload>,
+        tried: &mut Option<Arc<Backend>>,
+    ) -> Result<(Response<Incoming>, Lease), Refusal> {
+        let (progress, version) = (request.body().progress(), request.version());
         let is_replayable = progress.is_none() && request.method().is_idempotent();
         let mut replays = if is_replayable {
             limits::INGRESS_REPLAYS
         } else {
             0
         };
-        let (mut failed, mut first_failure) = (None, None);
+        let mut first_failure = None;
         loop {
-            let backend = (self
-                .shared
-                .table()
-                .host(host)?
-                .target(request.uri().path())?)
-            .pick(failed.as_ref())?;
+            let backend = (self.shared.table().target(rules)?).pick(affinity, tried.as_ref())?;
             // After a failure, other pooled connections may be broken too.
-            let sender = match failed.is_none().then(|| backend.reuse()).flatten() {
+            let is_first = tried.replace(Arc::clone(&backend)).is_none();
+            let sender = match is_first.then(|| backend.reuse(version)).flatten() {
                 Some(sender) => Some(sender),
-                None => Box::pin(self.connect(&backend)).await?,
+                None => Box::pin(self.connect(&backend, version)).await?,
             };
             if let Some(mut sender) = sender {
                 let spare = (replays > 0).then(|| copy(&request));
-                let exchange = backend.outcomes.begin();
-                let response = pin!(sender.try_send_request(request));
-                let mut error = match in_time(response, limit, progress.as_deref()).await? {
+                let (outcomes, upload) = (&backend.outcomes, progress.as_deref());
+                let exchange = outcomes.begin();
+                let result =
+                    in_time(pin!(sender.send(request)), rules.response_timeout, upload).await;
+                let mut error = match result.inspect_err(|_| outcomes.unanswered())? {
                     Ok(response) => {
+                        outcomes.answered(response.status(), response.headers());
                         if !response.status().is_server_error() {
                             exchange.succeed();
                         }
@@ -170,31 +206,36 @@ impl Client {
                     }
                     Err(error) => error,
                 };
-                request = match error.take_message() {
-                    Some(unsent) => unsent,
-                    None => {
-                        replays = replays.saturating_sub(1);
-                        spare.ok_or_else(|| cause(&error.into_error()))?
-                    }
-                };
+                if let Some(refusal) = upload.and_then(Progress::failure) {
+                    exchange.ignore();
+                    return Err(refusal);
+                }
+                tracing::debug!(error = %error.error(), "a request to an instance failed");
+                let unsent = error.take_message();
+                replays = replays.saturating_sub(unsent.is_none().into());
+                let next = unsent.or(spare).ok_or(Refusal::NoResponse);
+                request = next.inspect_err(|_| outcomes.unanswered())?;
             }
             if first_failure.get_or_insert_with(Instant::now).elapsed()
                 >= limits::INGRESS_ALL_ATTEMPTS
             {
                 return Err(Refusal::Unreachable);
             }
-            failed = Some(backend);
             self.shared.counters.retry();
         }
     }
 
-    async fn connect(&self, backend: &Backend) -> Result<Option<SendRequest<Upload>>, Refusal> {
+    async fn connect(
+        &self,
+        backend: &Backend,
+        version: Version,
+    ) -> Result<Option<Sender>, Refusal> {
         if backend.is_suspended() {
             sleep(limits::INGRESS_RETRY_PAUSE).await;
         }
         let slot = Arc::clone(&self.shared.backend_slots).try_acquire_owned();
         let slot = slot.map_err(|_| Refusal::Overload)?;
-        Ok(backend.connect(self.shared.dial, slot).await)
+        Ok(backend.connect(self.shared.dial, version, slot).await)
     }
 
     /// Relays an upgraded connection. It holds the client's slot.
@@ -234,16 +275,10 @@ async fn in_time<T>(
     Err(Refusal::SlowInstance)
 }
 
-/// Tells a failed upload from a failed instance.
-fn cause(error: &hyper::Error) -> Refusal {
-    tracing::debug!(%error, "a request to an instance failed");
-    let upload = error.source().and_then(|it| it.downcast_ref().copied());
-    upload.unwrap_or(Refusal::NoResponse)
-}
-
 fn copy(request: &Request<Upload>) -> Request<Upload> {
     let mut copy = Request::default();
     *copy.method_mut() = request.method().clone();
+    *copy.version_mut() = request.version();
     *copy.uri_mut() = request.uri().clone();
     *copy.headers_mut() = request.headers().clone();
     copy

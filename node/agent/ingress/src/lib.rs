@@ -23,12 +23,14 @@ pub mod outcomes;
 mod query;
 mod refusal;
 mod rules;
+mod sender;
 mod sticky;
 mod table;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
 mod upload;
+mod visit;
 mod watchdog;
 
 pub use access::dropped_access_lines;

@@ -123,6 +123,8 @@ impl Rules {
         if policy.users.is_some() || policy.approver.is_some() {
             let named = policy.approver.as_ref().map(|it| &it.headers[..]);
             remove_identity(&mut head.headers, named.unwrap_or_default());
+            // Trailers could name a user too. HTTP/1.1 instances receive only those that are announced.
+            head.headers.remove(http::header::TRAILER);
         }
         if let Some(users) = &policy.users
             && let Some(challenge) = Box::pin(users.check(&mut head.headers)).await?

@@ -1,7 +1,7 @@
 //! A request body on its way to an instance, with limits on its size and speed.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,18 +15,31 @@ use tokio::time::{Instant, Sleep, Timeout, sleep, timeout};
 use crate::refusal::Refusal;
 use crate::{headers, limits};
 
-/// Since when an upload has waited for the instance. `None` while it waits for the client.
+/// What an upload reports to its request.
 #[derive(Debug)]
-pub(crate) struct Progress(Mutex<Option<Instant>>);
+pub(crate) struct Progress {
+    /// Since when it has waited for the instance. `None` while it waits for the client.
+    since: Mutex<Option<Instant>>,
+    failure: OnceLock<Refusal>,
+}
 
 impl Progress {
+    /// The client's fault that ended the upload.
+    pub fn failure(&self) -> Option<Refusal> {
+        self.failure.get().copied()
+    }
+
+    fn fail(&self, refusal: Refusal) -> Refusal {
+        *self.failure.get_or_init(|| refusal)
+    }
+
     pub fn waited(&self) -> Duration {
-        let since = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.since.lock().unwrap_or_else(PoisonError::into_inner);
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     fn set(&self, since: Option<Instant>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = since;
+        *self.since.lock().unwrap_or_else(PoisonError::into_inner) = since;
     }
 }
 
@@ -40,6 +53,7 @@ struct Stream {
     bytes_left: u64,
     /// How long the client may still pause. Each byte adds to it.
     credit: Duration,
+    may_pause: bool,
     pause: Option<Pin<Box<Sleep>>>,
     /// Polling the body sends `100 Continue` to the client, so it waits for the instance's.
     approval: Option<Pin<Box<Timeout<OwnedNotified>>>>,
@@ -47,17 +61,32 @@ struct Stream {
 }
 
 impl Upload {
-    pub fn new(body: Incoming, max_bytes: u64) -> Upload {
+    pub fn new(body: Incoming) -> Upload {
         Upload((!body.is_end_stream()).then(|| {
             Box::new(Stream {
                 body,
-                bytes_left: max_bytes,
+                bytes_left: 0,
                 credit: limits::INGRESS_BODY_LAG,
+                may_pause: false,
                 pause: None,
                 approval: None,
-                progress: Arc::new(Progress(Mutex::new(Some(Instant::now())))),
+                progress: Arc::new(Progress {
+                    since: Mutex::new(Some(Instant::now())),
+                    failure: OnceLock::new(),
+                }),
             })
         }))
+    }
+
+    /// Sets the size limit, which starts at zero. Fails if the announced length exceeds it.
+    pub fn limit(&mut self, max_bytes: u64) -> Result<(), Refusal> {
+        if self.size_hint().lower() > max_bytes {
+            return Err(Refusal::LargeBody);
+        }
+        if let Some(stream) = &mut self.0 {
+            stream.bytes_left = max_bytes;
+        }
+        Ok(())
     }
 
     /// Lets the instance answer `Expect: 100-continue`, so that it can refuse a body before the client sends it.
@@ -73,6 +102,13 @@ impl Upload {
                 approval.notify_one();
             }
         });
+    }
+
+    /// Removes the limit on speed, for a stream of messages.
+    pub fn allow_pauses(&mut self) {
+        if let Some(stream) = &mut self.0 {
+            stream.may_pause = true;
+        }
     }
 
     pub fn progress(&self) -> Option<Arc<Progress>> {
@@ -126,12 +162,16 @@ impl Body for Upload {
         }
         if let Poll::Ready(frame) = Pin::new(&mut stream.body).poll_frame(context) {
             stream.progress.set(Some(Instant::now()));
-            return Poll::Ready(frame.map(|frame| stream.account(frame)));
+            let frame = Poll::Ready(frame.map(|frame| stream.account(frame)));
+            return frame.map_err(|it| stream.progress.fail(it));
         }
         stream.progress.set(None);
+        if stream.may_pause {
+            return Poll::Pending;
+        }
         let pause = (stream.pause).get_or_insert_with(|| Box::pin(sleep(stream.credit)));
         ready!(pause.as_mut().poll(context));
-        Poll::Ready(Some(Err(Refusal::SlowBody)))
+        Poll::Ready(Some(Err(stream.progress.fail(Refusal::SlowBody))))
     }
 
     fn is_end_stream(&self) -> bool {
