@@ -1,5 +1,7 @@
 //! The ingress on loopback sockets. Each test plays both the client and the instances.
 
+mod transport;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
