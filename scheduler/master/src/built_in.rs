@@ -196,7 +196,10 @@ impl Join<'_> {
     pub(crate) fn follow_up(&mut self, consequences: Vec<Consequence>) {
         for consequence in consequences {
             match consequence {
-                Consequence::Told(story) => self.tell(What::Deployment(Box::new(story))),
+                Consequence::Told(story) => {
+                    self.state.claim_hostnames(&story);
+                    self.tell(What::Deployment(Box::new(story)));
+                }
                 Consequence::Heard(news) => self.tell(What::Instance(Box::new(news))),
                 Consequence::Wipe(home, agent) => self.wipe(home, agent),
                 Consequence::EndSlot(slot) => self.end_slot(slot),

@@ -26,6 +26,7 @@ mod frameworks;
 mod guests;
 mod hashes;
 mod homes;
+pub mod hostnames;
 pub mod input;
 mod kv;
 mod launch_level;

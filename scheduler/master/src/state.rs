@@ -513,6 +513,7 @@ impl Join<'_> {
                     self.state.services.assign_all_indexes(level);
                 }
                 self.recheck_pins();
+                self.state.claim_all_hostnames();
                 Outcome::Charter
             }
             None => Outcome::Malformed,

@@ -33,4 +33,4 @@ mod tests;
 mod udp;
 
 pub use probes::explain_failure;
-pub use shoal_publishing::{conflict, exposure};
+pub use shoal_publishing::{conflict, exposure, ownership};

@@ -3,7 +3,10 @@
 use clap::Subcommand;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
-use shoal_v1::teams::{LIST_PATH, Team, TeamChange, TeamList, path};
+use shoal_v1::teams::{
+    HOSTNAMES_PATH, HostnameList, HostnameRelease, LIST_PATH, OwnedHostname, RELEASE_PATH, Team,
+    TeamChange, TeamList, path,
+};
 use shoal_workload::model::Size;
 
 use crate::list::confirm;
@@ -32,6 +35,14 @@ pub enum TeamCommand {
     },
     /// List the teams, with their use of the key-value store.
     List,
+    /// List the host names that services have used, with their owners.
+    Hostnames,
+    /// Take host names from their owners, so that another team can use them.
+    Release {
+        /// Names or wildcards, without paths.
+        #[arg(required = true)]
+        hostnames: Vec<String>,
+    },
     /// Remove the limits of a team. Its tokens, workloads and keys stay.
     Remove {
         /// The team's prefix.
@@ -58,6 +69,12 @@ const COLUMNS: [ColumnOf<Team>; 6] = [
     ColumnOf::new("NFS", |row| {
         optional((!row.nfs_exports.is_empty()).then(|| row.nfs_exports.join(",")))
     }),
+];
+
+const HOSTNAME_COLUMNS: [ColumnOf<OwnedHostname>; 3] = [
+    ColumnOf::new("HOST NAME", |row| row.hostname.clone()),
+    ColumnOf::new("OWNER", |row| row.owner.clone()),
+    ColumnOf::new("IN USE", |row| row.in_use.to_string()),
 ];
 
 /// Runs `shoal team`.
@@ -88,6 +105,20 @@ pub fn run(client: &Client, form: OutputForm, command: &TeamCommand) -> Result<(
             let document = client.get(LIST_PATH)?;
             let TeamList { teams } = read(&document)?;
             print_rows(form, &document, &teams, &COLUMNS)
+        }
+        TeamCommand::Hostnames => {
+            let document = client.get(HOSTNAMES_PATH)?;
+            let HostnameList { hostnames } = read(&document)?;
+            print_rows(form, &document, &hostnames, &HOSTNAME_COLUMNS)
+        }
+        TeamCommand::Release { hostnames } => {
+            let mut text = format!("released {}\n", hostnames.join(", "));
+            let body = to_json(&HostnameRelease { hostnames });
+            let document = client.send("POST", RELEASE_PATH, Some(&body))?;
+            for it in read::<HostnameList>(&document)?.hostnames {
+                text += &format!("{} now belongs to {}\n", it.hostname, it.owner);
+            }
+            confirm(form, &document, &text)
         }
         TeamCommand::Remove { prefix } => {
             let document = client.send("POST", &path(&prefix, "remove"), None)?;

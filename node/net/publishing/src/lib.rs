@@ -3,3 +3,4 @@
 pub mod conflict;
 pub mod exposure;
 pub mod limits;
+pub mod ownership;

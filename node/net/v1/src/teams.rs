@@ -51,3 +51,34 @@ pub struct TeamList {
     /// In the order of their prefixes.
     pub teams: Vec<Team>,
 }
+
+/// `GET` returns a [`HostnameList`].
+pub const HOSTNAMES_PATH: &str = "/shoal/v1/hostnames";
+/// `POST` takes a [`HostnameRelease`]. It returns a [`HostnameList`] of the names that have passed to another service.
+pub const RELEASE_PATH: &str = "/shoal/v1/hostnames/release";
+
+/// A host name or wildcard, and its owner.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OwnedHostname {
+    /// In lower case.
+    pub hostname: String,
+    /// The service that used it first. A token can use the name if its prefix covers this path.
+    pub owner: String,
+    /// Whether a service has the name, or a running deployment can roll back to it.
+    pub in_use: bool,
+}
+
+/// The host names whose owners the caller may see.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HostnameList {
+    /// In alphabetical order.
+    pub hostnames: Vec<OwnedHostname>,
+}
+
+/// The host names to take from their owners, all or none.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HostnameRelease {
+    /// Names or wildcards, without paths.
+    pub hostnames: Vec<String>,
+}

@@ -259,6 +259,8 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   await cluster.post("secrets/api/set", { value: btoa("password") });
   await cluster.get("secrets/api");
   await cluster.post("teams/api/set", { roles: ["api"], kv_quota_bytes: 4096 });
+  await cluster.get("hostnames");
+  assert.deepEqual(await cluster.post("hostnames/release", { hostnames: [] }), { hostnames: [] });
   const { ca } = await cluster.post("ingress/enable", { on: ["edge == nowhere"] });
   assert.notEqual((await cluster.post("ingress/renew", { ca: true })).ca, ca);
   await cluster.post("ingress/disable");

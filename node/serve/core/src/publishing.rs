@@ -28,10 +28,18 @@ pub fn check(
 ) -> Result<(), Conflict> {
     let sight = api.policy.sight(caller);
     let is_visible = |id: &ServiceId, spec: &ServiceSpec| sight.service(id, spec);
-    check_as(api, &is_visible, &is_visible, state, changes)
+    check_as(
+        api,
+        &is_visible,
+        &is_visible,
+        &|path| sight.covers(path),
+        state,
+        changes,
+    )
 }
 
-/// The same without a caller. The changes can share a host name with the services for which `may_share` holds.
+/// The same without a caller. The changes can share a host name with the services for which `may_share` holds,
+/// and can use the names that belong to the paths for which `acts_for` holds.
 ///
 /// # Errors
 /// The first conflict. It names only services for which `is_visible` holds.
@@ -39,6 +47,7 @@ pub fn check_as(
     api: &Api,
     is_visible: &dyn Fn(&ServiceId, &ServiceSpec) -> bool,
     may_share: &dyn Fn(&ServiceId, &ServiceSpec) -> bool,
+    acts_for: &dyn Fn(&str) -> bool,
     state: &State,
     changes: &[ServiceChange],
 ) -> Result<(), Conflict> {
@@ -80,7 +89,8 @@ pub fn check_as(
     let redefined: Vec<_> = redefined
         .map(|it| (&it.service, it.wanted.spec()))
         .collect();
-    cluster.check(&redefined)
+    cluster.check(&redefined)?;
+    shoal_proxy::ownership::check(state, acts_for, &redefined)
 }
 
 /// Masters of release 0.2.0 ignore a host name that has a path, and those of 0.3.0 ignore a wildcard.

@@ -114,7 +114,7 @@ impl Operator {
     fn deploy_web(&mut self, state: &State) -> Request {
         let service = json!({
             "command": self.script(), "instances": 2, "cpus": 0.01, "memory": "32MiB",
-            "ports": { "http": { "publish": WEB_PORT } },
+            "ports": { "http": { "publish": WEB_PORT, "hostnames": ["web.test"] } },
         });
         let service = serde_json::from_value(service).expect("it is a service");
         let mut app =

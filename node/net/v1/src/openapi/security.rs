@@ -7,7 +7,7 @@ use super::Operation;
 use crate::ingress::{Ingress, IngressChange, IngressRenewal};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList};
-use crate::teams::{Team, TeamChange, TeamList};
+use crate::teams::{HostnameList, HostnameRelease, Team, TeamChange, TeamList};
 use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenExtension, TokenInfo, TokenList};
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -59,6 +59,10 @@ fn tokens() -> Vec<Operation> {
             .takes::<TeamChange>()
             .returns::<Team>(),
         Operation::post("teams/{team}/remove", "Remove the limits of a team").returns::<Team>(),
+        Operation::get("hostnames", "List the owners of host names").returns::<HostnameList>(),
+        Operation::post("hostnames/release", "Release host names")
+            .takes::<HostnameRelease>()
+            .returns::<HostnameList>(),
         Operation::get("cluster/join-tokens", "List join tokens").returns::<JoinTokenList>(),
         Operation::post("cluster/join-tokens/create", "Create a join token")
             .takes::<CreateJoinToken>()

@@ -302,6 +302,8 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "teams"               VIEW  READ              Method Writes Node All "teams" => TeamRoute::List;
         POST "teams/{team}/set"    ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Set(id);
         POST "teams/{team}/remove" ADMIN admin("security") Method Writes Node All "teams" id => TeamRoute::Remove(id);
+        GET  "hostnames"           VIEW  READ              Method Writes Node All "teams" => TeamRoute::Hostnames;
+        POST "hostnames/release"   ADMIN admin("security") Method Writes Node All "teams" => TeamRoute::Release;
     }
     |it| security(SecurityRoute::Ingress(it)) => {
         GET  "ingress"         VIEW  READ              Method Writes Node All "ingress" => IngressRoute::Show;

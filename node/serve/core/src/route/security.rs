@@ -117,11 +117,15 @@ pub enum SecretRoute {
     Delete(String),
 }
 
-/// The routes below `teams`.
+/// The routes below `teams` and `hostnames`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TeamRoute {
     /// Lists the teams.
     List,
+    /// Lists the owners of host names.
+    Hostnames,
+    /// Takes host names from their owners.
+    Release,
     /// Creates or changes the team of a prefix.
     Set(String),
     /// Removes it.

@@ -55,8 +55,26 @@ impl PortCheck for Ports {
             spec.site().is_some()
                 && (changes.iter()).all(|it| directory(&it.service) == directory(id))
         };
+        // The root directory holds all teams, so a member there acts only for its own definition.
+        let acts_for = |owner: &str| {
+            changes.iter().all(|it| {
+                let member = it.service.as_str();
+                let depth = member.matches('/').count().saturating_sub(2).max(1);
+                member
+                    .split('/')
+                    .take(depth + 1)
+                    .eq(owner.split('/').take(depth + 1))
+            })
+        };
         // The status of the rollout shows this error, so it names no other service.
-        let checked = publishing::check_as(&self.0, &|_, _| false, &may_share, state, changes);
+        let checked = publishing::check_as(
+            &self.0,
+            &|_, _| false,
+            &may_share,
+            &acts_for,
+            state,
+            changes,
+        );
         checked.err().map(|conflict| conflict.error)
     }
 }

@@ -3,6 +3,7 @@
 mod audit;
 mod backups;
 mod cluster;
+mod hostnames;
 mod ingress;
 mod join_tokens;
 mod secrets;

@@ -38,6 +38,8 @@ impl Call<'_> {
             }
             TeamRoute::Set(name) => (name, Some(self.json::<TeamChange>()?)),
             TeamRoute::Remove(name) => (name, None),
+            TeamRoute::Hostnames => return Ok(self.hostnames(&state)),
+            TeamRoute::Release => return self.release_hostnames(&state).await,
         };
         let exports = change.as_mut().and_then(|it| it.nfs_exports.as_mut());
         let level = if exports.is_some() { NFS_LEVEL } else { LEVEL };

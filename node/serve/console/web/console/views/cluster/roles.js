@@ -88,6 +88,24 @@ function Teams() {
   ` : null;
 }
 
+/** @type {Column<Api<"OwnedHostname">>[]} */
+const HOSTNAME_COLUMNS = [
+  { title: "Host name", cell: (row) => row.hostname },
+  { title: "Owner", cell: (row) => row.owner },
+  { title: "In use", cell: (row) => (row.in_use ? "Yes" : "No") },
+];
+
+function Hostnames() {
+  /** @type {Resource<Api<"HostnameList">>} */
+  const list = useResource("hostnames");
+  return list.data?.hostnames.length ? html`
+    <${Card} title="Host names" flush>
+      <${Table} label="Host names" columns=${HOSTNAME_COLUMNS} rows=${list.data.hostnames}
+        rowKey=${(/** @type {Api<"OwnedHostname">} */ row) => row.hostname} />
+    <//>
+  ` : null;
+}
+
 export function Roles() {
   /** @type {Resource<Api<"RoleList">>} */
   const list = usePage("roles");
@@ -102,6 +120,7 @@ export function Roles() {
         `}<//>
       <//>
       ${can("GET teams") && html`<${Teams} />`}
+      ${can("GET hostnames") && html`<${Hostnames} />`}
     <//>
   `;
 }
