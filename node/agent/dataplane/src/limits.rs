@@ -14,6 +14,8 @@ pub const DATAPLANE_IDLE: Duration = Duration::from_secs(5);
 pub const DATAPLANE_UNATTENDED: Duration = Duration::from_secs(60);
 /// How long one read or write on the control socket may take. Longer: the request fails.
 pub const DATAPLANE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the process may take to answer the agent. Longer: it counts as absent until it answers.
+pub const DATAPLANE_STALL: Duration = Duration::from_secs(4);
 /// Consecutive requests that time out before the agent kills the process and starts another.
 pub const DATAPLANE_TIMEOUTS: u32 = 3;
 /// The first pause after a failed request. It doubles up to [`DATAPLANE_TICK`].

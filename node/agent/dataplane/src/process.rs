@@ -157,6 +157,8 @@ impl Process {
         }
         if request.is_agent {
             self.attended = Instant::now();
+            // The agent must get no answer while all threads that forward traffic hang.
+            let _ran = tokio::runtime::Handle::current().block_on(tokio::spawn(async {}));
         }
         let mut report = Report {
             pid: std::process::id(),

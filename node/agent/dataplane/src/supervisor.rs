@@ -14,7 +14,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::process::{Child, Command};
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::component::Component;
 use crate::directory::Directory;
@@ -82,7 +82,7 @@ impl Supervisor {
     }
 
     /// The channels of one component. While its configuration is `None`, a running process keeps the one that it has.
-    /// Its status is `None` while it is off or no process runs.
+    /// Its status is `None` while it is off or no process answers.
     pub fn component<C: Component>(&self) -> Channels<C> {
         let (config, mut wanted) = watch::channel(None::<C::Config>);
         let (reported, status) = watch::channel(None);
@@ -191,7 +191,17 @@ impl Control {
             is_successor: false,
         };
         let directory = self.directory.clone();
-        let report = spawn_blocking(move || directory.ask(&request)).await??;
+        let mut asking = spawn_blocking(move || directory.ask(&request));
+        let report = match timeout(limits::DATAPLANE_STALL, &mut asking).await {
+            Ok(answer) => answer??,
+            Err(_) => {
+                // Without statuses, the agent gives up the floating address and reports its ports as failed.
+                if !self.reported.send_replace(ByComponent::new()).is_empty() {
+                    tracing::warn!("the data plane process does not answer");
+                }
+                asking.await??
+            }
+        };
         (self.is_failing, self.timeouts) = (false, 0);
         if self.serving.replace(report.pid) != Some(report.pid) {
             self.adopt(&report);

@@ -203,7 +203,7 @@ fn overdue(unserved: &[(&str, u32)], awaited_until: &mut Option<Instant>) -> Vec
     let failure = |(service, port): &(&str, u32)| Failure {
         service: (*service).to_owned(),
         port: *port,
-        error: "the data plane process is not running; see the agent's log".to_owned(),
+        error: "the data plane process is not running, or hangs; see the agent's log".to_owned(),
     };
     unserved
         .iter()
