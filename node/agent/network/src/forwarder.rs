@@ -7,17 +7,19 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use shoal_api::network::Transport;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::resolver::ResolvConf;
 use crate::settings::Subnet;
-use crate::{limits, space};
+use crate::silent_servers::SilentServers;
+use crate::{limits, lock, space};
 
 const HEADER_BYTES: usize = 12;
 /// The QR flag, in the third byte of a header.
@@ -56,6 +58,7 @@ type Names = dyn Fn(Ipv4Addr, &[u8], Transport) -> Verdict + Send + Sync;
 struct Relay {
     /// Sees each query first.
     names: Option<Box<Names>>,
+    silent: Mutex<SilentServers>,
     /// Queries from other addresses are dropped.
     clients: Subnet,
     servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
@@ -73,6 +76,7 @@ impl Forwarder {
             gateway,
             Relay {
                 names: None,
+                silent: Mutex::default(),
                 clients,
                 servers,
             },
@@ -88,6 +92,7 @@ impl Forwarder {
     ) -> io::Result<Forwarder> {
         let relay = Relay {
             names: Some(Box::new(names)),
+            silent: Mutex::default(),
             clients,
             servers: Box::new(|| ResolvConf::of_host().servers()),
         };
@@ -236,20 +241,48 @@ impl Relay {
         (failure[2], failure[3]) = (query[2] | RESPONSE, SERVFAIL);
         let (servers, namespace) = own.map(|it| (it.servers, it.namespace)).unzip();
         let servers = servers.unwrap_or_else(|| (self.servers)());
-        for (at, server) in servers.iter().enumerate() {
-            let limit = match at + 1 == servers.len() {
-                true => limits::FORWARDED_LAST_WAIT,
-                false => limits::FORWARDED_WAIT,
+        let mut pending = JoinSet::new();
+        for (at, address) in servers.iter().enumerate() {
+            let (server, is_last) = ((*address, namespace.clone()), at + 1 == servers.len());
+            let now = Instant::now();
+            let (limit, alone) = match is_last {
+                true => (limits::FORWARDED_LAST_WAIT, limits::FORWARDED_LAST_WAIT),
+                false => (
+                    limits::FORWARDED_WAIT,
+                    lock(&self.silent).head_start(&server, now),
+                ),
             };
-            let response = timeout(
-                limit,
-                exchange(*server, namespace.as_deref(), &query, transport),
-            )
-            .await;
-            match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(response) if TRY_NEXT.contains(&(response[3] & 0xf)) => failure = response,
-                Ok(response) => return Some(response),
-                Err(error) => tracing::debug!(%server, %error, "a name server did not respond"),
+            let (asked, query) = (server.clone(), query.clone());
+            pending.spawn(async move {
+                let response = timeout(
+                    limit,
+                    exchange(asked.0, asked.1.as_deref(), &query, transport),
+                )
+                .await;
+                (
+                    asked,
+                    response.unwrap_or_else(|elapsed| Err(elapsed.into())),
+                )
+            });
+            let mut has_responded = false;
+            while let Ok(Some(Ok((from, result)))) =
+                timeout_at(now + alone, pending.join_next()).await
+            {
+                if let Ok(response) = result {
+                    lock(&self.silent).responded(&from);
+                    if !TRY_NEXT.contains(&(response[3] & 0xf)) {
+                        return Some(response);
+                    }
+                    has_responded |= from == server;
+                    failure = response;
+                }
+                if from == server && !is_last {
+                    break;
+                }
+            }
+            if !has_responded {
+                tracing::debug!(server = %address, "a name server did not respond");
+                lock(&self.silent).missed(&server, now);
             }
         }
         Some(failure)
@@ -350,6 +383,7 @@ mod tests {
     async fn ask(client: Ipv4Addr, servers: Vec<SocketAddr>, by: Transport) -> io::Result<Vec<u8>> {
         let relay = Relay {
             names: None,
+            silent: Mutex::default(),
             clients: Subnet::around(client, 24),
             servers: Box::new(move || servers.clone()),
         };

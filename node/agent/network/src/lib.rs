@@ -22,6 +22,7 @@ mod plugins;
 pub mod private;
 mod resolver;
 pub mod settings;
+mod silent_servers;
 mod space;
 mod tools;
 

@@ -25,6 +25,12 @@ pub const FORWARDED_IDLE: Duration = Duration::from_secs(10);
 pub const FORWARDED_WAIT: Duration = Duration::from_secs(2);
 /// How long it waits for the last name server. Longer: SERVFAIL. Ours.
 pub const FORWARDED_LAST_WAIT: Duration = Duration::from_secs(10);
+/// How long it waits for a name server that missed its last query, before it also asks the next. Ours.
+pub const SILENT_SERVER_WAIT: Duration = Duration::from_millis(50);
+/// How often one query gives such a server the full time, so that a distant one can recover. Ours.
+pub const SILENT_SERVER_RETRY: Duration = Duration::from_secs(60);
+/// Silent name servers that the DNS forwarder remembers. More: it forgets all. Ours.
+pub const SILENT_SERVERS: usize = 1024;
 /// How often the agent checks the rules and links of its private networks, and restores them. Ours.
 pub const ROUTER_CHECK: Duration = Duration::from_secs(3);
 /// How often an agent without private networks checks which default ranges its host uses. Ours.
