@@ -230,6 +230,8 @@ catalogue! {
         "Connections to published ports, by result: forwarded, no_instance, unreachable or refused.";
     PROXY_RETRIES = Kind::Counter, "shoal_proxy_retries_total", [],
         "Failed connection attempts to an instance, after which the agent tried another.";
+    PROXY_RESETS = Kind::Counter, "shoal_proxy_resets_total", [],
+        "Connections to published ports that were reset because the instance's host became unreachable.";
     MISSING_VOLUME_REFUSALS = Kind::Counter, "shoal_agent_missing_volume_refusals_total", [],
         "Task starts and copies that this node's agent refused because the data of a volume is missing.";
     TRASH_ENTRIES = Kind::Gauge, "shoal_agent_trash_entries", [],

@@ -224,6 +224,12 @@ fn published() -> Row {
                 "{{instance}}",
                 of_agents(&rate(&catalogue::PROXY_RETRIES, &[])),
             ),
+            lines(
+                "Resets after the loss of a host",
+                Unit::PerSecond,
+                "{{instance}}",
+                of_agents(&rate(&catalogue::PROXY_RESETS, &[])),
+            ),
             areas(
                 "UDP clients",
                 Unit::Count,

@@ -12,11 +12,12 @@ pub(crate) enum Event {
     Unreachable,
     Refused,
     Retry,
+    HostLost,
     DatagramForwarded,
     DatagramDropped,
 }
 
-const SERIES: [(Event, &Metric, &[&str]); 7] = [
+const SERIES: [(Event, &Metric, &[&str]); 8] = [
     (
         Event::Forwarded,
         &catalogue::PROXY_CONNECTIONS,
@@ -34,6 +35,7 @@ const SERIES: [(Event, &Metric, &[&str]); 7] = [
     ),
     (Event::Refused, &catalogue::PROXY_CONNECTIONS, &["refused"]),
     (Event::Retry, &catalogue::PROXY_RETRIES, &[]),
+    (Event::HostLost, &catalogue::PROXY_RESETS, &[]),
     (
         Event::DatagramForwarded,
         &catalogue::PROXY_DATAGRAMS,

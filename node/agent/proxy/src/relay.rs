@@ -6,11 +6,12 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::net::sockopt;
+use rustix::net::{Shutdown, sockopt};
+use shoal_ingress::liveness;
 use shoal_ingress::outcomes::Outcomes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::tcp::ReadHalf;
 use tokio::time::timeout;
 
 use crate::metrics::Event;
@@ -82,50 +83,72 @@ async fn relay(
         }
         end
     };
-    let mut request = pin!(copy(from_client, to_instance, || is_active
+    let mut request = pin!(copy(from_client, to_instance.as_ref(), || is_active
         .store(true, Ordering::Relaxed)));
-    let mut response = pin!(copy(from_instance, to_client, || {
+    let mut response = pin!(copy(from_instance, to_client.as_ref(), || {
         outcomes.succeed();
         if !is_answered.swap(true, Ordering::Relaxed) {
             pool.has_answered.store(true, Ordering::Relaxed);
         }
     }));
+    let both = async {
+        tokio::select! {
+            biased;
+            end = &mut request => match judge(end) {
+                End::Closed => response.await,
+                End::Reset => End::Reset,
+            },
+            end = &mut response => match judge(end) {
+                // A client that never closes must not hold its slot after the instance has closed.
+                End::Closed => loop {
+                    is_active.store(false, Ordering::Relaxed);
+                    match timeout(limits::PROXY_HALF_CLOSED, &mut request).await {
+                        Ok(end) => return end,
+                        Err(_) if is_active.load(Ordering::Relaxed) => {}
+                        Err(_) => return End::Closed,
+                    }
+                },
+                End::Reset => End::Reset,
+            },
+        }
+    };
     tokio::select! {
         biased;
-        end = &mut request => match judge(end) {
-            End::Closed => response.await,
-            End::Reset => End::Reset,
-        },
-        end = &mut response => match judge(end) {
-            // A client that never closes must not hold its slot after the instance has closed.
-            End::Closed => loop {
-                is_active.store(false, Ordering::Relaxed);
-                match timeout(limits::PROXY_HALF_CLOSED, &mut request).await {
-                    Ok(end) => return end,
-                    Err(_) if is_active.load(Ordering::Relaxed) => {}
-                    Err(_) => return End::Closed,
-                }
-            },
-            End::Reset => End::Reset,
-        },
+        end = both => end,
+        _ = liveness::lost(to_instance.as_ref()) => {
+            Event::HostLost.count();
+            judge(End::Reset)
+        }
     }
 }
 
 /// Copies until the end of the stream, and passes that end on as a half-close.
-async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, on_data: impl Fn()) -> End {
+async fn copy(mut from: ReadHalf<'_>, to: &TcpStream, on_data: impl Fn()) -> End {
     let mut buffer = Vec::with_capacity(limits::PROXY_BUFFER_BYTES);
     loop {
         buffer.clear();
         match from.read_buf(&mut buffer).await {
             Ok(0) => {
-                let _already_closed = to.shutdown().await;
+                let _already_closed = rustix::net::shutdown(to, Shutdown::Write);
                 return End::Closed;
             }
             Ok(_) => on_data(),
             Err(_) => return End::Reset,
         }
-        if to.write_all(&buffer).await.is_err() {
+        if write_all(to, &buffer).await.is_err() {
             return End::Closed;
         }
     }
+}
+
+/// Writes through a shared reference, so that the socket can be monitored meanwhile.
+async fn write_all(to: &TcpStream, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match to.try_write(bytes) {
+            Ok(written) => bytes = &bytes[written..],
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => to.writable().await?,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
