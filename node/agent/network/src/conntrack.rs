@@ -6,18 +6,12 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 
-use rustix::io::Errno;
-use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use shoal_api::network::Transport;
 
-use crate::limits;
+use crate::netlink;
 
-const MESSAGE_HEADER_BYTES: usize = 16;
 /// `nfgenmsg`: the address family, a version and a resource id.
 const IPV4_HEADER: [u8; 4] = [libc::AF_INET as u8, 0, 0, 0];
-/// The kernel puts at most 32 KiB of a dump into one datagram.
-const DATAGRAM_BYTES: usize = 32 * 1024;
 const CT_GET: u16 = 0x101;
 const CT_DELETE: u16 = 0x102;
 const CTA_TUPLE_ORIG: u16 = 1;
@@ -50,9 +44,7 @@ pub struct Flow {
 /// # Errors
 /// The kernel lacks `nf_conntrack_netlink`, or the process lacks `CAP_NET_ADMIN`.
 pub fn delete(mut matches: impl FnMut(Transport, Flow) -> bool) -> io::Result<()> {
-    let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::NETFILTER));
-    let socket = rustix::net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
-    set_socket_timeout(&socket, Timeout::Recv, Some(limits::TOOL_TIME))?;
+    let socket = netlink::open(rustix::net::netlink::NETFILTER)?;
     let mut keys = Vec::new();
     request(&socket, CT_GET, libc::NLM_F_DUMP, &[], |entry| {
         if let (Some(transport), Some(flow)) = (transport(entry), flow(entry))
@@ -79,41 +71,9 @@ fn request(
     attributes: &[u8],
     mut entry: impl FnMut(&[u8]),
 ) -> io::Result<()> {
-    let length = MESSAGE_HEADER_BYTES + IPV4_HEADER.len() + attributes.len();
-    let sequence_and_port = [0; 8];
-    let message = [
-        &(length as u32).to_ne_bytes()[..],
-        &kind.to_ne_bytes(),
-        &((libc::NLM_F_REQUEST | flags) as u16).to_ne_bytes(),
-        &sequence_and_port,
-        &IPV4_HEADER,
-        attributes,
-    ];
-    rustix::net::send(socket, &message.concat(), SendFlags::empty())?;
-    let mut buffer = vec![0; DATAGRAM_BYTES];
-    loop {
-        let receive = || rustix::net::recv(socket, &mut buffer[..], RecvFlags::empty());
-        let (length, _) = rustix::io::retry_on_intr(receive)?;
-        for (kind, body) in messages(&buffer[..length]) {
-            if matches!(i32::from(kind), libc::NLMSG_DONE | libc::NLMSG_ERROR) {
-                return match body.first_chunk().map(|code| i32::from_ne_bytes(*code)) {
-                    Some(code @ -4095..0) => Err(Errno::from_raw_os_error(-code).into()),
-                    Some(_) | None => Ok(()),
-                };
-            }
-            entry(body.get(IPV4_HEADER.len()..).unwrap_or_default());
-        }
-    }
-}
-
-/// The type and the body of each message in a datagram.
-fn messages(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    std::iter::from_fn(move || {
-        let &[a, b, c, d, e, f] = bytes.first_chunk()?;
-        let length = u32::from_ne_bytes([a, b, c, d]) as usize;
-        let body = bytes.get(MESSAGE_HEADER_BYTES..length)?;
-        bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some((u16::from_ne_bytes([e, f]), body))
+    let body = [&IPV4_HEADER[..], attributes].concat();
+    netlink::request(socket, kind, flags, &body, |it| {
+        entry(it.get(IPV4_HEADER.len()..).unwrap_or_default())
     })
 }
 

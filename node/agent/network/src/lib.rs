@@ -18,6 +18,7 @@ mod iptables;
 mod lease;
 pub mod limits;
 mod names;
+mod netlink;
 mod plugins;
 pub mod private;
 mod resolver;
