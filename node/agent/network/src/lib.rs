@@ -24,6 +24,7 @@ pub mod private;
 mod resolver;
 pub mod settings;
 mod silent_servers;
+mod sockets;
 mod space;
 mod tools;
 

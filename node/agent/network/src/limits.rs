@@ -69,3 +69,7 @@ pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;
 pub const PROBE_CONNECT: Duration = Duration::from_secs(2);
 /// Checks of the router in which a tunnel has sent data and received none, before it is probed.
 pub const SILENT_CHECKS: u32 = 5;
+/// Consecutive checks in which a peer answers no probe and sends nothing. Then its tasks count as gone. Ours.
+pub const PEER_MISSES: u32 = 4;
+/// Peers that one check probes. More: they take turns. Ours.
+pub const PEER_PROBES: usize = 128;

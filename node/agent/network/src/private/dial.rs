@@ -57,6 +57,17 @@ pub async fn probe(networks: &Networks, addresses: Vec<String>) -> Vec<Option<St
     errors
 }
 
+/// Whether a peer's router answers. Its kernel refuses the connection. A local failure is no evidence against the peer.
+pub(super) async fn answers(router: &str, peer: Ipv4Addr) -> bool {
+    let Ok(socket) = space::within(router, TcpSocket::new_v4) else {
+        return true;
+    };
+    let to = SocketAddr::from((peer, shoal_wireguard::PROBE_PORT));
+    timeout(limits::ROUTER_CHECK, socket.connect(to))
+        .await
+        .is_ok()
+}
+
 /// A nonblocking socket that is connected to a backend, which may be on a private network.
 ///
 /// # Errors

@@ -9,8 +9,8 @@ use shoal_api::network::Transport;
 
 use super::plan::{Plan, gateway};
 use crate::conntrack::Flow;
-use crate::limits;
 use crate::settings::Subnet;
+use crate::{Leases, limits, sockets, space};
 
 /// The task addresses that have left the plan, and when. They get a grace period, because a table can lack a live
 /// task for a moment.
@@ -54,5 +54,24 @@ impl Departures {
         let backends = plan.services.get(flow.original.destination.ip());
         transport == Transport::Udp
             && (is_unknown || backends.is_some_and(|all| !all.contains(reached)))
+    }
+}
+
+/// Aborts this agent's ends of deleted TCP flows. A task that only waits sends no segment that the router could reset.
+pub fn abort_sockets(leases: &Leases, flows: &[Flow]) {
+    let mut by_task = BTreeMap::<Ipv4Addr, BTreeSet<sockets::Ends>>::new();
+    for end in flows.iter().flat_map(|it| [it.original, it.reply]) {
+        by_task
+            .entry(*end.source.ip())
+            .or_default()
+            .insert((end.source, end.destination));
+    }
+    for (lease, member) in leases.members() {
+        if let Some(own) = by_task.get(&member.address)
+            && let Err(error) = space::within(&lease.space, || sockets::abort(own))
+            && space::path(&lease.space).exists()
+        {
+            tracing::warn!(%error, "cannot reset the idle connections of a task; the kernel needs CONFIG_INET_DIAG_DESTROY");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Reconciles the router after each change and periodically, and reports its problems.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -8,9 +8,11 @@ use std::sync::{Arc, Mutex};
 use shoal_host::stop::Stop;
 use shoal_site::network::{self, DEFAULT_RANGES};
 use tokio::net::lookup_host;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::plan::subnet_of;
+use super::protocol::Status;
 use super::router::Channels;
 use super::silence::Silence;
 use crate::settings::Subnet;
@@ -25,6 +27,7 @@ pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop)
     tokio::select! {
         () = reconcile(&networks, channels, &silent) => {}
         () = watch_tunnels(channels, &silent) => {}
+        () = probe_peers(&networks, channels) => {}
         () = resolve_hosts(&networks, channels) => {}
         () = stop.wanted() => {}
     }
@@ -78,6 +81,29 @@ async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
             status.mark_changed();
         }
         sleep(limits::ROUTER_CHECK).await;
+    }
+    std::future::pending().await
+}
+
+/// Probes peers while there are tunnels. The next check of the router acts on the results.
+async fn probe_peers(networks: &Networks, channels: &Channels) {
+    let (router, mut status) = (&networks.router, channels.status.clone());
+    let has_peers =
+        |status: &Option<Status>| status.as_ref().is_some_and(|it| !it.peers().is_empty());
+    while status.wait_for(has_peers).await.is_ok() {
+        let (next, mut probes) = (Instant::now() + limits::ROUTER_CHECK, JoinSet::new());
+        for peer in lock(&router.reachability).next_round() {
+            let space = router.space.clone();
+            probes.spawn(async move { (peer.to_bits(), super::dial::answers(&space, peer).await) });
+        }
+        let answers = BTreeMap::from_iter(probes.join_all().await);
+        let current = status.borrow().clone();
+        for tunnel in current.iter().flat_map(Status::peers) {
+            if let Some(has_answered) = answers.get(&tunnel.address) {
+                lock(&router.reachability).record(tunnel, *has_answered);
+            }
+        }
+        sleep_until(next).await;
     }
     std::future::pending().await
 }

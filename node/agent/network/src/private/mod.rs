@@ -15,6 +15,7 @@ mod follow;
 mod links;
 mod plan;
 mod protocol;
+mod reachability;
 mod router;
 mod rules;
 mod ruleset;

@@ -138,6 +138,21 @@ fn own_records(member: &Member, table: &Table, config: &Config) -> Vec<Record> {
     records.collect()
 }
 
+/// The routers of the other agents whose tasks share a network with `members`.
+pub fn neighbours(table: &Table, subnet: Subnet, members: &[Member]) -> BTreeSet<Ipv4Addr> {
+    let own = BTreeSet::from_iter(members.iter().flat_map(|it| &it.networks));
+    let tasks = table
+        .tasks
+        .iter()
+        .filter(|it| it.networks.iter().any(|name| own.contains(name)));
+    let homes = tasks.map(|it| Subnet::around(it.address.into(), subnet.prefix()));
+    let range = subnet_of(table.range);
+    homes
+        .filter(|it| *it != subnet && range.overlaps(*it))
+        .map(gateway)
+        .collect()
+}
+
 pub fn subnet_of(subnet: network::Subnet) -> Subnet {
     Subnet::around(subnet.address.into(), subnet.prefix as u8)
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
-use shoal_api::network::Network;
+use shoal_api::network::{Network, Transport};
 use shoal_api::private_network::{NUMBER, PrivateNetworks};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId};
@@ -17,9 +17,10 @@ use shoal_site::network::{Report, Table};
 use tokio::sync::watch;
 
 use super::addresses::Addresses;
-use super::flows::Departures;
-use super::plan::{Plan, gateway, subnet_of};
+use super::flows::{Departures, abort_sockets};
+use super::plan::{Plan, gateway, neighbours, subnet_of};
 use super::protocol::{Config, Status};
+use super::reachability::Reachability;
 use super::tunnel::Identity;
 use super::{links, rules};
 use crate::firewall::Repair;
@@ -44,7 +45,8 @@ pub struct Channels {
 #[derive(Debug)]
 pub struct Router {
     node: NodeId,
-    space: String,
+    pub(super) space: String,
+    pub(super) reachability: Mutex<Reachability>,
     pub(super) channels: OnceLock<Channels>,
     /// The addresses of the peers that advertise a host name.
     pub(super) hosts: Mutex<BTreeMap<String, IpAddr>>,
@@ -74,6 +76,7 @@ impl Router {
             space: format!("{ROUTER_PREFIX}{node}"),
             channels: OnceLock::new(),
             hosts: Mutex::default(),
+            reachability: Mutex::default(),
             state: Mutex::new(state),
         }
     }
@@ -195,11 +198,13 @@ impl Router {
             state.addresses.touch(member.address, lease.container);
         }
         let subnet = subnet_of(table.peer(self.node).expect("it was checked").subnet);
-        let members = members.into_iter().map(|(_, member)| member).collect();
-        let plan = Plan::new(&table, subnet, members, &down_routers(channels));
+        let members = Vec::from_iter(members.into_iter().map(|(_, member)| member));
+        let mut down = down_routers(channels);
+        down.extend(lock(&self.reachability).watch(neighbours(&table, subnet, &members)));
+        let plan = Plan::new(&table, subnet, members, &down);
         self.build(networks, state, &plan)?;
         let mut config = plan.names(&table);
-        self.install(state, plan)?;
+        self.install(&networks.leases, state, plan)?;
         let identity = match &state.identity {
             Some(identity) => identity,
             None => state.identity.insert(Identity::load(
@@ -266,7 +271,7 @@ impl Router {
     }
 
     /// Updates the rules if the plan has changed, and deletes the flows that it no longer allows.
-    fn install(&self, state: &mut State, plan: Plan) -> Result<(), String> {
+    fn install(&self, leases: &Leases, state: &mut State, plan: Plan) -> Result<(), String> {
         let old = state.installed.as_ref().map(|(plan, _)| plan);
         let listing =
             (old != Some(&plan)).then(|| self.update_rules(state.installed.as_ref(), &plan));
@@ -277,14 +282,18 @@ impl Router {
         let now = Instant::now();
         let gone = state.departures.advance(old, &plan, now);
         if !gone.is_empty() || old.is_none_or(|old| old.services != plan.services) {
-            let is_stale = |transport, flow| {
-                state
+            let mut broken = Vec::new();
+            let is_stale = |transport: Transport, flow: conntrack::Flow| {
+                let is_stale = state
                     .departures
-                    .is_stale(&plan, &gone, transport, flow, now)
+                    .is_stale(&plan, &gone, transport, flow, now);
+                broken.extend((is_stale && transport == Transport::Tcp).then_some(flow));
+                is_stale
             };
             if let Err(error) = space::within(&self.space, || conntrack::delete(is_stale)) {
                 tracing::warn!(%error, "cannot delete stale flows; load the kernel module nf_conntrack_netlink");
             }
+            abort_sockets(leases, &broken);
         }
         if let Some(listing) = listing {
             state.installed = Some((plan, listing));
