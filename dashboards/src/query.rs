@@ -60,9 +60,17 @@ pub fn ledger(metric: &Metric, matchers: &[Matcher<'_>]) -> String {
 /// # Panics
 /// When the metric is no histogram.
 pub fn quantile(of: f64, metric: &Metric, by: &[&str]) -> String {
+    quantile_of(of, metric, by, &[])
+}
+
+/// As [`quantile`], for the matching series.
+///
+/// # Panics
+/// The metric is not a histogram, or lacks a label.
+pub fn quantile_of(of: f64, metric: &Metric, by: &[&str], matchers: &[Matcher<'_>]) -> String {
     assert!(matches!(metric.kind, Kind::Histogram(_)), "{}", metric.name);
     let by = [&["le"], by].concat().join(", ");
-    let bucket = chosen(metric, &format!("{}_bucket", metric.name), &[]);
+    let bucket = chosen(metric, &format!("{}_bucket", metric.name), matchers);
     format!("histogram_quantile({of}, sum by ({by}) (rate({bucket}[$__rate_interval])))")
 }
 

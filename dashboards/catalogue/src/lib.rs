@@ -36,6 +36,10 @@ const SECONDS: &[f64] = &[
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];
+/// From 1 ms to 1 min.
+const LATENCIES: &[f64] = &[
+    0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0,
+];
 /// From 1 to 4096 things.
 const SIZES: &[f64] = &[
     1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 2048.0, 4096.0,
@@ -162,6 +166,12 @@ catalogue! {
         "Compressed logs or metrics that wait to be forwarded.";
     FORWARD_TRUNCATED = Kind::Counter, "shoal_forward_truncated_bytes_total", [],
         "Task output that `task_log_size` removed before it reached the forwarding buffers.";
+    SERVICE_REQUESTS = Kind::Scraped, "shoal_service_requests_total", ["service", "code"],
+        "Responses of this node's ingress for a service, by class of status code: 1xx to 5xx.";
+    SERVICE_REQUEST_ERRORS = Kind::Scraped, "shoal_service_request_errors_total", ["service"],
+        "Responses of this node's ingress for a service with a 5xx status or a gRPC server error.";
+    SERVICE_REQUEST_SECONDS = Kind::Histogram(LATENCIES), "shoal_service_request_duration_seconds", ["service"],
+        "Time from the request headers to the response headers of a service, at this node's ingress.";
     INGRESS_REQUESTS = Kind::Counter, "shoal_ingress_requests_total", ["code"],
         "Responses of this node's ingress, by class of status code: 1xx to 5xx.";
     INGRESS_ERRORS = Kind::Counter, "shoal_ingress_errors_total", ["reason"],
@@ -323,7 +333,7 @@ catalogue! {
     PROBLEMS = Kind::Scraped, "shoal_problems", ["condition"],
         "Problems that `shoal status` reports, by condition. Every master with a current ledger exports them.";
     METRICS_OMITTED = Kind::Scraped, "shoal_metrics_omitted_objects", ["kind"],
-        "Objects that have no series of their own because there are too many, by kind: service or job.";
+        "Objects that have no series of their own because there are too many, by kind: service, job or traffic (services at an ingress).";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],
         "Outstanding offers in this master's ledger.";
     LEDGER_CPUS = Kind::Gauge, "shoal_ledger_cpus", ["share"],

@@ -3,7 +3,7 @@
 use shoal_catalogue::{self as catalogue, Metric};
 
 use crate::panel::{Board, Row, Unit, Variable, areas, lines, number, row};
-use crate::query::{Matcher, ledger, shown};
+use crate::query::{Matcher, ledger, quantile_of, rate, shown};
 
 /// The dashboard.
 pub fn board() -> Board {
@@ -16,7 +16,7 @@ pub fn board() -> Board {
             title: "Service",
             metric: catalogue::SERVICE_STATE.name,
         }),
-        rows: vec![health(), instances(), deployments()],
+        rows: vec![health(), traffic(), instances(), deployments()],
     }
 }
 
@@ -31,6 +31,41 @@ fn each(metric: &Metric) -> String {
 fn in_state(metric: &Metric, states: &str) -> String {
     let series = shown(metric, &[CHOSEN, ("state", states)]);
     format!("max by (job, service, state) ({series})")
+}
+
+fn traffic() -> Row {
+    let sum = |metric: &Metric| format!("sum by (service) ({})", rate(metric, &[CHOSEN]));
+    let requests = sum(&catalogue::SERVICE_REQUESTS);
+    let errors = format!(
+        "{} / ({requests} > 0)",
+        sum(&catalogue::SERVICE_REQUEST_ERRORS)
+    );
+    let latency = |of| {
+        quantile_of(
+            of,
+            &catalogue::SERVICE_REQUEST_SECONDS,
+            &["service"],
+            &[CHOSEN],
+        )
+    };
+    // A cluster without an ingress has none of these series.
+    let panel = |title, unit, query: String| {
+        lines(
+            title,
+            unit,
+            "{{service}}",
+            format!("{query} or on () vector(0)"),
+        )
+    };
+    row(
+        "Requests through the ingress",
+        vec![
+            panel("Request rate", Unit::PerSecond, requests),
+            panel("Error rate", Unit::Share, errors),
+            panel("Median latency", Unit::Seconds, latency(0.5)),
+            panel("Latency, p99", Unit::Seconds, latency(0.99)),
+        ],
+    )
 }
 
 fn health() -> Row {

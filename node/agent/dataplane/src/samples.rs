@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use metrics::Label;
 use shoal_host::telemetry::metrics::catalogue::{CATALOGUE, Kind, Metric};
 use shoal_host::telemetry::metrics::registry;
+use shoal_proxy::traffic::{self, Reading};
 
 /// The current values of counters and gauges.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -12,6 +13,9 @@ pub struct Samples {
     /// By series: the metric's name and its label values, one on each line.
     #[prost(btree_map = "string, double", tag = "1")]
     values: BTreeMap<String, f64>,
+    /// By service id. These bypass the registry, so that the series of a removed service disappear.
+    #[prost(btree_map = "string, message", tag = "148")]
+    pub(crate) traffic: BTreeMap<String, Reading>,
 }
 
 impl Samples {
@@ -35,6 +39,7 @@ impl Mirror {
     /// Adds the growth of the counters to the registry, and sets the gauges. A gauge that is missing becomes zero.
     pub fn export(&mut self, samples: Samples) {
         registry();
+        *traffic::latest() = samples.traffic;
         for series in samples.values.keys() {
             self.0.entry(series.clone()).or_default();
         }

@@ -123,6 +123,12 @@ impl Ingress {
         }
     }
 
+    /// What it has counted for each service.
+    pub fn traffic(&self) -> BTreeMap<String, crate::traffic::Reading> {
+        let table = self.shared.table();
+        crate::traffic::readings(&table.traffic, &table.backends)
+    }
+
     fn start(&self, socket: TcpListener, scheme: Scheme) -> Listener {
         let (socket, is_draining) = (Arc::new(socket), Arc::default());
         let shared = Arc::clone(&self.shared);

@@ -104,6 +104,8 @@ pub const FAILING_MEMORY: Duration = Duration::from_secs(30);
 pub const TRAFFIC_STEP: Duration = Duration::from_secs(10);
 /// The complete steps that count as recent.
 pub const TRAFFIC_STEPS: u64 = 6;
+/// The time without requests after which a service counts as idle.
+pub const TRAFFIC_IDLE: Duration = Duration::from_secs(900);
 
 /// How long a connection to an instance is idle before the kernel probes the host, and the time between probes.
 pub const HOST_PROBE: Duration = Duration::from_secs(4);

@@ -4,16 +4,17 @@
 //! calls [`Traffic::record`] once it has a response head, including a refusal, and [`Traffic::trailers`] for trailers.
 //! The instance's share is counted by [`Outcomes::answered`] or [`Outcomes::unanswered`].
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{HeaderMap, HeaderName, StatusCode};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::CLASSES;
-use crate::limits::{TRAFFIC_STEP, TRAFFIC_STEPS};
+use crate::backend::Backend;
+use crate::limits::{TRAFFIC_IDLE, TRAFFIC_STEP, TRAFFIC_STEPS};
 use crate::outcomes::Outcomes;
 
 /// The upper bounds of the latency buckets, in milliseconds. One more bucket has no bound.
@@ -35,17 +36,55 @@ pub struct Traffic {
     checkpoints: Mutex<VecDeque<(u64, Counts)>>,
 }
 
-/// A reading of [`Traffic`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What one ingress has counted for one service.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reading {
+    /// Since the service got its first route.
+    #[prost(message, required, tag = "1")]
+    pub total: Counts,
+    /// In about the last minute.
+    #[prost(message, required, tag = "2")]
+    pub recent: Counts,
+    /// The exact time that `recent` covers.
+    #[prost(uint64, tag = "3")]
+    pub recent_ms: u64,
+    /// Whether it has had a request within [`TRAFFIC_IDLE`].
+    #[prost(bool, tag = "4")]
+    pub is_active: bool,
+    /// The instances that have had requests, by `HOST:PORT`.
+    #[prost(btree_map = "string, message", tag = "5")]
+    pub instances: BTreeMap<String, Tally>,
+}
+
+/// The responses of a service in some period.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Counts {
     /// By [class](CLASSES) of status code.
-    pub responses: [u64; CLASSES.len()],
-    /// Responses with a 5xx status or a gRPC server error.
+    #[prost(uint64, repeated, tag = "1")]
+    pub responses: Vec<u64>,
+    /// Those with a 5xx status or a gRPC server error.
+    #[prost(uint64, tag = "2")]
     pub errors: u64,
-    /// Responses by [time](BOUNDS_MS) until their head. Not cumulative.
-    pub buckets: [u64; BOUNDS_MS.len() + 1],
+    /// By [time](BOUNDS_MS) until their head. Not cumulative.
+    #[prost(uint64, repeated, tag = "3")]
+    pub buckets: Vec<u64>,
     /// The sum of those times.
+    #[prost(uint64, tag = "4")]
     pub micros: u64,
+}
+
+/// The requests to one instance since it last became ready.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tally {
+    /// All of them.
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    /// Those that failed.
+    #[prost(uint64, tag = "2")]
+    pub errors: u64,
 }
 
 impl Default for Traffic {
@@ -85,19 +124,19 @@ impl Traffic {
         }
     }
 
-    /// The counts since the service got its first route.
-    pub fn total(&self) -> Counts {
+    fn total(&self) -> Counts {
         Counts {
-            responses: self.responses.each_ref().map(|it| it.load(Relaxed)),
+            responses: self.responses.iter().map(|it| it.load(Relaxed)).collect(),
             errors: self.errors.load(Relaxed),
-            buckets: self.buckets.each_ref().map(|it| it.load(Relaxed)),
+            buckets: self.buckets.iter().map(|it| it.load(Relaxed)).collect(),
             micros: self.micros.load(Relaxed),
         }
     }
 
-    /// The counts of about the last minute, and the exact time that they cover.
-    pub fn recent(&self, now: Instant) -> (Counts, Duration) {
+    /// A reading without instances.
+    fn read(&self, now: Instant) -> Reading {
         let first = self.step(now).saturating_sub(TRAFFIC_STEPS);
+        let age = |step: u64| now - (self.created + TRAFFIC_STEP * step as u32);
         let checkpoints = self
             .checkpoints
             .lock()
@@ -106,14 +145,25 @@ impl Traffic {
         let start = checkpoints
             .iter()
             .find(|it| it.0 >= first)
-            .map_or(total, |it| it.1);
-        let counts = Counts {
-            responses: std::array::from_fn(|at| total.responses[at] - start.responses[at]),
+            .map_or(&total, |it| &it.1);
+        let growth = |new: &[u64], old: &[u64]| {
+            Vec::from_iter(new.iter().zip(old).map(|(new, old)| new - old))
+        };
+        let recent = Counts {
+            responses: growth(&total.responses, &start.responses),
             errors: total.errors - start.errors,
-            buckets: std::array::from_fn(|at| total.buckets[at] - start.buckets[at]),
+            buckets: growth(&total.buckets, &start.buckets),
             micros: total.micros.wrapping_sub(start.micros),
         };
-        (counts, now - (self.created + TRAFFIC_STEP * first as u32))
+        Reading {
+            total,
+            recent,
+            recent_ms: age(first).as_millis() as u64,
+            is_active: checkpoints
+                .back()
+                .is_some_and(|it| age(it.0) < TRAFFIC_IDLE),
+            instances: BTreeMap::new(),
+        }
     }
 
     fn step(&self, now: Instant) -> u64 {
@@ -134,6 +184,24 @@ impl Traffic {
             }
         }
     }
+}
+
+/// The reading of each service. `backends` is keyed by service and address.
+pub(crate) fn readings(
+    services: &HashMap<String, Arc<Traffic>>,
+    backends: &HashMap<(String, String), Arc<Backend>>,
+) -> BTreeMap<String, Reading> {
+    let now = Instant::now();
+    let mut all = BTreeMap::from_iter(services.iter().map(|(id, it)| (id.clone(), it.read(now))));
+    for ((service, address), backend) in backends {
+        let (requests, errors) = backend.outcomes.tally();
+        if let Some(reading) = all.get_mut(service).filter(|_| requests > 0) {
+            reading
+                .instances
+                .insert(address.clone(), Tally { requests, errors });
+        }
+    }
+    all
 }
 
 /// The gRPC codes are those that OpenTelemetry's conventions count as errors of a server.
@@ -160,14 +228,12 @@ mod tests {
         }
         traffic.trailers(&grpc(0), &instance);
         traffic.trailers(&grpc(14), &instance);
-        let total = traffic.total();
-        assert_eq!((total.responses, total.errors), ([0, 3, 0, 1, 1], 3));
-        assert_eq!(instance.tally(), (0, 1));
-        assert_eq!(traffic.recent(traffic.created).0, total);
-        let later = traffic.created + Duration::from_secs(3600);
-        assert_eq!(
-            traffic.recent(later),
-            (Counts::default(), Duration::from_secs(60))
-        );
+        let early = traffic.read(traffic.created);
+        assert_eq!(early.total.responses, [0, 3, 0, 1, 1]);
+        assert_eq!((early.total.errors, instance.tally()), (3, (0, 1)));
+        assert_eq!(early.recent, early.total);
+        let late = traffic.read(traffic.created + TRAFFIC_IDLE * 4);
+        assert_eq!((late.recent.errors, late.recent_ms), (0, 60_000));
+        assert!(early.is_active && !late.is_active);
     }
 }

@@ -30,6 +30,7 @@ mod store;
 pub mod table;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
 mod udp;
 
 pub use probes::explain_failure;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+/// Services whose traffic one agent exports, with 21 series each. More: counted, idle ones first.
+pub const TRAFFIC_SERVICES: usize = 200;
 pub(crate) use shoal_host::limits::ACCEPT_PAUSE;
 
 /// Open connections to all published ports of one agent, and at most a quarter of its file descriptors. More: closed

@@ -12,6 +12,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, View};
 use shoal_master_shell::metrics::Cluster;
 use shoal_mesos::listing::Build;
+use shoal_proxy::traffic;
 
 use crate::route::Door;
 use crate::state::Api;
@@ -96,7 +97,10 @@ pub async fn scrape(
         if let Some(seen) = seen {
             of_tasks().show(&seen.view.tasks, &runtime::measure(&seen.pids));
         }
-        render_with(registry(), samples.unwrap_or_default(), form)
+        let mut samples = samples.unwrap_or_default();
+        let site = for_writer.agent.get().and_then(|it| it.info.site());
+        traffic::export(&traffic::latest(), site.as_deref(), &mut samples);
+        render_with(registry(), samples, form)
     });
     written.await.ok()
 }

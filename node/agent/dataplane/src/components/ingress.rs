@@ -41,6 +41,7 @@ impl Component for Ingress {
     }
 
     fn metrics(&self, samples: &mut Samples) {
+        samples.traffic = self.traffic();
         let status = Ingress::status(self);
         for (class, count) in &status.responses {
             samples.add(&catalogue::INGRESS_REQUESTS, &[class], *count as f64);
