@@ -17,6 +17,11 @@ pub fn latest() -> MutexGuard<'static, BTreeMap<String, Reading>> {
     LATEST.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The reading of one service, if the ingress has a route to it.
+pub fn of(service: &str) -> Option<Reading> {
+    latest().get(service).cloned()
+}
+
 /// Adds the series of up to [`TRAFFIC_SERVICES`] services, the active ones first. An agent of a site omits its idle
 /// services, because its metrics cross the uplink.
 pub fn export(readings: &BTreeMap<String, Reading>, site: Option<&str>, samples: &mut Samples) {

@@ -218,6 +218,8 @@ pub enum Order {
     Upload(Upload, u64),
     /// The body is tar archives of these sizes, which become a snapshot.
     Download(Snapshot, Vec<u64>),
+    /// The result is what the ingress has counted for this service, or `None` without a route. Since level 4.
+    Traffic(String),
 }
 
 /// What an off-site backup reads.

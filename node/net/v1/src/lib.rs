@@ -48,6 +48,7 @@ pub mod teams;
 pub mod timeline;
 pub mod tokens;
 pub mod traefik;
+pub mod traffic;
 pub mod upgrade;
 pub mod upgrade_rollout;
 pub mod volumes;

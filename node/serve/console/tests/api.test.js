@@ -74,7 +74,7 @@ apiTest("the reads of healthy and failing workloads", plainCluster, async (clust
   await getLists(cluster);
   const routes = [
     ...["sample%2Fweb", "sample%2Fbroken", "sample%2Fhuge"].flatMap((service) => {
-      return ["services", "status", "why", "history", "definitions", "specs"].map((route) => `${route}/${service}`);
+      return ["services", "status", "why", "history", "definitions", "specs", "traffic"].map((route) => `${route}/${service}`);
     }),
     ...["status/sample-load", "why/sample-load", "specs/sample-load/toml", "jobs/sample-load/runs", "jobs?window=3600"],
     ...["", "/timeline", "/logs", "/files", "/file?path=stdout", "/usage"].map((route) => `tasks/${task}${route}`),

@@ -3,23 +3,34 @@
 use shoal_v1::placement::Placement;
 use shoal_v1::published::Published;
 use shoal_v1::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStatus};
+use shoal_v1::traffic::ServiceTraffic;
 use shoal_v1::volumes::VolumeProtection;
 
 use crate::output::printable;
 use crate::page::{Page, rollout, span};
 use crate::placement;
 
-pub(super) fn write(page: &mut Page, detail: &Detail, published: &Published) {
+pub(super) fn write(
+    page: &mut Page,
+    detail: &Detail,
+    published: &Published,
+    traffic: Option<&ServiceTraffic>,
+) {
     page.problems(&detail.problems);
     if let Some(status) = &detail.service {
-        service(page, status, published);
+        service(page, status, published, traffic);
     }
     if let Some(status) = &detail.job {
         job(page, status);
     }
 }
 
-fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
+fn service(
+    page: &mut Page,
+    status: &ServiceStatus,
+    published: &Published,
+    traffic: Option<&ServiceTraffic>,
+) {
     let summary = &status.summary;
     page.paragraph();
     page.field("Service", &summary.service);
@@ -32,15 +43,9 @@ fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
     }
     page.field("State", &state);
     status.urls.iter().for_each(|url| page.field("URL", url));
-    for port in &published.ports {
-        let mut addresses = match port.addresses.is_empty() {
-            true => format!("no agent listens on port {}", port.port),
-            false => port.addresses.join(" "),
-        };
-        if let more @ 1.. = (port.agents as usize).saturating_sub(port.addresses.len()) {
-            addresses += &format!(" and {more} more");
-        }
-        page.field("Address", &format!("{addresses} ({})", port.name));
+    addresses(page, published);
+    if let Some(traffic) = traffic {
+        page.field("Traffic", &describe_traffic(traffic));
     }
     let number = summary
         .version
@@ -84,6 +89,38 @@ fn service(page: &mut Page, status: &ServiceStatus, published: &Published) {
         })
         .collect();
     page.table(["FAILED", "STATE", "MESSAGE"], rows.into_iter());
+}
+
+fn addresses(page: &mut Page, published: &Published) {
+    for port in &published.ports {
+        let mut addresses = match port.addresses.is_empty() {
+            true => format!("no agent listens on port {}", port.port),
+            false => port.addresses.join(" "),
+        };
+        if let more @ 1.. = (port.agents as usize).saturating_sub(port.addresses.len()) {
+            addresses += &format!(" and {more} more");
+        }
+        page.field("Address", &format!("{addresses} ({})", port.name));
+    }
+}
+
+fn describe_traffic(traffic: &ServiceTraffic) -> String {
+    let (reporting, agents) = (traffic.reporting_agents, traffic.agents);
+    let text = match traffic.p50_seconds.zip(traffic.p99_seconds) {
+        Some((p50, p99)) => format!(
+            "{:.2} requests/s, {:.1}% errors, p50 {:.1} ms, p99 {:.1} ms in the last minute",
+            traffic.requests_per_second,
+            traffic.error_rate * 100.0,
+            p50 * 1e3,
+            p99 * 1e3
+        ),
+        None if reporting == 0 => "unknown".to_owned(),
+        None => "no requests in the last minute".to_owned(),
+    };
+    match reporting < agents {
+        true => format!("{text} ({reporting} of {agents} ingress agents reported)"),
+        false => text,
+    }
 }
 
 fn protection(page: &mut Page, volumes: &VolumeProtection) {

@@ -12,6 +12,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::published::{self, Published, PublishedPort};
 use shoal_v1::status::{Detail, Overview, PATH, Problem};
+use shoal_v1::traffic::{self, ServiceTraffic};
 
 use crate::group::{self, Group};
 use crate::limits::STATUS_ROWS;
@@ -38,6 +39,14 @@ struct Output<'a, T> {
     published: &'a [PublishedPort],
     #[serde(skip_serializing_if = "<[LaneRow]>::is_empty")]
     lanes: &'a [LaneRow],
+}
+
+#[derive(Serialize)]
+struct WithTraffic {
+    #[serde(flatten)]
+    detail: Detail,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traffic: Option<ServiceTraffic>,
 }
 
 /// `shoal status`. Problems do not change the exit code.
@@ -79,8 +88,16 @@ fn at_master(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(
         .as_ref()
         .map_or("", |service| &service.summary.service);
     let published = published(client, Some(id), &detail.problems)?;
-    detail::write(&mut page, &detail, &published);
-    print(form, &detail, &published, &[], page)
+    let is_measured = !id.is_empty() && has_leader(&detail.problems);
+    let traffic = is_measured.then(|| traffic(client, id)).flatten();
+    detail::write(&mut page, &detail, &published, traffic.as_ref());
+    print(
+        form,
+        &WithTraffic { detail, traffic },
+        &published,
+        &[],
+        page,
+    )
 }
 
 fn of_group(client: &Client, form: OutputForm, group: &Group) -> Result<(), Failure> {
@@ -164,6 +181,13 @@ fn has_leader(problems: &[Problem]) -> bool {
 /// `None` if the master is too old for lanes, or refuses to list them for this caller.
 fn lanes(client: &Client) -> Option<Lanes> {
     client.get(lanes::PATH).and_then(parse).ok()
+}
+
+/// `None` if no ingress routes to the service, or the master is too old or too busy.
+fn traffic(client: &Client, service: &str) -> Option<ServiceTraffic> {
+    let path = format!("{}/{}", traffic::PATH, encode(service));
+    let found = client.get(&path).and_then(parse::<ServiceTraffic>);
+    found.ok().filter(|it| it.agents > 0)
 }
 
 /// The published ports of all services or of one.

@@ -283,7 +283,7 @@ async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
-                    scaling why/ usage events targets trash images named-volumes secrets teams hostnames tokens/self \
+                    scaling traffic/ why/ usage events targets trash images named-volumes secrets teams hostnames tokens/self \
                     resolve names networks published ingress traefik specs status plan site overview session kv";
     let filtered: Vec<&str> = WORKLOADS.split(' ').chain(filtered.split(' ')).collect();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];

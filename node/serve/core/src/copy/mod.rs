@@ -108,6 +108,7 @@ async fn run(agent: Arc<Worker>, order: Order, request: Request<Incoming>) -> Re
         | Order::RetainImages
         | Order::InspectImage
         | Order::Connect
+        | Order::Traffic(_)
         | Order::LoadBundle(_)
         | Order::Fingerprints(_)
         | Order::WriteFiles(..)
@@ -152,6 +153,10 @@ async fn run(agent: Arc<Worker>, order: Order, request: Request<Incoming>) -> Re
     stream(format, first, written)
 }
 
+fn list<T: serde::de::DeserializeOwned>(body: &mut dyn Read) -> io::Result<Vec<T>> {
+    Ok(serde_json::from_reader(body)?)
+}
+
 fn execute(
     agent: &Worker,
     order: Order,
@@ -176,11 +181,9 @@ fn execute(
         }
         Order::MissingBlobs(id) => done(out, images.missing_blobs(&digest(&id)?)),
         Order::GetBlob(blob, range) => send_range(&images.blob(&digest(&blob)?), range, out),
-        Order::RetainImages => done(
-            out,
-            images.retain_loaded(&serde_json::from_reader::<_, Vec<_>>(body)?)?,
-        ),
-        Order::Connect => done(out, window.probe(serde_json::from_reader(body)?)),
+        Order::RetainImages => done(out, images.retain_loaded(&list::<Digest>(body)?)?),
+        Order::Connect => done(out, window.probe(list(body)?)),
+        Order::Traffic(service) => done(out, shoal_proxy::traffic::of(&service)),
         Order::InspectImage => inspect_image(window, body, out),
         Order::Describe(target) => copies.describe(&trash.target(target)?, out),
         Order::Send {

@@ -190,6 +190,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "history/{service}"               VIEW   READ           Method Writes Node All "deployments" id => Deployments::History(id);
         GET  "definitions/{service}"           VIEW   READ           Method Writes Node All "deployments" id => Deployments::Definition(id);
         GET  "scaling"                         VIEW   READ           Method Writes Node All "deployments" => Deployments::Scaling;
+        GET  "traffic/{service}"               VIEW   READ           Method Writes Node All "deployments" id => Deployments::Traffic(id);
     }
     |it| Endpoint::Ours(Ours::Status(it)) => {
         GET  "services"           VIEW READ Method Writes  Node All "status" => StatusRoute::Services;

@@ -37,6 +37,8 @@ pub enum Deployments {
     One(String),
     /// How services are that change their number of instances without any.
     Scaling,
+    /// The recent requests to a service.
+    Traffic(String),
     /// Whether the newest definitions work.
     Rollouts,
     /// The versions of one service.

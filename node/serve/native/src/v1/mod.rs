@@ -39,6 +39,7 @@ mod tasks;
 mod terminal;
 mod timeline;
 mod traefik;
+mod traffic;
 mod trash;
 mod updates;
 mod upgrade;
@@ -226,6 +227,7 @@ impl Call<'_> {
             Deployments::List => self.deployments().await,
             Deployments::One(id) => self.deployment(&id).await,
             Deployments::Scaling => self.scaling().await,
+            Deployments::Traffic(name) => self.traffic(&name).await,
             Deployments::Rollouts => self.rollouts().await,
             Deployments::History(service) => self.history(&service).await,
             Deployments::Definition(service) => self.definition(&service).await,

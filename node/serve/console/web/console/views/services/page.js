@@ -14,7 +14,7 @@ import { ServiceActions, isDeploying } from "./actions.js";
 import { Failures, InstanceLogs, Instances } from "./instances.js";
 import { Reasons } from "./placement.js";
 import { Rollout } from "./rollout.js";
-import { Networks, Ports, Summary } from "./summary.js";
+import { Networks, Ports, Summary, Traffic } from "./summary.js";
 import { Versions } from "./versions.js";
 import { Volumes } from "./volumes.js";
 
@@ -79,6 +79,7 @@ function Overview({ service, entry }) {
         </div>
       <//>
     `}
+    <${Traffic} id=${service.service} />
     <${Instances} service=${service} />
     <${Ports} id=${service.service} />
     <${Networks} id=${service.service} />

@@ -1,4 +1,5 @@
 // What a service runs, and where it is reachable.
+import { path } from "../../lib/api.js";
 import { mebibytes, number, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
@@ -38,6 +39,23 @@ export function Summary({ service, entry }) {
     ["Labels", labels.length > 0 && labels],
   ];
   return html`<${Card}><div class="stack service-facts"><${Facts} items=${facts} /><${Facts} items=${details} /></div><//>`;
+}
+
+/** @param {{id: string}} props */
+export function Traffic({ id }) {
+  /** @type {Resource<Api<"ServiceTraffic">>} */
+  const resource = useResource(path`traffic/${id}`, {}, { every: 10_000 });
+  const traffic = resource.data;
+  if (!traffic?.agents) return null;
+  const { agents, reporting_agents: reporting, p50_seconds: p50, p99_seconds: p99 } = traffic;
+  const facts = [
+    ["Requests", reporting > 0 ? `${traffic.requests_per_second.toFixed(2)}/s` : "Unknown"],
+    ["Errors", p50 && `${(traffic.error_rate * 100).toFixed(1)}%`],
+    ["Median latency", p50 && `${(p50 * 1000).toFixed(1)} ms`],
+    ["Latency, p99", p99 && `${(p99 * 1000).toFixed(1)} ms`],
+    ["Reported by", reporting < agents && `${number(reporting)} of ${plural(agents, "ingress agent")}`],
+  ];
+  return html`<${Card} title="Traffic in the last minute"><${Facts} items=${facts} /><//>`;
 }
 
 /** @type {Column<Api<"PublishedPort">>[]} */

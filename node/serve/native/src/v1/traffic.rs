@@ -1,0 +1,159 @@
+//! `GET /shoal/v1/traffic/{service}`: asks the agents of the ingress what they have counted.
+
+use bytes::Bytes;
+use http_body_util::Empty;
+use shoal_api::{AgentId, FormatLevel, ServiceId, ServiceSpec};
+use shoal_client::copy::Order;
+use shoal_master::State;
+use shoal_proxy::setup::Settings;
+use shoal_proxy::traffic::{BOUNDS_MS, Reading};
+use shoal_v1::traffic::ServiceTraffic;
+use shoal_workload::Decoded;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::copy::Copier;
+use super::{Call, Outcome, busy, listing};
+use crate::limits::{TRAFFIC_AGENTS, TRAFFIC_REQUESTS, TRAFFIC_WAIT};
+
+impl Call<'_> {
+    pub(super) async fn traffic(&self, name: &str) -> Outcome {
+        static SLOTS: Semaphore = Semaphore::const_new(TRAFFIC_REQUESTS);
+        let view = self.view().await?;
+        let (id, row) = self.visible_service(&view, name)?;
+        let agents = IngressAgents::of(&view.state, &row.spec);
+        let copier = Copier {
+            tunnels: self.api.tunnels.clone(),
+            master: self.master.clone(),
+        };
+        let _slot = timeout(TRAFFIC_WAIT, SLOTS.acquire())
+            .await
+            .map_err(|_| busy())?;
+        let readings = agents.read(&copier, &id).await;
+        let traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
+        Ok(listing(&view, &traffic))
+    }
+}
+
+/// The agents whose ingress routes to one service.
+#[derive(Debug, Default)]
+pub(super) struct IngressAgents {
+    pub total: usize,
+    pub old: usize,
+    pub disconnected: usize,
+    /// At most [`TRAFFIC_AGENTS`] of the others.
+    pub asked: Vec<AgentId>,
+}
+
+impl IngressAgents {
+    pub fn of(state: &State, spec: &ServiceSpec) -> IngressAgents {
+        let mut found = IngressAgents::default();
+        let is_routed = Decoded::of(spec)
+            .exposures()
+            .iter()
+            .any(|(_, it)| !it.hostnames.is_empty());
+        let Some(settings) = Settings::of(&state.records).filter(|_| is_routed) else {
+            return found;
+        };
+        let runs_ingress = settings.filter(state);
+        for (id, row) in state.offers.agents() {
+            let info = &*row.info;
+            let reaches = match spec.site() {
+                Some(policy) => info.site().as_ref() == Some(&policy.site),
+                None => !info.is_confined(),
+            };
+            if !reaches || !runs_ingress(info) {
+                continue;
+            }
+            found.total += 1;
+            if FormatLevel::of_agent(&info.version) < FormatLevel(4) {
+                found.old += 1;
+            } else if !row.is_connected() {
+                found.disconnected += 1;
+            } else if found.asked.len() < TRAFFIC_AGENTS {
+                found.asked.push(id);
+            }
+        }
+        found
+    }
+
+    /// The readings of the agents that answer in time and have a route to the service.
+    pub async fn read(&self, copier: &Copier, service: &ServiceId) -> Vec<(AgentId, Reading)> {
+        let mut running = tokio::task::JoinSet::new();
+        for agent in &self.asked {
+            running.spawn(ask(
+                copier.clone(),
+                *agent,
+                Order::Traffic(service.to_string()),
+            ));
+        }
+        running.join_all().await.into_iter().flatten().collect()
+    }
+}
+
+async fn ask(copier: Copier, agent: AgentId, order: Order) -> Option<(AgentId, Reading)> {
+    let sending = copier.send::<Option<Reading>>(agent, order, Empty::<Bytes>::new());
+    let reading = timeout(TRAFFIC_WAIT, sending).await.ok()?.ok()??;
+    Some((agent, reading))
+}
+
+fn summarize<'a>(agents: usize, readings: impl Iterator<Item = &'a Reading>) -> ServiceTraffic {
+    let (mut buckets, mut errors) = ([0.0_f64; BOUNDS_MS.len() + 1], 0.0_f64);
+    let mut reporting_agents = 0;
+    for reading in readings {
+        let seconds = reading.recent_ms.max(1000) as f64 / 1e3;
+        for (rate, count) in buckets.iter_mut().zip(&reading.recent.buckets) {
+            *rate += *count as f64 / seconds;
+        }
+        errors += reading.recent.errors as f64 / seconds;
+        reporting_agents += 1;
+    }
+    let requests: f64 = buckets.iter().sum();
+    let has_requests = requests > 0.0;
+    let quantile = |share: f64| has_requests.then(|| seconds_at(&buckets, share * requests));
+    ServiceTraffic {
+        agents,
+        reporting_agents,
+        requests_per_second: requests,
+        // A gRPC stream can fail long after its request has left the window.
+        error_rate: if has_requests {
+            (errors / requests).min(1.0)
+        } else {
+            0.0
+        },
+        p50_seconds: quantile(0.5),
+        p99_seconds: quantile(0.99),
+    }
+}
+
+/// Interpolates within the bucket that contains a positive rank.
+fn seconds_at(buckets: &[f64], mut rank: f64) -> f64 {
+    let mut lower = 0.0;
+    for (size, upper) in buckets.iter().zip(BOUNDS_MS.map(|it| it as f64 / 1e3)) {
+        if rank <= *size {
+            return lower + (upper - lower) * rank / size;
+        }
+        (rank, lower) = (rank - size, upper);
+    }
+    lower
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rates_of_agents_add_up_although_their_windows_differ() {
+        let mut all = [Reading::default(), Reading::default()];
+        assert_eq!(summarize(2, all.iter()).p50_seconds, None);
+        (all[0].recent_ms, all[0].recent.buckets) = (60_000, vec![120]);
+        (all[1].recent_ms, all[1].recent.buckets) = (10_000, vec![0, 0, 20]);
+        all[1].recent.errors = 10;
+        let sum = summarize(2, all.iter());
+        assert_eq!(
+            (sum.requests_per_second, sum.error_rate, sum.p50_seconds),
+            (4.0, 0.25, Some(0.001))
+        );
+        assert!((0.009..0.01).contains(&sum.p99_seconds.unwrap()));
+    }
+}
