@@ -131,6 +131,8 @@ conditions! {
         "An agent cannot listen on a published port.";
     FLOATING_ADDRESS_FAILED = "floating_address_failed", "port", Some(PROBLEM_ALERT),
         "An agent cannot hold its floating address.";
+    ROLLOUT_UNMEASURED = "rollout_unmeasured", "service", Some(PROBLEM_ALERT),
+        "An update has `max_error_rate`, but some or all of its requests cannot be counted.";
     ROLLOUT_WAITING = "rollout_waiting", "rollout", Some("ShoalDeploymentStuck"),
         "A deployment is paused, or waits for its canaries to be promoted.";
     ROLLOUT_FAILED = "rollout_failed", "rollout", Some(PROBLEM_ALERT),

@@ -184,6 +184,8 @@ catalogue! {
         "Deliveries of loaded images to agents that this master directed, by result (ok or failed).";
     IMAGE_INSPECTIONS = Kind::Counter, "shoal_image_inspections_total", ["result"],
         "Images whose user and volumes this master asked agents for, by result (ok or failed).";
+    UPDATE_MEASUREMENTS = Kind::Counter, "shoal_update_measurements_total", ["result"],
+        "Times this master asked an ingress agent for the error rate of an update, by result: ok or failed.";
     UPDATE_PROBES = Kind::Counter, "shoal_update_probes_total", ["result"],
         "Connections to instances that this master asked agents to try during updates, by result (ok or failed).";
     CONTROLLER_ROUNDS = Kind::Counter, "shoal_controller_rounds_total", ["controller"],

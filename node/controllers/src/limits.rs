@@ -204,6 +204,12 @@ pub const UPDATE_PROBE_RETRY: Duration = Duration::from_millis(500);
 pub const PROBED_UPDATES: usize = 8;
 /// New instances of one update that are probed at a time. Others wait.
 pub const PROBED_INSTANCES: usize = 64;
+/// How often the error rate of an update with `max_error_rate` is measured.
+pub const ERROR_RATE_INTERVAL: Duration = Duration::from_secs(2);
+/// Requests that its new instances must have had. Fewer: the update does not fail.
+pub const ERROR_RATE_REQUESTS: u64 = 20;
+/// The same for their errors, so that one early error does not decide.
+pub const ERROR_RATE_ERRORS: u64 = 5;
 /// Old instances that a path must reach to count as working.
 pub const BASELINE_INSTANCES: usize = 2;
 /// The pause before a failed off-site backup is tried again, unless the next run comes first.

@@ -27,6 +27,8 @@ pub const HEALTH_FAILURES: u32 = 3;
 
 /// `update.watch`, if failures are counted.
 pub const UPDATE_WATCH: std::time::Duration = std::time::Duration::from_secs(5);
+/// `update.watch` with `max_error_rate`.
+pub const ERROR_RATE_WATCH: std::time::Duration = std::time::Duration::from_secs(30);
 /// The `role` of a service with persistent volumes, because resources cannot be reserved for `*`.
 pub const VOLUME_ROLE: &str = "marathon";
 /// The label of a service that never has a second instance.

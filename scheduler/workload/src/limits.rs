@@ -59,3 +59,5 @@ pub const NETWORK_NAME_BYTES: usize = 253;
 pub const NFS_OPTIONS: usize = 32;
 /// Bytes of a port's `http` table as JSON, times its host names. Ours: every agent receives a copy for each name.
 pub const ROUTE_OPTIONS_BYTES: usize = 64 * 1024;
+/// The shortest `update.watch` with `max_error_rate`. It covers several measurements.
+pub const ERROR_RATE_WATCH_MIN: std::time::Duration = std::time::Duration::from_secs(10);

@@ -1,7 +1,8 @@
-//! Fails an update whose new instances stay unhealthy, or cannot be reached on the paths that worked before.
+//! Fails an update whose new instances stay unhealthy, fail too many requests, or cannot be reached on the paths that worked before.
 //!
 //! The ledger keeps the baseline and the verified instances. A new leader gives the others their full time again.
 
+mod error_rate;
 mod patience;
 
 use std::collections::BTreeMap;
@@ -9,23 +10,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::{InstanceId, Instant, ServiceId, Timestamp};
-use shoal_builtin::services::{Defect, JudgedUpdate, Moment, Path, Verified};
+use shoal_builtin::services::{Defect, JudgedUpdate, Moment, Path, Placed, Verified};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_ledger::Proto;
 use shoal_master::{Answer, Request, State, View};
 use shoal_workload::model::Service;
 
+use self::error_rate::ErrorRate;
+pub use self::error_rate::Sample;
 pub use self::patience::unhealthy;
 use crate::limits::{
-    BASELINE_INSTANCES, LEADER_TICK, PROBED_INSTANCES, PROBED_UPDATES, ROLLOUT_ERROR_BYTES,
-    UPDATE_PROBE_RETRY,
+    BASELINE_INSTANCES, ERROR_RATE_INTERVAL, LEADER_TICK, PROBED_INSTANCES, PROBED_UPDATES,
+    ROLLOUT_ERROR_BYTES, UPDATE_PROBE_RETRY,
 };
 use crate::{Controller, Inputs, Round};
 
 /// The numbers of a deployment and of a service.
 pub type Key = (u64, u64);
 
-/// Asks the shell to connect to instances, and to report each [`Attempt`].
+/// What the shell does for an update.
+#[derive(Debug)]
+pub enum Effect {
+    /// Connect to the instances, and report [`Finding::Attempts`].
+    Connect(Probe),
+    /// Ask the ingress about the instances, and report [`Finding::Samples`].
+    Measure(Probe),
+}
+
+/// The result of an [`Effect`].
+#[derive(Debug)]
+pub enum Finding {
+    /// One for each path and instance.
+    Attempts(Vec<Attempt>),
+    /// From the agents that answered.
+    Samples(Vec<Sample>),
+}
+
+/// The instances that an [`Effect`] examines.
 #[derive(Debug)]
 pub struct Probe {
     /// Returns with the report.
@@ -65,13 +86,14 @@ struct Progress {
     attempts: Option<Vec<Attempt>>,
     /// When the first and the latest probe of each unverified instance failed.
     failed: BTreeMap<InstanceId, (Instant, Instant)>,
+    error_rate: ErrorRate,
 }
 
 impl Controller for Updates {
     const INTERVAL: Duration = LEADER_TICK;
     type Purpose = ();
-    type Effect = Probe;
-    type Report = (Key, Vec<Attempt>);
+    type Effect = Effect;
+    type Report = (Key, Finding);
 
     fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
         let services = &view.state.services;
@@ -93,6 +115,7 @@ impl Controller for Updates {
         );
         self.progress
             .retain(|key, it| all.contains_key(key) || it.is_running());
+        self.measure(&all, round);
         let mut free = PROBED_UPDATES.saturating_sub(self.running());
         for (key, update) in all {
             let progress = self.progress.entry(key).or_default();
@@ -109,13 +132,13 @@ impl Controller for Updates {
                     progress.probed = Some(instances.clone());
                     let (state, service, paths) =
                         (state.clone(), update.id.clone(), paths.to_vec());
-                    round.effects.push(Probe {
+                    round.effects.push(Effect::Connect(Probe {
                         key,
                         state,
                         service,
                         instances,
                         paths,
-                    });
+                    }));
                 }
             }
         }
@@ -123,19 +146,65 @@ impl Controller for Updates {
 
     fn answered(&mut self, _: &mut Round<Self>, (): (), _: Answer) {}
 
-    fn reported(&mut self, (key, attempts): Self::Report) {
-        if let Some(progress) = self.progress.get_mut(&key).filter(|it| it.is_running()) {
-            progress.attempts = Some(attempts);
+    fn reported(&mut self, (key, finding): Self::Report) {
+        let Some(progress) = self.progress.get_mut(&key) else {
+            return;
+        };
+        match finding {
+            Finding::Attempts(all) if progress.is_running() => progress.attempts = Some(all),
+            Finding::Samples(all) if progress.error_rate.is_running => progress.error_rate.add(all),
+            Finding::Attempts(_) | Finding::Samples(_) => {}
         }
     }
 
-    fn reset(&mut self) -> Vec<Probe> {
+    fn reset(&mut self) -> Vec<Effect> {
         self.progress.clear();
         Vec::new()
     }
 }
 
 impl Updates {
+    /// Starts the measurements that are due. The update that has waited longest comes first.
+    fn measure(&mut self, all: &BTreeMap<Key, JudgedUpdate<'_>>, round: &mut Round<Updates>) {
+        let running = self.progress.values().filter(|it| it.error_rate.is_running);
+        let mut free = PROBED_UPDATES.saturating_sub(running.count());
+        let mut all = Vec::from_iter(all.iter().map(|(key, update)| (*key, *update)));
+        all.sort_by_key(|(key, _)| self.progress.get(key).and_then(|it| it.error_rate.asked));
+        for (key, update) in all {
+            let rate = &mut self.progress.entry(key).or_default().error_rate;
+            if update.is_paused {
+                rate.pause();
+            }
+            if free == 0 || rate.is_running || error_rate::limit(update).is_none() {
+                continue;
+            }
+            let next = rate.asked.map_or(round.now, |it| it + ERROR_RATE_INTERVAL);
+            if round.now < next {
+                round.wake.at(next);
+                continue;
+            }
+            let state = round.view.state.clone();
+            let new = state
+                .services
+                .instances_of(update.row.number)
+                .filter(|(_, it)| {
+                    it.configured == update.row.goal.configured
+                        && it.placed().is_some_and(Placed::serves)
+                });
+            let instances = Vec::from_iter(new.map(|(id, _)| id));
+            if !instances.is_empty() {
+                (rate.asked, rate.is_running, free) = (Some(round.now), true, free - 1);
+                round.effects.push(Effect::Measure(Probe {
+                    key,
+                    state,
+                    service: update.id.clone(),
+                    instances,
+                    paths: Vec::new(),
+                }));
+            }
+        }
+    }
+
     fn running(&self) -> usize {
         self.progress.values().filter(|it| it.is_running()).count()
     }
@@ -179,7 +248,7 @@ impl Progress {
         all
     }
 
-    /// What the health checks and the last probe have shown, if the ledger needs to know it.
+    /// What the health checks, the ingress and the last probe have shown, if the ledger needs to know it.
     fn conclude(
         &mut self,
         services: &Services,
@@ -194,6 +263,7 @@ impl Progress {
             paths,
         } = update;
         let defect = unhealthy(services, id, row).filter(|_| !is_paused);
+        let defect = defect.or_else(|| self.error_rate.defect(services, update));
         let mut result = Verified {
             deployment,
             service: row.number,

@@ -65,6 +65,9 @@ pub struct Applied {
     /// The deployment of each service, by its id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deployments: BTreeMap<String, AppliedDeployment>,
+    /// The settings that were accepted, but cannot take full effect in this cluster now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The deployment that rolls out a service. It is an earlier one if the request did not need a new one.

@@ -106,7 +106,7 @@ impl Goal {
     }
 
     /// Whether it is what the service was kept at before an update that was not done.
-    pub(super) fn goes_back(&self) -> bool {
+    pub fn goes_back(&self) -> bool {
         let former = self.former.as_ref();
         former.is_some_and(|former| former.configured > self.configured)
     }

@@ -8,8 +8,10 @@ use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::key::Key;
-use crate::defaults::{SINGLE_INSTANCE, UPDATE_WATCH};
-use crate::limits::{INSTANCES, QUERY_BYTES, SNAPSHOT_INTERVAL, SNAPSHOTS_KEPT, STOPS};
+use crate::defaults::{ERROR_RATE_WATCH, SINGLE_INSTANCE, UPDATE_WATCH};
+use crate::limits::{
+    ERROR_RATE_WATCH_MIN, INSTANCES, QUERY_BYTES, SNAPSHOT_INTERVAL, SNAPSHOTS_KEPT, STOPS,
+};
 use crate::model::{self, Autoscale, Duration, Instances, OnFailure, Percent, Service, Update};
 
 const YEAR: Duration = Duration(31_557_600_000);
@@ -128,9 +130,21 @@ pub(super) fn trial(key: &Key, own: &Update) -> Trial {
         value.map(|it| key.within(name, it, Duration(0)..=YEAR).to_std())
     };
     let (watch, pauses) = (
-        time("watch", own.watch),
+        time("watch", own.watch).or(own.max_error_rate.map(|_| ERROR_RATE_WATCH)),
         own.on_failure == Some(OnFailure::Pause),
     );
+    if let Some(watch) = watch.filter(|_| own.max_error_rate.is_some()) {
+        let why = "cannot be false with `max_error_rate`; set `on_failure = \"pause\"`";
+        key.refuse_if(!rolls_back, "auto_rollback", why);
+        let why = format!("must be at least {ERROR_RATE_WATCH_MIN:?} with `max_error_rate`");
+        key.refuse_if(watch < ERROR_RATE_WATCH_MIN, "watch", &why);
+        let why = format!("must be longer than `watch`, which is {watch:?}");
+        key.refuse_if(
+            own.timeout.is_some_and(|it| it.to_std() <= watch),
+            "timeout",
+            &why,
+        );
+    }
     Trial {
         failures: own.max_failures,
         limit: time("timeout", own.timeout),

@@ -16,7 +16,7 @@ table! {
         pub min_healthy: Option<Percent>,
         /// How many extra instances may run. Default: `"100%"`, or `"0%"` with a persistent volume.
         pub surge: Option<Percent>,
-        /// How long a new instance must stay healthy before it counts. Default: `"5s"` if failures are counted.
+        /// How long a new instance must stay healthy before it counts. Default: `"5s"` if failures are counted, and `"30s"` with `max_error_rate`.
         pub watch: Option<Duration>,
         /// How many new instances may fail before the update fails. It takes the place of `auto_rollback`.
         pub max_failures: Option<u32>,

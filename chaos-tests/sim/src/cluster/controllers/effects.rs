@@ -9,7 +9,7 @@ use shoal_controllers::promotions::{Liveness, Promotions};
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::{Effect, PortCheck, Rollouts};
 use shoal_controllers::transfers::{self, Transfers};
-use shoal_controllers::updates::{Attempt, Updates};
+use shoal_controllers::updates::{self, Attempt, Finding, Sample, Updates};
 use shoal_controllers::upgrades::{self, Upgrades};
 use shoal_master::{Request, State};
 use shoal_publishing::conflict;
@@ -96,16 +96,27 @@ impl Simulated for Prefetches {
 }
 
 impl Simulated for Updates {
-    fn perform(world: &mut Cluster, probe: Self::Effect, tasks: &mut Tasks<Self::Report>) {
+    fn perform(world: &mut Cluster, effect: Self::Effect, tasks: &mut Tasks<Self::Report>) {
+        let is_measurement = matches!(effect, updates::Effect::Measure(_));
+        let (updates::Effect::Connect(probe) | updates::Effect::Measure(probe)) = effect;
         world.count_effect("update probes");
         let (key, instances) = (probe.key, probe.instances);
         tasks.spawn(world, SECOND, move |world| {
+            if is_measurement {
+                let samples = instances.into_iter().map(|instance| Sample {
+                    instance,
+                    source: String::new(),
+                    requests: 100,
+                    errors: if world.injects(50) { 100 } else { 0 },
+                });
+                return (key, Finding::Samples(samples.collect()));
+            }
             let attempts = instances.into_iter().map(|instance| Attempt {
                 path: Default::default(),
                 instance,
                 error: world.injects(200).then(|| "connection refused".to_owned()),
             });
-            (key, attempts.collect())
+            (key, Finding::Attempts(attempts.collect()))
         });
     }
 }

@@ -112,10 +112,14 @@ impl Operator {
     }
 
     fn deploy_web(&mut self, state: &State) -> Request {
-        let service = json!({
+        let mut service = json!({
             "command": self.script(), "instances": 2, "cpus": 0.01, "memory": "32MiB",
             "ports": { "http": { "publish": WEB_PORT, "hostnames": ["web.test"] } },
         });
+        if state.level() >= shoal_api::FormatLevel(4) && self.defined % 3 == 2 {
+            service["ports"]["http"]["hostnames"] = json!(["web.test"]);
+            service["update"] = json!({ "max_error_rate": "5%", "watch": "10s" });
+        }
         let service = serde_json::from_value(service).expect("it is a service");
         let mut app =
             shoal_spec::store::service(WEB, &service, state.level()).expect("it is valid");

@@ -64,6 +64,9 @@ pub(super) fn submit(
         }
         response => parse(response.map_err(|failure| refused(batch, failure))?)?,
     };
+    for warning in &applied.warnings {
+        say(format!("warning: {}", printable(warning)));
+    }
     let output = |Definition { kind, name, .. }: &Definition| {
         let (key, outcomes) = match kind {
             Kind::Job => ("job", &applied.jobs),

@@ -1,14 +1,14 @@
-//! Runs the controller of updates, and has agents connect to instances as their data planes do.
+//! Runs the controller of updates, has agents connect to instances as their data planes do, and collects error rates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use shoal_api::{AgentId, FormatLevel, HostPort, InstanceId};
+use shoal_api::{AgentId, FormatLevel, HostPort, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::services::Path;
 use shoal_client::copy::Order;
-use shoal_controllers::updates::{Attempt, Probe, Updates};
+use shoal_controllers::updates::{Attempt, Effect, Finding, Probe, Sample, Updates};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::State;
 use shoal_master_shell::controllers::Driver;
@@ -16,24 +16,89 @@ use shoal_proxy::exposure::Selection;
 use shoal_proxy::setup::Settings;
 use shoal_proxy::table::{Deriver, Endpoint};
 use shoal_serve_core::state::Api;
+use shoal_workload::Decoded;
 use tokio::time::timeout;
 
 use super::copy::Copier;
+use super::traffic::IngressAgents;
 use crate::limits::{PROBE_WAIT, PROBED_PORTS, PROBING_AGENTS};
 
 /// Runs the controller until it is dropped.
 pub async fn run_updates(driver: Driver, api: Arc<Api>) {
     for result in ["ok", "failed"] {
         counter(&catalogue::UPDATE_PROBES, &[result]).increment(0);
+        counter(&catalogue::UPDATE_MEASUREMENTS, &[result]).increment(0);
     }
-    let driving = driver.run(Updates::default, |probe: Probe, tasks| {
+    let driving = driver.run(Updates::default, |effect: Effect, tasks| {
         let copier = Copier {
             tunnels: api.tunnels.clone(),
             master: tasks.master.clone(),
         };
-        tasks.spawn(async move { (probe.key, perform(copier, probe).await) });
+        tasks.spawn(async move {
+            match effect {
+                Effect::Connect(it) => (it.key, Finding::Attempts(perform(copier, it).await)),
+                Effect::Measure(it) => (it.key, Finding::Samples(measure(copier, it).await)),
+            }
+        });
     });
     driving.await;
+}
+
+/// A warning, if a definition has `update.max_error_rate` and some of its requests cannot be counted.
+pub(super) fn unmeasured(state: &State, id: &ServiceId, spec: &ServiceSpec) -> Option<String> {
+    Decoded::of(spec).max_error_rate()?;
+    let agents = IngressAgents::of(state, spec);
+    let (total, asked) = (agents.total, agents.asked.len());
+    let why = match (agents.old, agents.disconnected) {
+        _ if total == 0 => {
+            "no agent runs the ingress for it; see `shoal ingress enable`".to_owned()
+        }
+        (0, 0) if asked == total => return None,
+        (0, 0) => format!("only {asked} of {total} ingress agents are asked"),
+        (0, count) => format!("{count} of {total} ingress agents are disconnected"),
+        (count, _) => {
+            format!("{count} of {total} ingress agents need an upgrade to count requests")
+        }
+    };
+    let effect = if asked == 0 {
+        "has no effect"
+    } else {
+        "misses requests"
+    };
+    Some(format!("`update.max_error_rate` of {id} {effect}: {why}"))
+}
+
+async fn measure(copier: Copier, probe: Probe) -> Vec<Sample> {
+    let (state, id) = (&*probe.state, &probe.service);
+    let Some(row) = state.services.service(id) else {
+        return Vec::new();
+    };
+    let agents = IngressAgents::of(state, &row.spec);
+    let readings = agents.read(&copier, id).await;
+    let silent = agents.asked.len() - readings.len();
+    for (result, count) in [("ok", readings.len()), ("failed", silent)] {
+        counter(&catalogue::UPDATE_MEASUREMENTS, &[result]).increment(count as u64);
+    }
+    let (new, mut samples) = (
+        BTreeSet::from_iter(probe.instances.iter().copied()),
+        Vec::new(),
+    );
+    for endpoint in Deriver::default().endpoints_of(state, id, row) {
+        let backends = endpoint.instances.iter().copied().zip(&endpoint.backends);
+        for (instance, address) in backends.filter(|(it, _)| new.contains(it)) {
+            let address = address.to_string();
+            samples.extend(readings.iter().filter_map(|(agent, reading)| {
+                let tally = reading.instances.get(&address)?;
+                Some(Sample {
+                    instance,
+                    source: format!("{agent} {address}"),
+                    requests: tally.requests,
+                    errors: tally.errors,
+                })
+            }));
+        }
+    }
+    samples
 }
 
 /// The connections that one agent is asked to open.

@@ -26,6 +26,7 @@ use shoal_spec::store;
 use shoal_workload::KeyError;
 
 use super::refusal::{Refusal, Subject, about};
+use crate::v1::updates::unmeasured;
 
 /// Evaluates the requests of one caller against one view of the ledger. It changes nothing.
 #[derive(Debug)]
@@ -130,6 +131,8 @@ impl Planner {
             let row = staged.services.service(&change.service);
             if let Some((spec, row)) = change.wanted.spec_mut().zip(row) {
                 spec.instances = row.spec.instances;
+                let warning = unmeasured(&self.view.state, &change.service, &row.spec);
+                draft.outcomes.warnings.extend(warning);
             }
         }
         Ok(draft)

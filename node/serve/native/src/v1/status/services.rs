@@ -20,6 +20,7 @@ use shoal_v1::status::{
 
 use super::{Inspector, blocker, problem, sites};
 use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES};
+use crate::v1::updates::unmeasured;
 
 impl<'a> Inspector<'a> {
     /// Summarizes the visible services, and adds their problems.
@@ -132,6 +133,12 @@ impl<'a> Inspector<'a> {
         ));
         problems.extend(self.restored_secrets(id, row));
         problems.extend(self.local_override(id));
+        if row.goal.former.is_some()
+            && let Some(message) = unmeasured(&self.view.state, id, &row.goal.spec)
+        {
+            let (condition, fix) = (conditions::ROLLOUT_UNMEASURED, "shoal agents".to_owned());
+            problems.push(problem(Severity::Warning, condition, message, fix).about(id));
+        }
         self.assess((id, row), deployment, self.placement(row), problems)
     }
 
