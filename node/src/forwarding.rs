@@ -10,11 +10,13 @@ use shoal_config::node::NodeConfig;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::Form;
+use shoal_proxy::access_files::Files;
 use shoal_proxy::follow::Feed;
 use shoal_proxy::protocol::Forwarding;
 use shoal_serve_core::basics;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1;
+use shoal_telemetry::limits::ACCESS_LOG_SCAN;
 use shoal_telemetry::{Forwarder, Problems, TaskLogs, Tasks};
 use tokio::sync::watch;
 
@@ -45,7 +47,8 @@ pub fn start(
     let forwarder =
         forwarder.map_err(|why| Failure::new(Exit::Usage, why, "run `shoal config check`"))?;
     if let Some(tasks) = forwarder.tasks() {
-        agent.output_observer = Some(Arc::new(Observer(tasks)));
+        let access_logs = watch_access_logs(Files::of(&agent.data));
+        agent.output_observer = Some(Arc::new(Observer(tasks, access_logs)));
     }
     let (found, mut problems) = watch::channel(Problems::default());
     let feed = feed.clone();
@@ -74,8 +77,38 @@ async fn scrape(api: Arc<Api>) -> Option<String> {
     .await
 }
 
+/// Lists the access logs of the ingress, which are forwarded like the logs of running tasks.
+fn watch_access_logs(files: Files) -> watch::Receiver<Vec<TaskLogs>> {
+    // A log that the first lists lacked would lose its position, and be forwarded again.
+    let (found, logs) = watch::channel(access_logs(&files).unwrap_or_default());
+    tokio::spawn(async move {
+        while !found.is_closed() {
+            tokio::time::sleep(ACCESS_LOG_SCAN).await;
+            let files = files.clone();
+            if let Ok(Some(all)) = tokio::task::spawn_blocking(move || access_logs(&files)).await {
+                found.send_replace(all);
+            }
+        }
+    });
+    logs
+}
+
+fn access_logs(files: &Files) -> Option<Vec<TaskLogs>> {
+    let all = files.services().ok()?.into_iter().map(|(id, sandbox)| {
+        let labels = [
+            ("service", id.trim_start_matches('/')),
+            ("stream", "access"),
+        ];
+        let labels = labels
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        TaskLogs { sandbox, labels }
+    });
+    Some(all.collect())
+}
+
 #[derive(Debug)]
-struct Observer(Arc<Tasks>);
+struct Observer(Arc<Tasks>, watch::Receiver<Vec<TaskLogs>>);
 
 impl OutputObserver for Observer {
     fn starting(&self, task: &Assignment, sandbox: PathBuf) {
@@ -83,8 +116,9 @@ impl OutputObserver for Observer {
     }
 
     fn running(&self, all: &mut dyn Iterator<Item = (&Assignment, PathBuf)>) {
-        self.0
-            .running(all.map(|(task, sandbox)| logs(task, sandbox)).collect());
+        let mut sources = self.1.borrow().clone();
+        sources.extend(all.map(|(task, sandbox)| logs(task, sandbox)));
+        self.0.running(sources);
     }
 }
 

@@ -176,6 +176,8 @@ catalogue! {
         "Responses of this node's ingress, by class of status code: 1xx to 5xx.";
     INGRESS_ERRORS = Kind::Counter, "shoal_ingress_errors_total", ["reason"],
         "Requests and connections that this node's ingress could not serve, by reason: no_route, no_instance, backend, timeout, bad_request, handshake or overload.";
+    INGRESS_LOG_DROPPED = Kind::Counter, "shoal_ingress_access_log_dropped_total", [],
+        "Lines of the access log that were lost to a slow or full disk.";
     INGRESS_RETRIES = Kind::Counter, "shoal_ingress_retries_total", [],
         "Failed attempts to forward a request, after which the ingress tried again.";
     INGRESS_OPEN = Kind::Gauge, "shoal_ingress_open_connections", [],

@@ -259,6 +259,7 @@ fn ingress_traffic() -> Row {
     let responses = rate(&catalogue::INGRESS_REQUESTS, &[]);
     let errors = rate(&catalogue::INGRESS_ERRORS, &[]);
     let open = of_agents(&shown(&catalogue::INGRESS_OPEN, &[]));
+    let dropped = of_agents(&rate(&catalogue::INGRESS_LOG_DROPPED, &[]));
     let retries = of_agents(&rate(&catalogue::INGRESS_RETRIES, &[]));
     row(
         "Ingress traffic",
@@ -277,6 +278,12 @@ fn ingress_traffic() -> Row {
             ),
             areas("Ingress connections", Unit::Count, "{{instance}}", open),
             lines("Ingress retries", Unit::PerSecond, "{{instance}}", retries),
+            lines(
+                "Dropped access log lines",
+                Unit::PerSecond,
+                "{{instance}}",
+                dropped,
+            ),
         ],
     )
 }

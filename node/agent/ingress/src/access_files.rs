@@ -17,7 +17,7 @@ const FILE: &str = "stdout";
 
 /// The directory with the access logs of one agent.
 #[derive(Clone, Debug)]
-pub struct Files(pub PathBuf);
+pub struct Files(pub(crate) PathBuf);
 
 /// Where a read begins.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +45,14 @@ impl Files {
     /// The logs in an agent's directory.
     pub fn of(agent: &Path) -> Files {
         Files(agent.join("access"))
+    }
+
+    /// The path for the data plane, which has another working directory.
+    pub fn absolute(&self) -> String {
+        std::path::absolute(&self.0)
+            .unwrap_or_default()
+            .display()
+            .to_string()
     }
 
     /// The id and the directory of each service that has a log.

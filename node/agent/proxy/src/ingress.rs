@@ -8,6 +8,7 @@ use prost::Message;
 use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
 use shoal_feed::Table;
+use shoal_ingress::access_files::Files;
 use shoal_ingress::config::{Config, Status};
 use shoal_peer::Identity;
 use shoal_peer::feed::{Follower, LegacyStream, deliver};
@@ -60,6 +61,8 @@ impl Channels {
                 let config = setup.borrow_and_update().config(&addresses, &routes);
                 let config = config.map(|it| Config {
                     floating: extra.map(u32::from),
+                    sticky_key: sticky_key(me),
+                    access_logs: Files::of(directory).absolute(),
                     ..it
                 });
                 // A confined agent gets no routes from masters, so it cannot know whether the ingress is enabled.
@@ -93,6 +96,11 @@ impl Channels {
             save(file, received.subscribe())
         );
     }
+}
+
+/// All agents of a cluster have its id, and the ingress never reveals it.
+fn sticky_key(me: &Identity) -> Vec<u8> {
+    (me.cluster.get()).map_or_else(Vec::new, |id| id.0.to_be_bytes().to_vec())
 }
 
 /// The problems of the ingress, as they are reported to masters.

@@ -34,4 +34,5 @@ pub mod traffic;
 mod udp;
 
 pub use probes::explain_failure;
+pub use shoal_ingress::access_files;
 pub use shoal_publishing::{conflict, exposure, ownership};

@@ -28,7 +28,7 @@ const RECENT: &str = "recent";
 pub struct TaskLogs {
     /// The directory with `stdout` and `stderr`. It identifies the task.
     pub sandbox: PathBuf,
-    /// The labels of its lines.
+    /// The labels of its lines. `stream` defaults to the name of the file.
     pub labels: Labels,
 }
 
@@ -88,14 +88,19 @@ impl Source {
                 is_done = false;
                 if chunk.skipped > 0 {
                     counter(&catalogue::FORWARD_TRUNCATED, &[]).increment(chunk.skipped);
-                    let task = self.logs.labels.get("task").map_or("", String::as_str);
-                    let cause =
-                        format!("task {task} exceeded task_log_size before its log was read");
+                    let cause = match self.logs.labels.get("task") {
+                        Some(task) => {
+                            format!("task {task} exceeded task_log_size before its log was read")
+                        }
+                        None => "an access log grew faster than it was read".to_owned(),
+                    };
                     report_loss(destinations, &cause);
                 }
                 if !chunk.lines.is_empty() {
                     let mut labels = self.logs.labels.clone();
-                    labels.insert("stream".to_owned(), stream.to_owned());
+                    labels
+                        .entry("stream".to_owned())
+                        .or_insert_with(|| stream.to_owned());
                     let frame = buffer::frame(&Record {
                         time: Time::now(),
                         labels,

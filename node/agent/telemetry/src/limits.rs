@@ -75,3 +75,6 @@ pub const REPORT: Duration = Duration::from_secs(5);
 const _: () = assert!(LINE_BYTES < RECORD_BYTES);
 // Shoal adds at most eight labels, and a name with its punctuation has fewer than 64 bytes.
 const _: () = assert!((LABELS + 8) * (LABEL_BYTES + 64) + 2048 < SYSLOG_BYTES);
+
+/// How often the agent looks for new access logs of its ingress.
+pub const ACCESS_LOG_SCAN: Duration = Duration::from_secs(2);

@@ -229,6 +229,12 @@ pub struct LogsFlags {
     /// Print each line as a JSON object with time, source, task, stream and message.
     #[arg(long)]
     pub json_lines: bool,
+    /// Print the requests that the ingress received for a service. Default: the last 1000.
+    #[arg(long, conflicts_with_all = ["previous", "stdout", "stderr", "container"])]
+    pub access: bool,
+    /// With --access, read only this ingress agent.
+    #[arg(long, value_name = "AGENT", requires = "access")]
+    pub agent: Option<String>,
     /// The tasks.
     #[command(flatten)]
     pub target: TaskName,

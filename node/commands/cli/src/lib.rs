@@ -3,6 +3,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod access_log;
 pub mod agents;
 pub mod agents_flags;
 pub mod ask;

@@ -24,6 +24,12 @@ pub const JOB_POLL: Duration = Duration::from_millis(150);
 pub const CRASH_ROUND: Duration = Duration::from_millis(800);
 /// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.
 pub const LOG_OVERLAP_BYTES: usize = 256;
+/// The requests that `shoal logs --access` prints without `--tail` and `--since`.
+pub const ACCESS_LOG_TAIL: u64 = 1000;
+/// The responses that it sorts together. They cover more than an agent keeps.
+pub const ACCESS_LOG_PAGES: usize = 80;
+/// How often it asks for new requests with `--follow`.
+pub const ACCESS_LOG_POLL: Duration = Duration::from_secs(1);
 /// How often `shoal logs -f` looks for new instances and runs.
 pub const LOG_RESOLVE: Duration = Duration::from_secs(1);
 /// How long merged logs hold back a line that has no newline. Longer: it is printed as a whole line.

@@ -27,6 +27,9 @@ use crate::tasks::{Log, Piece};
 /// # Errors
 /// The name is unknown or has no task, or a log cannot be read.
 pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
+    if flags.access {
+        return crate::access_log::run(client, flags);
+    }
     let name = &flags.target.name;
     // The name of a group is also a prefix of the ids of its tasks.
     let group = match names::resolve(client, name) {

@@ -2,6 +2,7 @@
 //!
 //! The documentation of a type or a field becomes its description in that document. Times are seconds since 1970.
 
+pub mod access_log;
 pub mod agents;
 pub mod backups;
 pub mod chaos;

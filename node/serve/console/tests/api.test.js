@@ -263,6 +263,9 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   assert.deepEqual(await cluster.post("hostnames/release", { hostnames: [] }), { hostnames: [] });
   const { ca } = await cluster.post("ingress/enable", { on: ["edge == nowhere"] });
   assert.notEqual((await cluster.post("ingress/renew", { ca: true })).ca, ca);
+  await cluster.post("apply", { service: { "api-logged": idle } });
+  assert.deepEqual((await cluster.get("services/api-logged/access-log")).entries, []);
+  assert.equal((await cluster.request("GET", "services/api-logged/access-log", { token })).status, 404);
   await cluster.post("ingress/disable");
   assert.equal((await cluster.get("ingress")).enabled, false);
   await cluster.post("cluster/enforce");

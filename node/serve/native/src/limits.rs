@@ -211,3 +211,7 @@ pub const OFFSITE_TICK: Duration = Duration::from_secs(1);
 pub const OFFSITE_FINDINGS: usize = 50;
 /// Bytes that a restore sends to an agent at once.
 pub const OFFSITE_PIECE_BYTES: usize = 64 * 1024;
+/// The agents whose access logs one request merges. More: 400.
+pub const ACCESS_LOG_AGENTS: usize = 32;
+/// How long an agent may take to read its access log. Longer: it is reported as missing.
+pub const ACCESS_LOG_READ: Duration = Duration::from_secs(5);

@@ -49,6 +49,8 @@ impl Component for Ingress {
         for (reason, count) in &status.errors {
             samples.add(&catalogue::INGRESS_ERRORS, &[reason], *count as f64);
         }
+        let dropped = shoal_ingress::dropped_access_lines();
+        samples.add(&catalogue::INGRESS_LOG_DROPPED, &[], dropped as f64);
         samples.add(&catalogue::INGRESS_RETRIES, &[], status.retries as f64);
         samples.add(
             &catalogue::INGRESS_OPEN,

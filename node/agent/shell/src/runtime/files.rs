@@ -92,6 +92,11 @@ impl Files {
         }
     }
 
+    /// The agent's directory.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// What a folder has, in order of path; nothing if it is a plain file.
     ///
     /// # Errors

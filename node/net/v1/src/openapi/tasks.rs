@@ -5,6 +5,7 @@ use shoal_client::port_forward::PortForward;
 use shoal_client::resolve::{Names, Resolved};
 
 use super::Operation;
+use crate::access_log::AccessLog;
 use crate::responses::Empty;
 use crate::tasks::{
     KillTask, LogTimes, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList,
@@ -49,6 +50,12 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::get("resolve", "Find the service, job or task with a name")
             .requires::<String>("name", NAME)
             .returns::<Resolved>(),
+        Operation::get("services/{service}/access-log", "Read an access log")
+            .query::<String>("cursor", "Continue after an earlier response.")
+            .query::<u64>("tail", "Start with this many last entries of each agent.")
+            .query::<u64>("since", "Start with the requests of this many seconds ago.")
+            .query::<String>("agent", "Only the agent with this id or name.")
+            .returns::<AccessLog>(),
         Operation::get("names", "List the names of services and jobs").returns::<Names>(),
     ];
     operations.extend(on_one_task().into_iter().map(of_task));

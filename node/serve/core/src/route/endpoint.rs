@@ -250,6 +250,8 @@ pub enum Ours {
     Timeline(String),
     /// What a task wrote.
     TaskLogs(String),
+    /// The access log of a service.
+    AccessLog(String),
     /// What a folder of a task's sandbox has.
     TaskFiles(String),
     /// A file of a task's sandbox.

@@ -137,6 +137,9 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "tasks/{task}/kill"         DEPLOY some(RunTasks)        Method Writes Node All "kill"     id => Ours::TaskKill(id);
     }
     Endpoint::Ours => {
+        GET "services/{service}/access-log" VIEW some(AccessSandboxes) Method Writes Node All "logs" id => Ours::AccessLog(id);
+    }
+    Endpoint::Ours => {
         POST "runs"                DEPLOY some(RunTasks) Method Writes Node All "runs" => Ours::Runs;
         GET  "runs/{run}"          VIEW   READ           Method Writes Node All "runs" id => Ours::Run(id);
         POST "runs/{run}/kill"     DEPLOY some(RunTasks) Method Writes Node All "kill" id => Ours::RunKill(id);

@@ -2,6 +2,7 @@
 //!
 //! What an agent shows comes from its own machine at the moment of asking; no master is needed.
 
+mod access_log;
 mod attached;
 mod calls;
 mod containers;

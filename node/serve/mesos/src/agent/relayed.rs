@@ -30,7 +30,7 @@ use shoal_v1::tasks::{
 use tokio::sync::{Semaphore, mpsc};
 
 use super::files::{download, mode};
-use super::{port_forward, trash};
+use super::{access_log, port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 
@@ -106,6 +106,7 @@ impl Relayed {
             "/carry-over" => self.carry_over(request).await,
             "/since" => self.since(asked).await,
             "/log-times" => self.log_times(asked).await,
+            "/access-log" => self.access_log(asked.map(str::to_owned)).await,
             "/exec" => self.exec(asked, request).await,
             "/port-forward" => {
                 port_forward::forward(&self.window, &self.forwards, task_of(asked), request).await
@@ -123,6 +124,14 @@ impl Relayed {
                 StatusCode::NOT_FOUND,
                 "this agent is too old for this request",
             ),
+        }
+    }
+
+    async fn access_log(&self, asked: Option<String>) -> Reply {
+        let files = shoal_proxy::access_files::Files::of(self.window.files.root());
+        match on_disk(move || Ok(access_log::read(&files, asked.as_deref())?)).await {
+            Ok(log) => reply::json(StatusCode::OK, &log),
+            Err(error) => fault(&error),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Shoal's own API, `/shoal/v1`: JSON in, JSON out, errors that say what, why and what to do.
 
+mod access_log;
 mod agent_list;
 mod agent_metrics;
 mod agents;
@@ -173,6 +174,7 @@ impl Call<'_> {
             Ours::Tasks => self.tasks().await,
             Ours::Task(task) => self.task(&task).await,
             Ours::TaskLogs(task) => self.task_logs(&task).await,
+            Ours::AccessLog(service) => self.access_log(&service).await,
             Ours::TaskFiles(task) => self.task_files(&task).await,
             Ours::TaskFile(task) => self.task_file(&task).await,
             Ours::Usage => self.usage(None).await,

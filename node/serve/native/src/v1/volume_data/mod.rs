@@ -54,7 +54,10 @@ impl Call<'_> {
     }
 
     /// A query parameter that is not a string.
-    fn typed_parameter<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Box<Reply>> {
+    pub(super) fn typed_parameter<T: std::str::FromStr>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Box<Reply>> {
         let parsed = self.parameter(name).map(|text| text.parse()).transpose();
         parsed.map_err(|_| invalid(format!("the parameter `{name}` is invalid"), ""))
     }

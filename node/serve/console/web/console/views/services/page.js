@@ -10,6 +10,7 @@ import { ProblemNotices } from "../../ui/problems.js";
 import { Badge } from "../../ui/values.js";
 import { TaskTable } from "../tasks/table.js";
 import { UsagePlots } from "../tasks/usage.js";
+import { AccessLog } from "./access-log.js";
 import { ServiceActions, isDeploying } from "./actions.js";
 import { Failures, InstanceLogs, Instances } from "./instances.js";
 import { Reasons } from "./placement.js";
@@ -44,6 +45,8 @@ function Service({ service, problems }) {
   const tabs = [
     { id: "overview", title: "Overview", content: () => html`<${Overview} service=${service} entry=${entry} />` },
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${InstanceLogs} service=${service} />` },
+    /\bhostnames =/.test(spec.data?.toml ?? "") && can("GET services/{service}/access-log")
+      && { id: "access", title: "Access log", content: () => html`<${AccessLog} id=${id} />` },
     { id: "versions", title: "Versions", content: () => html`<${Versions} service=${service} />` },
     /\bvolumes( =|]])/.test(spec.data?.toml ?? "") && { id: "volumes", title: "Volumes", content: () => html`<${Volumes} name=${id} />` },
     { id: "tasks", title: "Tasks", content: () => html`<${TaskTable} filters=${{ name: id }} />` },
