@@ -197,6 +197,7 @@ fn key_holder(trust: &TrustStore, endpoint: &Endpoint, proof: &KeyProof) -> Opti
             allow_chaos: false,
             publish_ports: None,
             expires: None,
+            is_sso: false,
             version: (0, 0),
         })
     })

@@ -53,6 +53,7 @@ pub fn on_node(node: &str, from: SocketAddr) -> Caller {
         allow_chaos: false,
         publish_ports: None,
         expires: None,
+        is_sso: false,
         version: (0, 0),
     };
     Caller {

@@ -132,6 +132,8 @@ pub struct Grant {
     pub publish_ports: Option<RangeInclusive<u16>>,
     /// When it expires, in seconds since 1970.
     pub expires: Option<i64>,
+    /// Whether it came from single sign-on.
+    pub is_sso: bool,
     /// The version of the records in which it was found.
     pub version: (u64, u64),
 }
@@ -155,6 +157,7 @@ impl Grant {
                 _ => None,
             },
             expires: record.expires,
+            is_sso: record.sso_rule.is_some(),
             version,
         })
     }

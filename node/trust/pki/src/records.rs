@@ -126,6 +126,9 @@ pub struct ApiTokenRecord {
     /// Whether it may run tasks as root in confined containers.
     #[prost(bool, tag = "40")]
     pub allow_container_root: bool,
+    /// The rule of single sign-on that issued it.
+    #[prost(string, optional, tag = "154")]
+    pub sso_rule: Option<String>,
 }
 
 impl Record for ApiTokenRecord {

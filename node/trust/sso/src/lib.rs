@@ -1,0 +1,17 @@
+//! Single sign-on with OpenID Connect, on masters.
+//!
+//! A [`flow`] ends in a verified [`id_token::Identity`]. [`rules`] maps it to permissions, and [`store`] keeps the
+//! resulting API token. Requests with that token never involve the provider.
+
+pub mod error;
+pub mod flow;
+pub mod id_token;
+pub mod limits;
+pub mod provider;
+pub mod rules;
+mod signature;
+pub mod store;
+pub mod throttle;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,238 @@
+//! From a signed ID token to a stored API token, without a network.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::{Value, json};
+use shoal_ledger::records::{Records, Transaction};
+use shoal_pki::ClusterKey;
+use shoal_pki::records::ApiTokenRecord;
+use shoal_pki::token::Token;
+use shoal_v1::sso::SsoRule;
+
+use crate::error::SsoError;
+use crate::id_token::{self, Expected, Identity, Key};
+use crate::store::{self, Provider};
+use crate::{limits, rules};
+
+const PERSON: Expected<'static> = Expected::Person { nonce: Some("n") };
+const FUTURE: u64 = 1 << 40;
+
+fn provider() -> Provider {
+    let change = json!({ "provider": { "issuer": "https://id.test", "client_id": "shoal" } });
+    Provider::new(
+        "corp",
+        serde_json::from_value(change).unwrap(),
+        &ClusterKey::generate(),
+    )
+    .unwrap()
+}
+
+fn pair(seed: u8) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
+}
+
+fn merged(mut base: Value, changes: &Value) -> Value {
+    let fields = base.as_object_mut().unwrap();
+    fields.extend(changes.as_object().unwrap().clone());
+    fields.retain(|_, value| !value.is_null());
+    base
+}
+
+fn sign(seed: u8, algorithm: &str, changes: &Value) -> String {
+    let claims = json!({ "iss": "https://id.test", "aud": "shoal", "sub": "u1", "exp": FUTURE, "nonce": "n" });
+    let parts = [json!({ "alg": algorithm }), merged(claims, changes)];
+    let message = parts.map(|it| BASE64.encode(it.to_string())).join(".");
+    format!(
+        "{message}.{}",
+        BASE64.encode(pair(seed).sign(message.as_bytes()))
+    )
+}
+
+fn verify(token: &str, expected: Expected<'_>) -> Result<Identity, SsoError> {
+    let keys = [1, 2].map(|seed| {
+        let x = BASE64.encode(pair(seed).public_key());
+        Key::parse(&json!({ "kty": "OKP", "crv": "Ed25519", "x": x })).unwrap()
+    });
+    id_token::verify(token, &keys, &provider(), expected)
+}
+
+fn commit<T>(
+    records: &mut Records,
+    change: impl FnOnce(&Records, &mut Transaction) -> Result<T, SsoError>,
+) -> Result<T, SsoError> {
+    let mut writes = Transaction::new(records);
+    let result = change(records, &mut writes)?;
+    assert!(records.apply(writes));
+    Ok(result)
+}
+
+fn set_rule(records: &mut Records, name: &str, changes: &Value) -> Result<usize, SsoError> {
+    let rule = merged(json!({ "provider": "corp", "role": "viewer" }), changes);
+    let rule: SsoRule = serde_json::from_value(rule).unwrap();
+    commit(records, |all, writes| {
+        store::set_rule(all, writes, name, &rule)
+    })
+}
+
+fn cluster() -> Records {
+    let mut records = Records::default();
+    commit(&mut records, |all, writes| {
+        store::set_provider(all, writes, &provider())
+    })
+    .unwrap();
+    for (name, rule) in [
+        ("all", json!({ "claims": { "email": "*@a.org" } })),
+        (
+            "ops",
+            json!({ "claims": { "realm.roles": "ops" }, "role": "admin" }),
+        ),
+        ("ci", json!({ "audience": "prod", "subject": "repo:a/*" })),
+    ] {
+        set_rule(&mut records, name, &rule).unwrap();
+    }
+    records
+}
+
+fn issue(records: &mut Records, rule: &str, name: &str, now: i64) -> Result<(), SsoError> {
+    let token = ApiTokenRecord {
+        id: Token::generate().id().to_owned(),
+        name: name.to_owned(),
+        sso_rule: Some(rule.to_owned()),
+        created: now,
+        expires: Some(now + 10),
+        ..ApiTokenRecord::default()
+    };
+    commit(records, |all, writes| store::add_token(all, writes, &token))
+}
+
+#[test]
+fn each_wrong_claim_is_refused_with_its_reason() {
+    for (changes, reason) in [
+        (json!({ "iss": "https://id.test/" }), "another issuer"),
+        (json!({ "aud": "wiki" }), "another audience"),
+        (json!({ "aud": ["shoal", "wiki"] }), "another audience"),
+        (json!({ "azp": "wiki" }), "another audience"),
+        (json!({ "nonce": "m" }), "nonce"),
+        (json!({ "nonce": null }), "nonce"),
+        (json!({ "exp": 1 }), "expired"),
+        (json!({ "nbf": FUTURE }), "not valid yet"),
+        (json!({ "exp": null }), "lacks"),
+        (json!({ "aud": null }), "lacks"),
+        (json!({ "sub": null }), "lacks"),
+    ] {
+        let error = verify(&sign(1, "EdDSA", &changes), PERSON).unwrap_err();
+        assert!(error.to_string().contains(reason), "{changes}: {error}");
+    }
+}
+
+#[test]
+fn only_a_published_key_with_its_algorithm_signs() {
+    assert!(verify(&sign(2, "EdDSA", &json!({})), PERSON).is_ok());
+    for (seed, algorithm, reason) in [
+        (3, "EdDSA", "no key"),
+        (1, "ES256", "no key"),
+        (1, "HS256", "algorithm"),
+        (1, "none", "algorithm"),
+    ] {
+        let error = verify(&sign(seed, algorithm, &json!({})), PERSON).unwrap_err();
+        assert!(error.to_string().contains(reason), "{algorithm}: {error}");
+    }
+}
+
+#[test]
+fn a_person_needs_a_rule_and_an_email_needs_verification() {
+    let records = cluster();
+    let person = |claims: Value| verify(&sign(1, "EdDSA", &claims), PERSON).unwrap();
+    let rule =
+        |it: &Identity, wanted: Option<&str>| rules::choose(&records, it, wanted).map(|it| it.0);
+    let ann = person(
+        json!({ "email": "ann@a.org", "email_verified": true, "realm": { "roles": ["dev", "ops"] } }),
+    );
+    assert_eq!(ann.name(), "corp:ann@a.org");
+    assert_eq!(rule(&ann, None).unwrap(), "ops");
+    assert_eq!(rule(&ann, Some("all")).unwrap(), "all");
+    assert!(rule(&ann, Some("ci")).is_err());
+    for verified in [json!(false), json!("false"), Value::Null] {
+        let other = person(json!({ "email": "ann@a.org", "email_verified": verified }));
+        assert_eq!(
+            rule(&other, None),
+            Err(SsoError::NoRule("corp:u1".to_owned()))
+        );
+    }
+    let odd = person(json!({ "sub": "é\n".repeat(200) })).name();
+    assert!(odd.len() < 200 && !odd.contains('\n'));
+}
+
+#[test]
+fn a_pipeline_needs_the_audience_and_the_subject_of_one_rule() {
+    let (records, audiences) = (cluster(), ["prod", "test"].map(String::from));
+    for (claims, expected) in [
+        (json!({ "aud": "prod", "sub": "repo:a/web" }), true),
+        (json!({ "aud": "test", "sub": "repo:a/web" }), false),
+        (json!({ "aud": "prod", "sub": "repo:b/web" }), false),
+        (
+            json!({ "aud": ["prod", "shoal"], "sub": "repo:a/web" }),
+            false,
+        ),
+        (json!({ "aud": "prod", "realm": { "roles": "ops" } }), false),
+    ] {
+        let identity = verify(&sign(1, "EdDSA", &claims), Expected::Pipeline(&audiences));
+        let rule = identity.and_then(|it| rules::choose(&records, &it, None));
+        assert_eq!(rule.is_ok(), expected, "{claims}");
+    }
+}
+
+#[test]
+fn a_rule_that_is_too_broad_is_refused() {
+    for rule in [
+        json!({}),
+        json!({ "audience": "prod" }),
+        json!({ "audience": "prod", "subject": "*:main" }),
+        json!({ "audience": "prod", "subject": "repo:*" }),
+        json!({ "audience": "shoal", "subject": "u1" }),
+        json!({ "subject": "u1", "ttl_seconds": 86_401 }),
+    ] {
+        assert!(set_rule(&mut cluster(), "new", &rule).is_err(), "{rule}");
+    }
+}
+
+#[test]
+fn tokens_end_with_their_rule_or_provider() {
+    let records = &mut cluster();
+    for rule in ["all", "ops", "ci"] {
+        issue(records, rule, "ann", 0).unwrap();
+    }
+    let unchanged = json!({ "claims": { "email": "*@a.org" } });
+    assert_eq!(set_rule(records, "all", &unchanged), Ok(0));
+    assert_eq!(set_rule(records, "all", &json!({ "subject": "u2" })), Ok(1));
+    assert_eq!(
+        commit(records, |all, writes| store::remove_rule(
+            all, writes, "ops"
+        )),
+        Ok(1)
+    );
+    assert_eq!(
+        commit(records, |all, writes| store::remove_provider(
+            all, writes, "corp"
+        )),
+        Ok(1)
+    );
+    assert_eq!(records.list::<ApiTokenRecord>().count(), 0);
+    assert!(store::rules(records).is_empty());
+}
+
+#[test]
+fn tokens_are_bounded_and_expired_ones_are_deleted() {
+    let records = &mut cluster();
+    for _ in 0..=limits::TOKENS_PER_NAME {
+        issue(records, "ci", "main", 0).unwrap();
+    }
+    for branch in limits::TOKENS_PER_NAME..limits::TOKENS_PER_RULE {
+        issue(records, "ci", &branch.to_string(), 0).unwrap();
+    }
+    assert!(issue(records, "ci", "next", 0).is_err());
+    issue(records, "ops", "ann", 5).unwrap();
+    issue(records, "ci", "next", 10).unwrap();
+    assert_eq!(records.list::<ApiTokenRecord>().count(), 2);
+}
