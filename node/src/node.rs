@@ -444,6 +444,10 @@ impl Node {
             master.clone(),
             stop.clone(),
         ));
+        tokio::spawn(shoal_serve_native::v1::watch_providers(
+            Arc::clone(&self.api),
+            stop.clone(),
+        ));
         tokio::spawn(shoal_serve_chaos::janitor::run(
             Arc::clone(&self.api),
             master.clone(),

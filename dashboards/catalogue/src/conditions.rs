@@ -57,6 +57,8 @@ conditions! {
         "The certificate of the master that answers expires within 30 days.";
     CA_EXPIRING = "ca_expiring", "certificate", Some("ShoalCaExpiring"),
         "The CA expires within 90 days.";
+    SSO_UNAVAILABLE = "sso_unavailable", "token", Some(PROBLEM_ALERT),
+        "A master cannot use a provider of single sign-on. Existing tokens still work.";
     TOKEN_EXPIRING = "token_expiring", "token", Some(PROBLEM_ALERT),
         "An API token with a lifetime of more than 28 days expires within 14 days.";
     STORE_FULL = "store_full", "store", Some(PROBLEM_ALERT),

@@ -76,6 +76,8 @@ catalogue! {
         "Open HTTP connections.";
     HTTP_CROWDED = Kind::Counter, "shoal_http_crowded_total", ["outcome"],
         "Idle HTTP connections evicted, and new ones refused, because all connection slots were in use.";
+    SSO_SIGN_INS = Kind::Counter, "shoal_sso_sign_ins_total", ["result"],
+        "Attempts at single sign-on: ok, invalid, no_rule, unavailable or throttled.";
     HTTP_AUTH_FAILURES = Kind::Counter, "shoal_http_auth_failures_total", ["reason"],
         "HTTP requests refused: the token or password was missing, invalid, expired or throttled, or the request was forbidden.";
     STREAMS_SLOW = Kind::Counter, "shoal_streams_given_up_total", [],

@@ -105,6 +105,7 @@ fn resources() -> Row {
 fn requests() -> Row {
     let answers = rate(&catalogue::HTTP_REQUESTS, &[]);
     let refused = rate(&catalogue::HTTP_AUTH_FAILURES, &[]);
+    let sign_ins = rate(&catalogue::SSO_SIGN_INS, &[]);
     let applied = rate(&catalogue::LEDGER_COMMANDS, &[]);
     row(
         "Requests",
@@ -139,6 +140,12 @@ fn requests() -> Row {
                 Unit::PerSecond,
                 "{{reason}}",
                 format!("sum by (reason) ({refused})"),
+            ),
+            lines(
+                "Single sign-on",
+                Unit::PerSecond,
+                "{{result}}",
+                format!("sum by (result) ({sign_ins})"),
             ),
         ],
     )

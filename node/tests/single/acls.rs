@@ -132,10 +132,17 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
 }
 
 /// A plan is sent by POST and changes nothing. The guard of a fault authenticates with the fault's key.
-const OPEN_POSTS: [&str; 3] = [
+/// Signing in and out needs no permission.
+const OPEN_POSTS: [&str; 9] = [
     "/shoal/v1/plan",
     "/shoal/v1/plan-project",
     "/shoal/v1/chaos/guard",
+    "/shoal/v1/sso/code/start",
+    "/shoal/v1/sso/code/finish",
+    "/shoal/v1/sso/device/start",
+    "/shoal/v1/sso/device/poll",
+    "/shoal/v1/sso/exchange",
+    "/shoal/v1/sso/sign-out",
 ];
 
 /// Reserves some of the agent for a role that only others see.

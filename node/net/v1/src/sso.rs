@@ -154,7 +154,7 @@ pub struct SsoProvider {
     pub issuer: String,
     /// Shoal's client id. Without one, the provider serves only pipelines.
     pub client_id: Option<String>,
-    /// PEM certificates to trust in place of the system's.
+    /// PEM certificates to trust besides the machine's.
     pub ca: Option<String>,
     /// The scopes to request besides `openid`. By default, `email` and `profile`.
     #[serde(default)]

@@ -92,9 +92,17 @@ pub struct TokenInfo {
     /// Whether it may run tasks as root in confined containers.
     #[serde(default)]
     pub allow_container_root: bool,
+    /// The rule of single sign-on that issued it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sso_rule: Option<String>,
 }
 
 impl TokenInfo {
+    /// Whether it can create tokens now.
+    pub fn can_create_tokens(&self) -> bool {
+        self.is_cluster_admin() && self.sso_rule.is_none()
+    }
+
     /// Whether it can manage the cluster now.
     pub fn is_cluster_admin(&self) -> bool {
         self.role == "admin" && self.prefix.is_none() && !self.expired

@@ -1,7 +1,10 @@
 // Calls the operations of the OpenAPI document. The harness checks each response against the document.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
 
@@ -280,6 +283,42 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
     await cluster.post("agents/agent1/reactivate");
   }
   await cluster.get("events?from=oldest&follow=false");
+});
+
+apiTest("single sign-on", secureCluster, async (cluster) => {
+  const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+  let nonce;
+  const idToken = (aud) => {
+    const parts = [{ alg: "RS256" }, { iss: issuer, sub: "ann", aud, nonce, exp: 2 ** 40 }];
+    const text = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${text}.${sign("sha256", Buffer.from(text), privateKey).toString("base64url")}`;
+  };
+  // One document serves as the response of every endpoint.
+  const urls = ["issuer", "jwks_uri", "authorization_endpoint", "token_endpoint", "device_authorization_endpoint", "verification_uri"];
+  const fixed = { keys: [publicKey.export({ format: "jwk" })], device_code: "d", user_code: "u", expires_in: 600 };
+  const server = createServer((_, response) => {
+    response.end(JSON.stringify({ ...fixed, ...Object.fromEntries(urls.map((key) => [key, issuer])), id_token: idToken("shoal") }));
+  });
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  const issuer = `http://127.0.0.1:${server.address().port}`;
+  const status = async (method, route, { token }) => (await cluster.request(method, route, { token })).status;
+
+  await cluster.post("sso/providers/api/set", { provider: { issuer, client_id: "shoal" }, client_secret: "hush" });
+  await cluster.post("sso/rules/people/set", { provider: "api", subject: "ann", role: "admin" });
+  await cluster.post("sso/rules/ci/set", { provider: "api", subject: "ann", audience: "ci", role: "deployer" });
+  assert.doesNotMatch(JSON.stringify(await cluster.get("sso")), /hush/);
+  const { url, flow, state } = await cluster.post("sso/code/start", { provider: "api", redirect_uri: issuer });
+  nonce = new URL(url).searchParams.get("nonce");
+  assert.equal((await cluster.request("POST", "sso/code/finish", { body: { flow, state: "other", code: "c" } })).status, 400);
+  const person = await cluster.post("sso/code/finish", { flow, state, code: "c" });
+  for (const route of ["tokens/create", `tokens/${person.id}/extend`, "sso/rules/ci/remove"]) assert.equal(await status("POST", route, person), 403);
+  assert.equal(await status("POST", "sso/sign-out", person), 200);
+  const device = await cluster.post("sso/device/start", { provider: "api" });
+  assert.equal((await cluster.post("sso/device/poll", { flow: device.flow })).token.name, "api:ann");
+  const pipeline = await cluster.post("sso/exchange", { id_token: idToken("ci") });
+  server.close();
+  assert.equal(await status("GET", "tokens/self", pipeline), 200);
+  for (const route of ["sso/rules/ci/remove", "sso/providers/api/remove"]) assert.equal((await cluster.post(route)).revoked_tokens, 1);
 });
 
 test("each operation has succeeded, or is listed with a reason", async () => {

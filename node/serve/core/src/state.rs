@@ -94,6 +94,8 @@ pub struct Api {
     pub halts: shoal_chaos::Halts,
     /// The sessions of v0 drivers, if they are served. Their type is in `serve/libprocess`, which depends on this crate.
     pub libprocess: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// The caches of single sign-on. Their type is in `serve/native`.
+    pub sso: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Notified when a v0 driver has lost its subscription. This master then takes a new number below `/mesos`.
     pub dropped_drivers: Notify,
 }
@@ -165,6 +167,7 @@ impl Api {
             chaos: OnceLock::new(),
             halts: shoal_chaos::Halts::default(),
             libprocess: OnceLock::new(),
+            sso: OnceLock::new(),
             dropped_drivers: Notify::new(),
         }
     }

@@ -14,6 +14,7 @@ mod operation;
 mod overview;
 mod security;
 mod services;
+mod sso;
 mod tasks;
 mod volumes;
 
@@ -47,6 +48,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
         ("cluster", cluster::operations()),
         ("members", members::operations()),
         ("security", security::operations()),
+        ("sso", sso::operations()),
         ("events", events::operations()),
     ]
 }

@@ -24,11 +24,17 @@ use crate::facts::Facts;
 use crate::lease::Lease;
 use crate::route::paths;
 
-const PUBLIC: [&str; 11] = [
+const PUBLIC: [&str; 17] = [
     "/shoal/snapshots",
     "/shoal/copies",
     "/shoal/downloads",
     "/shoal/v1/chaos/guard",
+    "/shoal/v1/sso/code/start",
+    "/shoal/v1/sso/code/finish",
+    "/shoal/v1/sso/device/start",
+    "/shoal/v1/sso/device/poll",
+    "/shoal/v1/sso/exchange",
+    "/shoal/v1/sso/options",
     "/",
     "/health",
     "/page.css",
@@ -244,12 +250,14 @@ async fn each_role_reaches_only_its_routes() {
         "GET /shoal/v1/session",
         "GET /shoal/v1/targets",
         "GET /shoal/v1/tokens/self",
+        "POST /shoal/v1/sso/sign-out",
     ];
     assert_eq!(besides(&metrics, &[&leader[..], &scraped].concat()), rest);
     let queries = [
         "POST /api/v1",
         "POST /shoal/v1/plan",
         "POST /shoal/v1/plan-project",
+        "POST /shoal/v1/sso/sign-out",
     ];
     assert_eq!(besides(&viewer, &["GET "]), queries);
 
@@ -283,7 +291,7 @@ async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
         .iter()
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
-                    scaling traffic/ why/ usage events targets trash images named-volumes secrets teams hostnames tokens/self \
+                    scaling traffic/ why/ usage events targets trash images named-volumes secrets teams hostnames tokens/self sso/sign-out \
                     resolve names networks published ingress traefik specs status plan site overview session kv";
     let filtered: Vec<&str> = WORKLOADS.split(' ').chain(filtered.split(' ')).collect();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];

@@ -27,7 +27,7 @@ use super::rollouts::{RolloutRoute, RolloutVerb};
 use super::row::{Route, routes};
 use super::security::{
     ClusterRoute, IngressRoute, JoinTokenRoute, OffsiteRoute, SecretRoute, SecurityRoute,
-    TeamRoute, TokenRoute,
+    SignInRoute, SsoRoute, TeamRoute, TokenRoute,
 };
 use super::services::{EditorRoute, ServiceVerb};
 use super::sites::{LocalRoute, SiteRoute};
@@ -301,6 +301,22 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "tokens/create"         ADMIN admin("security") Method Writes Node All "tokens" => TokenRoute::Create;
         POST "tokens/{token}/extend" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Extend(id);
         POST "tokens/{token}/revoke" ADMIN admin("security") Method Writes Node All "tokens" id => TokenRoute::Revoke(id);
+    }
+    |it| security(SecurityRoute::Sso(it)) => {
+        GET  "sso/options"                     PUBLIC READ              Method Writes Node Cors "sso" => SsoRoute::Options;
+        POST "sso/sign-out"                    ANY    READ              Method Writes Node Cors "sso" => SsoRoute::SignOut;
+        GET  "sso"                             ADMIN  admin("security") Method Writes Node All  "sso" => SsoRoute::Settings;
+        POST "sso/providers/{provider}/set"    ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::SetProvider(id);
+        POST "sso/providers/{provider}/remove" ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::RemoveProvider(id);
+        POST "sso/rules/{rule}/set"            ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::SetRule(id);
+        POST "sso/rules/{rule}/remove"         ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::RemoveRule(id);
+    }
+    |it| security(SecurityRoute::Sso(SsoRoute::SignIn(it))) => {
+        POST "sso/code/start"   PUBLIC READ Method Handler Node Cors "sso" => SignInRoute::StartCode;
+        POST "sso/code/finish"  PUBLIC READ Method Handler Node Cors "sso" => SignInRoute::FinishCode;
+        POST "sso/device/start" PUBLIC READ Method Handler Node Cors "sso" => SignInRoute::StartDevice;
+        POST "sso/device/poll"  PUBLIC READ Method Handler Node Cors "sso" => SignInRoute::PollDevice;
+        POST "sso/exchange"     PUBLIC READ Method Handler Node Cors "sso" => SignInRoute::Exchange;
     }
     |it| security(SecurityRoute::Teams(it)) => {
         GET  "teams"               VIEW  READ              Method Writes Node All "teams" => TeamRoute::List;

@@ -21,6 +21,44 @@ pub enum SecurityRoute {
     Ingress(IngressRoute),
     /// Off-site backups.
     Offsite(OffsiteRoute),
+    /// Single sign-on.
+    Sso(SsoRoute),
+}
+
+/// The routes below `sso`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SsoRoute {
+    /// The providers for people.
+    Options,
+    /// A step of signing in.
+    SignIn(SignInRoute),
+    /// Revokes the caller's token.
+    SignOut,
+    /// All providers and rules.
+    Settings,
+    /// Creates or replaces a provider.
+    SetProvider(String),
+    /// Removes it.
+    RemoveProvider(String),
+    /// Creates or replaces a rule.
+    SetRule(String),
+    /// Removes it.
+    RemoveRule(String),
+}
+
+/// The steps of signing in, which need no token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignInRoute {
+    /// Starts the code flow.
+    StartCode,
+    /// Completes it.
+    FinishCode,
+    /// Starts the device flow.
+    StartDevice,
+    /// Polls it.
+    PollDevice,
+    /// Exchanges the ID token of a pipeline.
+    Exchange,
 }
 
 /// The routes below `offsite`.

@@ -69,6 +69,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::orders::{ImageRoute, VolumeRoute};
+use shoal_serve_core::route::security::SecurityRoute;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page};
@@ -81,6 +82,7 @@ pub use offsite::leader::run as run_offsite_backups;
 pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
+pub use security::sso::watch_providers;
 pub use status::{metrics, watch};
 pub use trash::patiently;
 pub use updates::run_updates;
@@ -121,7 +123,11 @@ pub async fn answer(
         return volume_data::upload(api, caller, master, route, request).await;
     }
     let (parts, incoming) = request.into_parts();
-    let bytes = match body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await {
+    let mut bounds = Bounds::DOCUMENT;
+    if let Ours::Security(SecurityRoute::Sso(_)) = &ours {
+        bounds.bytes = shoal_sso::limits::REQUEST_BYTES;
+    }
+    let bytes = match body::read_text(bounds, &parts.headers, incoming).await {
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };

@@ -7,6 +7,7 @@ mod hostnames;
 mod ingress;
 mod join_tokens;
 mod secrets;
+pub(super) mod sso;
 mod teams;
 mod tokens;
 
@@ -32,6 +33,7 @@ impl Call<'_> {
             SecurityRoute::Teams(route) => self.teams(route).await,
             SecurityRoute::Secrets(route) => self.secrets(route).await,
             SecurityRoute::Ingress(route) => self.ingress(route).await,
+            SecurityRoute::Sso(route) => Box::pin(self.sso(route)).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,
             SecurityRoute::Offsite(route) => self.offsite(route).await,
@@ -67,6 +69,16 @@ impl Call<'_> {
             let hint = "create a cluster with `shoal cluster init`, or migrate this one: docs/how-to/migrate-to-tls.md";
             problem(StatusCode::CONFLICT, "this master does not use TLS", hint)
         })
+    }
+
+    /// Refuses an action by which a token from single sign-on could prolong its access.
+    fn refuse_sso_token(&self, action: &str) -> Result<(), Box<Reply>> {
+        if self.caller.grant.as_ref().is_some_and(|it| it.is_sso) {
+            let error = format!("a token from single sign-on may not {action}");
+            let hint = "use an admin token; root on a master can run `shoal cluster admin-token`";
+            return Err(problem(StatusCode::FORBIDDEN, error, hint));
+        }
+        Ok(())
     }
 
     /// Changes the records; see [`records::update`].

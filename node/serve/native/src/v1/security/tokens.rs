@@ -37,6 +37,7 @@ impl Call<'_> {
                 Ok(reply::json(StatusCode::OK, &own))
             }
             TokenRoute::Create => {
+                self.refuse_sso_token("create tokens")?;
                 let token = Token::generate();
                 let record = record(self.json()?, &token, now);
                 let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
@@ -59,6 +60,7 @@ impl Call<'_> {
                 ))
             }
             TokenRoute::Extend(name) => {
+                self.refuse_sso_token("extend tokens")?;
                 let request: TokenExtension = self.json()?;
                 let extend =
                     |records: &_, writes: &mut _| extend(records, writes, &name, request, now);
@@ -81,20 +83,24 @@ impl Call<'_> {
     }
 }
 
-/// Validates a request.
-fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, String> {
-    let publish_ports = publish_ports(&request)?;
+/// Validates the name of a token, or of a provider or a rule of single sign-on.
+pub(super) fn check_name(kind: &str, name: &str) -> Result<(), String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
-    if request.name.len() > TOKEN_NAME_BYTES
-        || !request
-            .name
-            .starts_with(|c: char| c.is_ascii_alphanumeric())
-        || !request.name.chars().all(is_plain)
+    if name.len() > TOKEN_NAME_BYTES
+        || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        || !name.chars().all(is_plain)
     {
         return Err(format!(
-            "a token's name has 1 to {TOKEN_NAME_BYTES} letters, digits and the characters . _ - @, and starts with a letter or a digit"
+            "a {kind}'s name has 1 to {TOKEN_NAME_BYTES} letters, digits and the characters . _ - @, and starts with a letter or a digit"
         ));
     }
+    Ok(())
+}
+
+/// Validates a request.
+pub(super) fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, String> {
+    let publish_ports = publish_ports(&request)?;
+    check_name("token", &request.name)?;
     let role = TokenRole::named(&request.role);
     let role = role.ok_or("a token's role is admin, deployer, viewer or metrics")?;
     if (request.allow_root || request.allow_container_root) && role < TokenRole::Deployer {
@@ -128,6 +134,7 @@ fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTokenRecord, 
         allow_container_root: request.allow_container_root,
         allow_chaos: request.allow_chaos,
         publish_ports,
+        sso_rule: None,
     })
 }
 
@@ -175,8 +182,10 @@ fn add(
     new: &ApiTokenRecord,
     now: i64,
 ) -> Result<(), Box<Reply>> {
-    let (mut expired, valid): (Vec<_>, Vec<_>) =
-        list(records, now).into_iter().partition(|it| it.expired);
+    let (mut expired, valid): (Vec<_>, Vec<_>) = list(records, now)
+        .into_iter()
+        .filter(|it| it.sso_rule.is_none())
+        .partition(|it| it.expired);
     if valid
         .iter()
         .any(|it| it.name == new.name || it.id == new.id)
@@ -221,6 +230,10 @@ fn extend(
     let expires = expiry(request, now).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
     let id = find(&list(records, now), name)?.id;
     let mut record: ApiTokenRecord = records.get(&id).expect("a token is stored under its id");
+    if record.sso_rule.is_some() {
+        let error = "a token from single sign-on cannot be extended";
+        return Err(problem(StatusCode::CONFLICT, error, "sign in again"));
+    }
     record.expires = match request.ttl_seconds {
         Some(_) => expires,
         None => record.expires.zip(expires).map(|(old, new)| old.max(new)),
@@ -236,11 +249,17 @@ fn revoke(
     now: i64,
 ) -> Result<RevokedToken, Box<Reply>> {
     let all = list(records, now);
-    let info = find(&all, name)?;
-    transaction.delete::<ApiTokenRecord>(&info.id);
+    // The name of a person or a pipeline stands for all its sign-ins.
+    let mut sign_ins = all
+        .iter()
+        .filter(|it| it.sso_rule.is_some() && it.name == name);
+    let info = find(&all, sign_ins.next().map_or(name, |it| it.id.as_str()))?;
+    for token in sign_ins.chain([&info]) {
+        transaction.delete::<ApiTokenRecord>(&token.id);
+    }
     let admins = all
         .iter()
-        .filter(|it| it.is_cluster_admin() && it.id != info.id);
+        .filter(|it| it.can_create_tokens() && it.id != info.id);
     let admins_left = admins.count();
     Ok(RevokedToken { info, admins_left })
 }
@@ -271,7 +290,7 @@ fn list(records: &Records, now: i64) -> Vec<TokenInfo> {
     all
 }
 
-fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
+pub(super) fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
     let ports = Grant::of(record, (0, 0)).and_then(|grant| grant.publish_ports);
     TokenInfo {
         publish_ports: ports.map(|range| [*range.start(), *range.end()]),
@@ -283,6 +302,7 @@ fn describe(record: &ApiTokenRecord, now: i64) -> TokenInfo {
         allow_container_root: Grant::of(record, (0, 0))
             .is_some_and(|it| it.allow_root || it.allow_container_root),
         allow_chaos: Grant::of(record, (0, 0)).is_some_and(|grant| grant.allow_chaos),
+        sso_rule: record.sso_rule.clone(),
         created: record.created,
         expires: record.expires,
         expired: record.expires.is_some_and(|expires| expires <= now),
@@ -375,6 +395,29 @@ mod tests {
         assert_eq!(expires(None, true), None);
         assert_eq!(expires(None, false), None);
         assert_eq!(expires(Some(5), false), Some(105));
+    }
+
+    #[test]
+    fn sign_ins_take_no_place_cannot_be_extended_and_are_revoked_together() {
+        let mut records = Records::default();
+        let mut writes = Transaction::new(&records);
+        for id in 0..API_TOKENS {
+            let token = ApiTokenRecord {
+                id: id.to_string(),
+                name: "corp:ann".to_owned(),
+                sso_rule: Some("ops".to_owned()),
+                ..ApiTokenRecord::default()
+            };
+            writes.put(&token.id, &token);
+        }
+        assert!(records.apply(writes));
+        create(&mut records, request("ci", "viewer"), 0).unwrap();
+        let mut writes = Transaction::new(&records);
+        let extended = extend(&records, &mut writes, "7", TokenExtension::default(), 0);
+        assert_eq!(extended.unwrap_err().status(), StatusCode::CONFLICT);
+        revoke(&records, &mut writes, "corp:ann", 0).unwrap();
+        assert!(records.apply(writes));
+        assert_eq!(list(&records, 0).len(), 1);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use shoal_serve_core::state::Api;
 use shoal_v1::status::{Problem, Severity};
 
 use super::super::published;
+use super::super::security::sso;
 use super::{Inspector, problem};
 use crate::limits::{STORE_FULL_BYTES, STORE_WARNING_PERCENT};
 
@@ -133,6 +134,19 @@ impl Inspector<'_> {
             Some(problem(Severity::Error, conditions::PORT_TAKEN, message, next).about(service))
         })
     }
+}
+
+/// The providers of single sign-on that this master cannot use.
+pub(super) fn unavailable_providers(api: &Api) -> Vec<Problem> {
+    let warn = |message| {
+        problem(
+            Severity::Warning,
+            conditions::SSO_UNAVAILABLE,
+            message,
+            "shoal sso provider list".to_owned(),
+        )
+    };
+    sso::failures(api).into_iter().map(warn).collect()
 }
 
 /// The expiry of a valid token, unless it was meant to be short-lived.

@@ -155,6 +155,9 @@ impl<'a> Inspector<'a> {
                 &mut overview.problems,
             ));
             overview.problems.extend(self.expiring_credentials(api));
+            overview
+                .problems
+                .extend(cluster::unavailable_providers(api));
             overview.problems.extend(self.unmanaged_tasks());
             overview.problems.extend(self.upgrade_problem());
             overview

@@ -1,0 +1,268 @@
+//! The routes of single sign-on: signing in and out, and the settings.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::StatusCode;
+use serde::Serialize;
+use shoal_api::FormatLevel;
+use shoal_auth::audit::request as audit;
+use shoal_host::clock;
+use shoal_host::stop::Stop;
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::{Records, Transaction};
+use shoal_master::Refused;
+use shoal_pki::certificate::to_seconds;
+use shoal_pki::records::ApiTokenRecord;
+use shoal_pki::token::Token;
+use shoal_serve_core::route::security::{SignInRoute, SsoRoute};
+use shoal_serve_core::state::Api;
+use shoal_sso::error::SsoError;
+use shoal_sso::flow::{Flows, Verified};
+use shoal_sso::provider::{self, ProviderClients};
+use shoal_sso::store::{self, Provider};
+use shoal_sso::throttle::Throttle;
+use shoal_sso::{limits, rules};
+use shoal_v1::sso::{DeviceProgress, SignInOptions, SignedOut, SsoChanged, SsoRule, SsoSettings};
+use shoal_v1::tokens::CreatedToken;
+
+use super::{Call, Outcome, problem, refusal, tokens};
+
+const LEVEL: FormatLevel = FormatLevel(4);
+
+/// What a master keeps in memory.
+#[derive(Debug, Default)]
+struct Shared {
+    clients: ProviderClients,
+    throttle: Throttle,
+}
+
+fn shared(api: &Api) -> &Shared {
+    let any = api.sso.get_or_init(|| Box::new(Shared::default()));
+    any.downcast_ref().expect("only this function sets it")
+}
+
+fn applied_providers(api: &Api) -> Vec<Provider> {
+    let records = api.board.watch_records().borrow().records.clone();
+    store::providers(&records)
+}
+
+/// Keeps the providers' keys current, so that an outage shows before a sign-in fails.
+pub async fn watch_providers(api: Arc<Api>, mut stop: Stop) {
+    for result in ["ok", "invalid", "no_rule", "unavailable", "throttled"] {
+        counter(&catalogue::SSO_SIGN_INS, &[result]).increment(0);
+    }
+    let watch = async {
+        loop {
+            tokio::time::sleep(limits::REFETCH).await;
+            shared(&api).clients.refresh(applied_providers(&api)).await;
+        }
+    };
+    tokio::select! {
+        () = stop.wanted() => {}
+        () = watch => {}
+    }
+}
+
+/// A message for each provider that this master cannot use.
+pub(in crate::v1) fn failures(api: &Api) -> Vec<String> {
+    let failing = applied_providers(api).into_iter().filter_map(|it| {
+        let error = shared(api).clients.failure(&it.name)?;
+        Some(format!("single sign-on with {}: {error}", it.name))
+    });
+    failing.collect()
+}
+
+impl Call<'_> {
+    pub(super) async fn sso(&self, route: SsoRoute) -> Outcome {
+        match route {
+            SsoRoute::Options => {
+                let all = applied_providers(self.api).into_iter();
+                let for_people = all.filter(|it| it.settings.client_id.is_some());
+                let providers = for_people.map(|it| it.name).collect();
+                Ok(ok(&SignInOptions { providers }))
+            }
+            SsoRoute::SignIn(step) => self.sign_in(step).await,
+            SsoRoute::SignOut => self.sign_out().await,
+            SsoRoute::Settings => {
+                let view = self.view().await?;
+                let providers = store::providers(&view.state.records).into_iter();
+                Ok(ok(&SsoSettings {
+                    providers: providers.map(|it| (it.name, it.settings)).collect(),
+                    rules: store::rules(&view.state.records),
+                }))
+            }
+            SsoRoute::SetProvider(name) => {
+                self.admit_sso_change("provider", &name).await?;
+                let new = Provider::new(&name, self.json()?, self.trust()?.1).map_err(explain)?;
+                provider::probe(&new)
+                    .await
+                    .map_err(|error| invalid(error.to_string()))?;
+                self.change_sso(|all, writes| store::set_provider(all, writes, &new))
+                    .await
+            }
+            SsoRoute::RemoveProvider(name) => {
+                self.admit_sso_change("provider", &name).await?;
+                self.change_sso(|all, writes| store::remove_provider(all, writes, &name))
+                    .await
+            }
+            SsoRoute::SetRule(name) => {
+                self.admit_sso_change("rule", &name).await?;
+                let rule: SsoRule = self.json()?;
+                // A rule can grant exactly what a token can have.
+                tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
+                    .map_err(invalid)?;
+                self.change_sso(|all, writes| store::set_rule(all, writes, &name, &rule))
+                    .await
+            }
+            SsoRoute::RemoveRule(name) => {
+                self.admit_sso_change("rule", &name).await?;
+                self.change_sso(|all, writes| store::remove_rule(all, writes, &name))
+                    .await
+            }
+        }
+    }
+
+    async fn admit_sso_change(&self, kind: &str, name: &str) -> Result<(), Box<Reply>> {
+        self.trust()?;
+        self.refuse_sso_token("change single sign-on")?;
+        tokens::check_name(kind, name).map_err(invalid)?;
+        match self.view().await?.state.level() < LEVEL {
+            true => Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL)))),
+            false => Ok(()),
+        }
+    }
+
+    async fn change_sso(
+        &self,
+        change: impl Fn(&Records, &mut Transaction) -> Result<usize, SsoError>,
+    ) -> Outcome {
+        let revoked_tokens = self
+            .update_records(|all, writes| change(all, writes).map_err(explain))
+            .await?;
+        Ok(ok(&SsoChanged { revoked_tokens }))
+    }
+
+    async fn sign_in(&self, step: SignInRoute) -> Outcome {
+        let (_, key) = self.trust()?;
+        let Shared { clients, throttle } = shared(self.api);
+        throttle
+            .admit(self.caller.from.ip(), Instant::now())
+            .map_err(failed)?;
+        let records = self.view().await?.state.records.clone();
+        let flows = Flows {
+            clients,
+            records: &records,
+            key,
+            now: to_seconds(clock::calendar()),
+        };
+        let verified = match step {
+            SignInRoute::StartCode => {
+                return Ok(ok(&flows.start_code(self.json()?).await.map_err(failed)?));
+            }
+            SignInRoute::StartDevice => {
+                return Ok(ok(&flows
+                    .start_device(self.json()?)
+                    .await
+                    .map_err(failed)?));
+            }
+            SignInRoute::PollDevice => {
+                let polled = flows.poll_device(self.json()?).await;
+                let (token, slow_down) = match polled {
+                    Err(SsoError::Refused(code)) if code == "authorization_pending" => {
+                        (None, false)
+                    }
+                    Err(SsoError::Refused(code)) if code == "slow_down" => (None, true),
+                    Err(error) => return Err(failed(error)),
+                    Ok(verified) => (Some(self.issue_token(&records, verified).await?), false),
+                };
+                return Ok(ok(&DeviceProgress { token, slow_down }));
+            }
+            SignInRoute::FinishCode => flows.finish_code(self.json()?).await,
+            SignInRoute::Exchange => flows.exchange(self.json()?).await,
+        };
+        let verified = verified.map_err(failed)?;
+        Ok(ok(&self.issue_token(&records, verified).await?))
+    }
+
+    async fn issue_token(
+        &self,
+        earlier: &Records,
+        (identity, wanted): Verified,
+    ) -> Result<CreatedToken, Box<Reply>> {
+        let (token, now) = (Token::generate(), to_seconds(clock::calendar()));
+        audit::identify(&format!("token:{}", identity.name()));
+        audit::keep();
+        // Any customer of a public provider has a valid ID token, and must not delay the writers of records.
+        rules::choose(earlier, &identity, wanted.as_deref()).map_err(failed)?;
+        let issued = self.update_records(|records, writes| {
+            let (name, rule) =
+                rules::choose(records, &identity, wanted.as_deref()).map_err(failed)?;
+            audit::name_object(&name);
+            let mut record =
+                tokens::record(rules::token_request(&name, &rule), &token, now).map_err(invalid)?;
+            record.name = identity.name();
+            record.sso_rule = Some(name);
+            store::add_token(records, writes, &record).map_err(failed)?;
+            Ok(tokens::describe(&record, now))
+        });
+        let info = issued.await?;
+        counter(&catalogue::SSO_SIGN_INS, &["ok"]).increment(1);
+        Ok(CreatedToken {
+            info,
+            token: token.api_text(),
+        })
+    }
+
+    async fn sign_out(&self) -> Outcome {
+        let Some(grant) = self.caller.grant.as_ref().filter(|it| it.is_sso) else {
+            return Ok(ok(&SignedOut { revoked: false }));
+        };
+        self.update_records(|_, writes| {
+            writes.delete::<ApiTokenRecord>(&grant.id);
+            Ok(())
+        })
+        .await?;
+        Ok(ok(&SignedOut { revoked: true }))
+    }
+}
+
+fn ok(document: &impl Serialize) -> Reply {
+    reply::json(StatusCode::OK, document)
+}
+
+fn invalid(why: String) -> Box<Reply> {
+    explain(SsoError::Invalid(why))
+}
+
+/// Counts and audits a failed sign-in.
+fn failed(error: SsoError) -> Box<Reply> {
+    let result = match error {
+        SsoError::Invalid(_) | SsoError::Unknown(_) | SsoError::Token(_) | SsoError::Refused(_) => {
+            "invalid"
+        }
+        SsoError::NoRule(_) => "no_rule",
+        SsoError::Unavailable(_) => "unavailable",
+        SsoError::Busy(_) => "throttled",
+    };
+    counter(&catalogue::SSO_SIGN_INS, &[result]).increment(1);
+    audit::deny(&error.to_string());
+    explain(error)
+}
+
+fn explain(error: SsoError) -> Box<Reply> {
+    const SETTINGS: &str = "an admin can check `shoal sso provider list` and `shoal sso rule list`";
+    let (status, hint) = match error {
+        SsoError::Invalid(_) => (StatusCode::BAD_REQUEST, ""),
+        SsoError::Unknown(_) => (StatusCode::NOT_FOUND, SETTINGS),
+        SsoError::Token(_) | SsoError::Refused(_) => (StatusCode::UNAUTHORIZED, SETTINGS),
+        SsoError::NoRule(_) => (
+            StatusCode::FORBIDDEN,
+            "an admin can add one with `shoal sso rule set`",
+        ),
+        SsoError::Unavailable(_) => (StatusCode::BAD_GATEWAY, "existing tokens still work"),
+        SsoError::Busy(_) => (StatusCode::TOO_MANY_REQUESTS, "try again later"),
+    };
+    problem(status, error.to_string(), hint)
+}
