@@ -116,17 +116,6 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["keyring", "generate"], &["shoal keyring generate"]),
     (&["keyring", "list"], &["shoal keyring list"]),
     (&["keyring", "install"], &["shoal keyring install"]),
-    (
-        &["token", "create"],
-        &[
-            "shoal token create ci --role deployer --prefix /shop --context-file ci.toml",
-            "shoal token create prometheus --role metrics --no-expiry",
-        ],
-    ),
-    (
-        &["team", "set"],
-        &["shoal team set /shop --roles shop --max-priority 10 --kv-quota 8MiB"],
-    ),
     (&["networks"], &["shoal networks"]),
     (&["networks", "list"], &["shoal networks list -o json"]),
     (&["networks", "agents"], &["shoal networks agents"]),
@@ -721,6 +710,7 @@ fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'
     EXAMPLES
         .iter()
         .chain(super::examples_kv::EXAMPLES)
+        .chain(super::access::EXAMPLES)
         .chain(super::examples_backup::EXAMPLES)
 }
 

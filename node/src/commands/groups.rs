@@ -45,7 +45,10 @@ const ALL: Groups = &[
         "Cluster setup",
         "dev cluster node config doctor upgrade import dashboards",
     ),
-    ("Access", "login logout context token team audit keyring"),
+    (
+        "Access",
+        "login logout context token sso team audit keyring",
+    ),
     (
         "Masters and recovery",
         "leader quorum backup restore reset inspect",

@@ -1,6 +1,7 @@
 //! The `shoal` command line: reads flags, hands each command to its own file, maps the outcome to
 //! an exit code.
 
+mod access;
 pub mod cluster;
 pub mod config;
 pub mod direct;
@@ -173,8 +174,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command.as_ref()),
         Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
         Command::Hosting(command) => command.run(&client()?, form),
-        Command::Team { command } => shoal_cli::teams::run(&client()?, form, command),
-        Command::Token { command } => shoal_cli::tokens::run(&client()?, form, command),
+        Command::Access(command) => command.run(&client()?, form),
         Command::Completions(flags) => pages::completions(flags),
         Command::Man(flags) => pages::man(flags),
         Command::Audit(flags) => shoal_cli::audit::run(&client()?, form, flags),

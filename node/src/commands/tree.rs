@@ -112,21 +112,12 @@ pub enum Command {
         #[command(subcommand)]
         command: ContextCommand,
     },
-    /// Create, list and revoke the API tokens of a secure cluster.
-    Token {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::tokens::TokenCommand,
-    },
+    /// Tokens, teams and single sign-on.
+    #[command(flatten)]
+    Access(super::access::AccessCommand),
     /// Images, private networks and the ingress.
     #[command(flatten)]
     Hosting(super::hosting::HostingCommand),
-    /// Limit the roles, priorities and keys of a prefix.
-    Team {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::teams::TeamCommand,
-    },
     /// Read, write and watch the key-value store.
     Kv {
         /// What to do.

@@ -72,6 +72,7 @@ pub mod services;
 pub mod site;
 mod site_rollouts;
 pub mod site_settings;
+pub mod sso;
 pub mod status;
 pub mod style;
 pub mod task_commands;

@@ -55,6 +55,22 @@ pub enum TokenCommand {
 pub struct CreateFlags {
     /// The person or the program that uses the token. The audit log shows it as token:NAME.
     pub name: String,
+    #[command(flatten)]
+    permissions: PermissionFlags,
+    /// How long the token is valid, such as 30m, 12h or 30d [default: 90d]
+    #[arg(long, value_name = "TIME", value_parser = ago)]
+    pub ttl: Option<Duration>,
+    /// Create a token that never expires.
+    #[arg(long, conflicts_with = "ttl")]
+    pub no_expiry: bool,
+    /// Write the token, the masters' addresses and the CA to a new context file.
+    #[arg(long, value_name = "FILE")]
+    pub context_file: Option<PathBuf>,
+}
+
+/// The permissions of a token, or of the tokens of a rule.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct PermissionFlags {
     /// What the token may do.
     #[arg(long, value_parser = TokenRole::ALL.map(TokenRole::as_str))]
     pub role: String,
@@ -73,15 +89,6 @@ pub struct CreateFlags {
     /// Let a token with a prefix publish these ports, such as 8000-8099 or 8080 [default: none]
     #[arg(long, value_name = "RANGE", value_parser = port_range, requires = "prefix")]
     pub publish_ports: Option<[u16; 2]>,
-    /// How long the token is valid, such as 30m, 12h or 30d [default: 90d]
-    #[arg(long, value_name = "TIME", value_parser = ago)]
-    pub ttl: Option<Duration>,
-    /// Create a token that never expires.
-    #[arg(long, conflicts_with = "ttl")]
-    pub no_expiry: bool,
-    /// Write the token, the masters' addresses and the CA to a new context file.
-    #[arg(long, value_name = "FILE")]
-    pub context_file: Option<PathBuf>,
 }
 
 fn port_range(text: &str) -> Result<[u16; 2], &'static str> {
@@ -199,12 +206,12 @@ fn create(client: &Client, form: OutputForm, flags: &CreateFlags) -> Result<(), 
     }
     let request = NewToken {
         name: flags.name.clone(),
-        role: flags.role.clone(),
-        prefix: flags.prefix.clone(),
-        allow_root: flags.allow_root,
-        allow_container_root: flags.allow_container_root,
-        allow_chaos: flags.allow_chaos,
-        publish_ports: flags.publish_ports,
+        role: flags.permissions.role.clone(),
+        prefix: flags.permissions.prefix.clone(),
+        allow_root: flags.permissions.allow_root,
+        allow_container_root: flags.permissions.allow_container_root,
+        allow_chaos: flags.permissions.allow_chaos,
+        publish_ports: flags.permissions.publish_ports,
         ttl_seconds: flags.ttl.map(|ttl| ttl.as_secs_f64().ceil() as u64),
         no_expiry: flags.no_expiry,
     };
