@@ -54,9 +54,13 @@ fn shell(
         Kind::Autoscaler => Box::pin(shoal_serve_native::autoscaler::run(
             driver,
             api,
-            config.prometheus.clone(),
+            config.integrations.prometheus.clone(),
         )),
-        Kind::Certificates => Box::pin(shoal_serve_native::ingress::issue(driver, api)),
+        Kind::Certificates => Box::pin(shoal_serve_native::ingress::issue(
+            driver,
+            api,
+            config.integrations.dns_hook.clone(),
+        )),
         Kind::Evictions => Box::pin(shoal_security::leader::evict(driver, key?.clone())),
         Kind::Images => Box::pin(v1::run_images(driver, api)),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),

@@ -138,8 +138,8 @@ pub struct NodeConfig {
     pub acls: Option<Arc<Acls>>,
     /// Where people are told of their jobs.
     pub notify: Channels,
-    /// Where Prometheus is asked for what services need.
-    pub prometheus: Option<http::Uri>,
+    /// What the leader's controllers call.
+    pub integrations: Integrations,
     /// How many calls frameworks may make.
     pub rate_limits: Option<RateLimits>,
     /// What the agent offers.
@@ -182,6 +182,24 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Whether it uses its trust store.
     pub tls: bool,
+}
+
+/// The operator's servers and programs that controllers call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Integrations {
+    /// Evaluates autoscaling queries.
+    pub prometheus: Option<http::Uri>,
+    /// Publishes the records of DNS-01 challenges.
+    pub dns_hook: Option<PathBuf>,
+}
+
+impl Integrations {
+    fn of(settings: &Settings) -> Integrations {
+        Integrations {
+            prometheus: settings.prometheus.as_ref().map(|server| server.0.clone()),
+            dns_hook: settings.dns_hook.clone(),
+        }
+    }
 }
 
 impl NodeConfig {
@@ -274,6 +292,7 @@ impl NodeConfig {
             backups: backups::schedule(&settings, &data),
             kv: KvSettings::of(&settings),
             chaos: Chaos::of(&settings),
+            integrations: Integrations::of(&settings),
             serf: SerfSettings::of(&settings),
             plain: plain_ports(&settings),
             roles: NodeRoles::of(&settings.roles),
@@ -316,7 +335,6 @@ impl NodeConfig {
             removal_rate: settings.agent_removal_rate_limit.map(|limit| limit.rate),
             acls: settings.acls.map(|source| read_acls(&source)).transpose()?,
             notify: read_channels(settings.notify)?,
-            prometheus: settings.prometheus.map(|server| server.0),
             rate_limits: settings.rate_limits.map(read_limits).transpose()?,
             isolation,
             oversubscribe: settings.oversubscribe.map(|percent| percent.0),

@@ -101,6 +101,10 @@ pub const CERTIFICATE_EXPIRING: Duration = Duration::from_hours(30 * 24);
 pub const ACME_BACKOFF_MIN: Duration = Duration::from_secs(60);
 /// The longest such pause.
 pub const ACME_BACKOFF_MAX: Duration = Duration::from_hours(12);
+/// The longest such pause around the expiry of a certificate. Further from it, the limit is a tenth of the distance.
+pub const ACME_BACKOFF_URGENT: Duration = Duration::from_secs(20 * 60);
+/// How far the leader's clock may be outside the validity of a new certificate. Further: it replaces no valid one.
+pub const ACME_CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// The longest `Retry-After`. A stored time that is further ahead comes from a wrong clock, and is ignored.
 pub const ACME_RETRY_AFTER: Duration = Duration::from_hours(8 * 24);
 /// The least time between two certificates for one host, or a third of their lifetime. It bounds a wrong clock's orders.

@@ -134,6 +134,22 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["ingress", "status"], &["shoal ingress status"]),
     (&["ingress", "ca"], &["shoal ingress ca > ca.pem"]),
     (
+        &["ingress", "issuer", "set"],
+        &["shoal ingress issuer set dns --acme letsencrypt --dns-zone example.org --dns-hook"],
+    ),
+    (
+        &["ingress", "issuer", "remove"],
+        &["shoal ingress issuer remove dns"],
+    ),
+    (
+        &["ingress", "wildcard", "set"],
+        &["shoal ingress wildcard set '*.example.org' --issuer dns --prefix /shop"],
+    ),
+    (
+        &["ingress", "wildcard", "remove"],
+        &["shoal ingress wildcard remove '*.example.org'"],
+    ),
+    (
         &["ingress", "renew"],
         &["shoal ingress renew shop.example.org"],
     ),

@@ -1,6 +1,8 @@
 //! The settings of the ingress in the ledger, and the message that brings them to an agent.
 
-use std::collections::BTreeSet;
+pub mod grants;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use shoal_api::network::{Outside, Transport};
@@ -13,6 +15,7 @@ use shoal_master::listeners::{self, Listener};
 use crate::conflict::Agent;
 use crate::exposure::{Selection, exposures};
 use crate::protocol::Selector;
+use grants::{NamedIssuer, WildcardGrant};
 
 /// The first level with an ingress.
 pub const LEVEL: FormatLevel = FormatLevel(3);
@@ -86,9 +89,15 @@ pub struct Settings {
     /// The constraints that select them.
     #[prost(message, repeated, tag = "3")]
     pub on: Vec<Selector>,
-    /// The issuer. Absent for the private CA.
+    /// The default issuer. Absent for the private CA.
     #[prost(message, optional, tag = "4")]
     pub acme: Option<Acme>,
+    /// The other issuers, by name.
+    #[prost(btree_map = "string, message", tag = "135")]
+    pub issuers: BTreeMap<String, NamedIssuer>,
+    /// The granted wildcards, by a name such as `*.example.org`.
+    #[prost(btree_map = "string, message", tag = "136")]
+    pub wildcards: BTreeMap<String, WildcardGrant>,
 }
 
 impl Record for Settings {

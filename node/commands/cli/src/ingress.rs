@@ -1,5 +1,7 @@
 //! `shoal ingress`: enables the built-in HTTP router, and shows its certificates.
 
+mod grants;
+
 use clap::{Args, Subcommand};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
@@ -10,6 +12,8 @@ use crate::exposure::Notes;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, table};
 use crate::response::{read, to_json};
+use grants::Change;
+pub use grants::{IssuerCommand, IssuerFlags, WildcardCommand};
 
 /// `shoal ingress`.
 #[derive(Clone, Debug, Subcommand)]
@@ -31,6 +35,12 @@ pub enum IngressCommand {
         #[arg(long)]
         new_ca: bool,
     },
+    /// Manage the ACME servers that ports and wildcards can select.
+    #[command(subcommand)]
+    Issuer(IssuerCommand),
+    /// Grant wildcard names, and obtain their certificates.
+    #[command(subcommand)]
+    Wildcard(WildcardCommand),
 }
 
 /// `shoal ingress enable`.
@@ -93,7 +103,10 @@ impl From<EnableFlags> for IngressChange {
 const COLUMNS: [ColumnOf<IngressCertificate>; 5] = [
     ColumnOf::new("HOST", |row| row.hostname.clone()),
     ColumnOf::new("SERVICE", |row| row.service.clone()),
-    ColumnOf::new("SOURCE", |row| row.source.clone()),
+    ColumnOf::new("SOURCE", |row| {
+        let selected = row.wildcard.as_ref().or(row.issuer.as_ref());
+        selected.unwrap_or(&row.source).clone()
+    }),
     ColumnOf::new("STATE", |row| row.state.clone()),
     ColumnOf::new("EXPIRES", |row| calendar(row.expires)),
 ];
@@ -105,7 +118,13 @@ const COLUMNS: [ColumnOf<IngressCertificate>; 5] = [
 pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Result<(), Failure> {
     let post =
         |verb: &str, body: Option<_>| client.send("POST", &format!("{PATH}/{verb}"), body.as_ref());
+    let grant = |change: Change| -> Result<(), Failure> {
+        let document = client.send("POST", &change.path, change.body.as_ref())?;
+        confirm(form, &document, &change.text)
+    };
     let document = match command.clone() {
+        IngressCommand::Issuer(command) => return grant(command.into_change()),
+        IngressCommand::Wildcard(command) => return grant(command.into_change()),
         IngressCommand::Enable(flags) => {
             post("enable", Some(to_json(&IngressChange::from(*flags))))?
         }
@@ -118,7 +137,10 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
     };
     let ingress: Ingress = read(&document)?;
     let text = match command {
-        IngressCommand::Enable(_) | IngressCommand::Disable => settings(&ingress),
+        IngressCommand::Enable(_)
+        | IngressCommand::Disable
+        | IngressCommand::Issuer(_)
+        | IngressCommand::Wildcard(_) => settings(&ingress),
         IngressCommand::Status => settings(&ingress) + &state(&ingress),
         IngressCommand::Renew { .. } => {
             "renewal requested; `shoal ingress status` shows the result\n".to_owned()
@@ -193,6 +215,7 @@ fn state(ingress: &Ingress) -> String {
     });
     let rows = (!ingress.certificates.is_empty()).then(|| table(&ingress.certificates, &COLUMNS));
     let parts = [
+        grants::tables(ingress),
         rows.unwrap_or_default(),
         of_agents.chain(of_hosts).collect(),
     ];

@@ -304,6 +304,7 @@ mod tests {
         ("acls", "/a"),
         ("notify", "/n"),
         ("prometheus", "http://p:9090/"),
+        ("dns_hook", "/h"),
         ("resources", "cpus:1"),
         ("isolation", "cgroups/cfs,linux/capabilities"),
         ("effective_capabilities", "NET_RAW"),

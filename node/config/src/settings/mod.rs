@@ -189,6 +189,8 @@ settings! {
         "the destinations for notifications: webhooks, chat, email and programs; must be the same on every master";
     prometheus: Option<ServerUrl>, Unset("autoscaling queries are unavailable"), Restart,
         "the Prometheus server that evaluates autoscaling queries; must be the same on every master";
+    dns_hook: Option<PathBuf>, Unset("DNS-01 needs RFC 2136"), Restart,
+        "the program that adds and deletes the TXT records of ACME challenges; must be the same on every master";
     resources: Option<Resources>, Unset("detected"), Restart,
         "the resources that the agent offers";
     isolation: Option<Vec<Isolator>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, where the machine supports them"), Restart,

@@ -42,10 +42,12 @@ pub trait Authority: Debug {
 /// The certificates that the cluster needs.
 #[derive(Debug)]
 pub struct Demand {
-    /// The ACME directory, and a fingerprint of the other ACME settings.
-    pub acme: Option<(String, Inputs)>,
-    /// In the order of priority. A name occurs once for each site that uses it.
+    /// The directory of each ACME issuer, and a fingerprint of its other settings. The default has the empty name.
+    pub issuers: BTreeMap<String, (String, Inputs)>,
+    /// In the order of priority. A name occurs once for each site and host name that uses it.
     pub hosts: Vec<Wanted>,
+    /// When the demand changes without a change of the ledger.
+    pub changes_at: Option<i64>,
 }
 
 /// A host name that needs a certificate.
@@ -53,12 +55,41 @@ pub struct Demand {
 pub struct Wanted {
     /// The name of its record.
     pub name: String,
-    /// Whether the certificate should come from ACME.
-    pub uses_acme: bool,
+    /// Where the certificate should come from.
+    pub origin: Origin,
     /// Its state in the metrics.
     pub state: &'static str,
     /// The validity of the certificate that agents present.
     pub served: Option<Validity>,
+}
+
+/// What issues a certificate. If the users of a name differ, the least value wins.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// The ACME issuer with this name.
+    Acme(String),
+    /// The private CA.
+    Private,
+    /// The private CA, once a certificate from ACME is due or the default ACME server is switched off.
+    Fallback,
+}
+
+/// The end of the rate limit of each account that has one, by directory. Issuers with one directory share an account.
+pub fn account_limits(
+    records: &Records,
+    directory_of: impl Fn(&str) -> Option<String>,
+    now: i64,
+) -> BTreeMap<String, i64> {
+    let mut limits = BTreeMap::new();
+    for (_, record) in records.list::<HostRecord>() {
+        if let Some(until) = record.account_limited_until(now)
+            && let Some(directory) = directory_of(&record.issuer)
+        {
+            let latest = limits.entry(directory).or_insert(until);
+            *latest = until.max(*latest);
+        }
+    }
+    limits
 }
 
 /// What the shell does.
@@ -143,12 +174,16 @@ impl<A: Authority> Controller for Certificates<A> {
         let (mut writes, mut results) = (Transaction::new(records), Vec::new());
         self.store_outcome(&demand, records, &mut writes, now);
         if writes.is_empty() && self.authority.ensure_ca(records, &mut writes) {
-            let mut uses_acme = BTreeMap::<&str, bool>::new();
+            let mut origins = BTreeMap::<&str, &Origin>::new();
             for host in demand.hosts.iter().take(CERTIFICATE_HOSTS) {
-                *uses_acme.entry(&host.name).or_default() |= host.uses_acme;
+                let origin = origins.entry(&host.name).or_insert(&host.origin);
+                *origin = std::cmp::min(*origin, &host.origin);
             }
-            self.delete_unused(round, &uses_acme, &mut writes, now);
-            results = self.sign_due(&demand, uses_acme, records, &mut writes, now);
+            switch_issuers(&origins, records, &mut writes);
+            if writes.is_empty() {
+                self.delete_unused(round, &origins, &mut writes, now);
+                results = self.sign_due(&demand, origins, records, &mut writes, now);
+            }
         }
         if !writes.is_empty() {
             return round
@@ -219,7 +254,8 @@ impl<A: Authority> Certificates<A> {
         let is_current = |it: &HostRecord| {
             it.order == started.record.order
                 && it.failures == started.record.failures
-                && demand.acme == started.acme
+                && it.issuer == started.record.issuer
+                && demand.issuers.get(&it.issuer) == started.acme.as_ref()
         };
         let Some(mut record) = records.get(&started.host).filter(is_current) else {
             self.started = None;
@@ -245,7 +281,7 @@ impl<A: Authority> Certificates<A> {
     fn delete_unused(
         &mut self,
         round: &mut Round<Self>,
-        used: &BTreeMap<&str, bool>,
+        used: &BTreeMap<&str, &Origin>,
         writes: &mut Transaction,
         now: i64,
     ) {
@@ -275,12 +311,12 @@ impl<A: Authority> Certificates<A> {
     fn sign_due(
         &self,
         demand: &Demand,
-        uses_acme: BTreeMap<&str, bool>,
+        origins: BTreeMap<&str, &Origin>,
         records: &Records,
         writes: &mut Transaction,
         now: i64,
     ) -> Vec<&'static str> {
-        let due = uses_acme.into_iter().filter_map(|(name, uses_acme)| {
+        let due = origins.into_iter().filter_map(|(name, origin)| {
             let record: HostRecord = records.get(name).unwrap_or_default();
             let is_due = match &record.issued {
                 None => record.paused_until(now).is_none(),
@@ -288,7 +324,14 @@ impl<A: Authority> Certificates<A> {
                 Some(it) if it.directory.is_none() => {
                     !(it.validity.start..it.renew_at).contains(&now)
                 }
-                Some(it) => demand.acme.is_none() || (!uses_acme && now >= it.renew_at),
+                Some(it) => match origin {
+                    Origin::Acme(_) => false,
+                    Origin::Private => true,
+                    Origin::Fallback => {
+                        now >= it.renew_at
+                            || (it.issuer.is_empty() && !demand.issuers.contains_key(""))
+                    }
+                },
             };
             is_due.then_some((name, record))
         });
@@ -296,7 +339,11 @@ impl<A: Authority> Certificates<A> {
             let issued = self.authority.issue(records, name, now);
             match &issued {
                 Ok(issued) => {
-                    if record.issued.replace(issued.clone()).is_none() {
+                    if record
+                        .issued
+                        .replace(issued.clone())
+                        .is_none_or(|old| old.directory.is_some())
+                    {
                         record.forget_attempts();
                     }
                 }
@@ -312,7 +359,8 @@ impl<A: Authority> Certificates<A> {
     /// Starts an attempt for the due host with the fewest failures.
     fn start(&mut self, demand: &Demand, state: &State, now: i64) -> Option<A::Attempt> {
         self.awaits_agent = false;
-        let (directory, _) = demand.acme.as_ref()?;
+        let directory_of = |issuer: &str| demand.issuers.get(issuer).map(|it| it.0.clone());
+        let limited = account_limits(&state.records, directory_of, now);
         let record = |at: usize| -> HostRecord {
             state
                 .records
@@ -320,7 +368,12 @@ impl<A: Authority> Certificates<A> {
                 .unwrap_or_default()
         };
         let mut due = Vec::from_iter(0..demand.hosts.len().min(CERTIFICATE_HOSTS));
-        due.retain(|at| demand.hosts[*at].uses_acme && record(*at).needs_order(directory, now));
+        due.retain(|at| {
+            let record = record(*at);
+            matches!(&demand.hosts[*at].origin, Origin::Acme(issuer) if *issuer == record.issuer)
+                && directory_of(&record.issuer)
+                    .is_some_and(|it| !limited.contains_key(&it) && record.needs_order(&it, now))
+        });
         due.sort_by_cached_key(|at| record(*at).failures);
         due.first()?;
         let found = self.authority.attempt(state, &due);
@@ -328,11 +381,27 @@ impl<A: Authority> Certificates<A> {
         let (at, attempt) = found?;
         self.started = Some(Started {
             host: demand.hosts[at].name.clone(),
-            acme: demand.acme.clone(),
+            acme: demand.issuers.get(&record(at).issuer).cloned(),
             record: record(at),
             outcome: None,
         });
         Some(attempt)
+    }
+}
+
+/// Discards the order and the backoff of each name that has selected another issuer.
+fn switch_issuers(origins: &BTreeMap<&str, &Origin>, records: &Records, writes: &mut Transaction) {
+    let switched =
+        records
+            .list::<HostRecord>()
+            .filter_map(|(name, record)| match origins.get(name)? {
+                Origin::Acme(issuer) if *issuer != record.issuer => Some((name, record, issuer)),
+                Origin::Acme(_) | Origin::Private | Origin::Fallback => None,
+            });
+    for (name, mut record, issuer) in switched.take(ISSUED_AT_ONCE) {
+        record.forget_attempts();
+        record.issuer.clone_from(issuer);
+        writes.put(name, &record);
     }
 }
 
@@ -342,6 +411,7 @@ fn next_change(demand: &Demand, records: &Records, now: i64) -> Option<i64> {
         let issued = record.issued.as_ref();
         [
             record.paused_until(now),
+            record.account_limited_until(now),
             issued.map(|it| it.renew_at),
             issued.map(|it| it.validity.end),
         ]
@@ -350,5 +420,10 @@ fn next_change(demand: &Demand, records: &Records, now: i64) -> Option<i64> {
         .hosts
         .iter()
         .map(|it| it.served.map(Validity::expiring_at));
-    stored.chain(served).flatten().filter(|at| now < *at).min()
+    stored
+        .chain(served)
+        .flatten()
+        .chain(demand.changes_at)
+        .filter(|at| now < *at)
+        .min()
 }

@@ -1,10 +1,24 @@
 //! The certificates and ACME orders in the ledger. Times are seconds since 1970, and private keys are encrypted.
 
+use std::hash::Hasher;
 use std::time::Duration;
 
 use shoal_ledger::records::Record;
 
-use crate::limits;
+use crate::{Inputs, limits};
+
+/// Parts of the directory URLs of test servers: Let's Encrypt's, Google's and Buypass'.
+const STAGING_URLS: [&str; 3] = ["staging", ".test-api.", ".test4."];
+/// Phrases in Let's Encrypt's rate limits for one name or domain. ACME has no field for the scope of a limit.
+const NAME_LIMITS: [&str; 3] = [
+    "already issued",
+    "failed authorizations",
+    "temporarily prevented",
+];
+
+fn is_staging(directory: &str) -> bool {
+    STAGING_URLS.iter().any(|it| directory.contains(it))
+}
 
 fn seconds(duration: Duration) -> i64 {
     duration.as_secs().cast_signed()
@@ -33,6 +47,11 @@ impl Validity {
     /// Its length in seconds.
     pub fn lifetime(self) -> i64 {
         self.end - self.start
+    }
+
+    /// The seconds until its start or since its end. Zero while it is valid.
+    pub fn distance(self, now: i64) -> i64 {
+        (self.start - now).max(now - self.end).max(0)
     }
 
     /// The time from which the certificate is reported as expiring.
@@ -64,6 +83,9 @@ pub struct Issued {
     /// When it is renewed.
     #[prost(int64, tag = "5")]
     pub renew_at: i64,
+    /// The name of its ACME issuer. Empty for the default.
+    #[prost(string, tag = "135")]
+    pub issuer: String,
 }
 
 impl Issued {
@@ -81,7 +103,25 @@ impl Issued {
             validity,
             directory,
             renew_at,
+            issuer: String::new(),
         }
+    }
+
+    /// Whether it is unexpired, and from an ACME server other than a staging server.
+    pub fn is_trusted(&self, now: i64) -> bool {
+        now < self.validity.end && self.directory.as_deref().is_some_and(|it| !is_staging(it))
+    }
+
+    /// Whether this directory must not replace it, because clients would reject the replacement.
+    pub fn outranks(&self, directory: &str, now: i64) -> bool {
+        self.is_trusted(now) && is_staging(directory)
+    }
+
+    /// Whether it counts as a certificate of this issuer. After a change of the issuer's server, it does until its renewal.
+    pub fn satisfies(&self, issuer: &str, directory: &str) -> bool {
+        self.directory
+            .as_deref()
+            .is_some_and(|own| own == directory || (self.issuer == issuer && !is_staging(own)))
     }
 }
 
@@ -108,6 +148,9 @@ pub struct OpenOrder {
     /// What agents answer. Absent if the host is authorized already.
     #[prost(message, optional, tag = "3")]
     pub challenge: Option<Challenge>,
+    /// The value of the TXT record, if the challenge is DNS-01.
+    #[prost(string, optional, tag = "135")]
+    pub dns_value: Option<String>,
 }
 
 /// The certificate of one host name, and the attempts to replace it. The record has the host's name.
@@ -131,6 +174,9 @@ pub struct HostRecord {
     /// The end of the server's `Retry-After`.
     #[prost(int64, tag = "6")]
     limited_until: i64,
+    /// The issuer that the order and the failures belong to. Empty for the default.
+    #[prost(string, tag = "135")]
+    pub issuer: String,
 }
 
 impl Record for HostRecord {
@@ -143,6 +189,15 @@ impl HostRecord {
         let plausible = now + 1..=now + seconds(limits::ACME_RETRY_AFTER);
         let times = [self.retry_at, self.limited_until].into_iter();
         times.filter(|time| plausible.contains(time)).max()
+    }
+
+    /// The end of a rate limit that this host has met, if it also applies to the account's other names.
+    pub fn account_limited_until(&self, now: i64) -> Option<i64> {
+        let error = self.error.as_ref()?;
+        let is_active =
+            (1..=seconds(limits::ACME_RETRY_AFTER)).contains(&(self.limited_until - now));
+        (is_active && !NAME_LIMITS.iter().any(|it| error.contains(it)))
+            .then_some(self.limited_until)
     }
 
     /// Whether its certificate is from the private CA.
@@ -164,31 +219,140 @@ impl HostRecord {
     pub fn forget_attempts(&mut self) {
         *self = HostRecord {
             issued: self.issued.take(),
+            issuer: std::mem::take(&mut self.issuer),
             ..HostRecord::default()
         };
     }
 
     /// Whether a certificate from this ACME directory is due.
     pub fn needs_order(&self, directory: &str, now: i64) -> bool {
-        let is_due = |it: &Issued| it.directory.as_deref() != Some(directory) || now >= it.renew_at;
+        let is_due = |it: &Issued| {
+            (now >= it.renew_at || !it.satisfies(&self.issuer, directory))
+                && !it.outranks(directory, now)
+        };
         self.issued.as_ref().is_some_and(is_due) && self.paused_until(now).is_none()
     }
 
-    /// Stores a certificate from ACME.
-    pub fn succeed(&mut self, issued: Issued, now: i64) {
-        self.forget_attempts();
-        self.retry_at = now + seconds(limits::ACME_SPACING).min(issued.validity.lifetime() / 3);
-        self.issued = Some(issued);
+    /// Stores a certificate from ACME, or a failure if only the current certificate is valid.
+    pub fn succeed(&mut self, mut issued: Issued, now: i64) {
+        let validity = issued.validity;
+        let spaced = now + seconds(limits::ACME_SPACING).min(validity.lifetime() / 3);
+        let has_valid = self
+            .issued
+            .as_ref()
+            .is_some_and(|it| it.validity.distance(now) == 0);
+        if !has_valid || validity.distance(now) <= seconds(limits::ACME_CLOCK_SKEW) {
+            // A chain has a random serial number, so its hash spreads the renewals of names that were issued together.
+            let random = Inputs::default()
+                .value(&issued.chain)
+                .finish()
+                .cast_signed();
+            issued.renew_at -= random.rem_euclid((validity.lifetime() / 30).max(1));
+            issued.issuer.clone_from(&self.issuer);
+            self.forget_attempts();
+            (self.issued, self.retry_at) = (Some(issued), spaced);
+        } else if now < validity.start {
+            // The order stays, so the next attempt downloads the same certificate.
+            self.fail(
+                "the new certificate is not valid yet; check the leader's clock",
+                None,
+                now,
+            );
+        } else {
+            self.order = None;
+            self.fail(
+                "the new certificate has expired; check the leader's clock",
+                None,
+                now,
+            );
+            // The private CA signs with the leader's clock, so its certificate does not show that the clock is right.
+            if self.is_private() {
+                self.retry_at = self.retry_at.max(spaced);
+            }
+        }
     }
 
     /// Stores a failure, and extends the backoff.
     pub fn fail(&mut self, error: &str, retry_after: Option<Duration>, now: i64) {
         let backoff = limits::ACME_BACKOFF_MIN * 4u32.saturating_pow(self.failures);
         self.retry_at = now + seconds(backoff.min(limits::ACME_BACKOFF_MAX));
+        if let Some(issued) = &self.issued {
+            let longest =
+                ((issued.validity.end - now).abs() / 10).max(seconds(limits::ACME_BACKOFF_URGENT));
+            self.retry_at = self.retry_at.min(now + longest);
+        }
         self.limited_until =
             retry_after.map_or(0, |it| now + seconds(it.min(limits::ACME_RETRY_AFTER)));
         self.failures = self.failures.saturating_add(1);
         let printable = error.chars().filter(|c| !c.is_control());
         self.error = Some(printable.take(limits::CERTIFICATE_ERROR_CHARS).collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: i64 = 86_400;
+
+    fn issued(directory: &str, first_day: i64) -> Issued {
+        let validity = Validity {
+            start: first_day * DAY,
+            end: (first_day + 90) * DAY,
+        };
+        Issued::new(
+            directory.to_owned(),
+            EncryptedKey::default(),
+            validity,
+            Some(directory.to_owned()),
+        )
+    }
+
+    fn record(directory: &str) -> HostRecord {
+        let mut record = HostRecord::default();
+        record.succeed(issued(directory, 0), 0);
+        record
+    }
+
+    #[test]
+    fn another_server_waits_for_the_renewal_and_a_staging_server_for_the_expiry() {
+        for (old, issuer, new, expected) in [
+            ("a", "", "b", [false, true, true]),
+            ("a", "named", "b", [true; 3]),
+            ("a", "named", "staging", [false, false, true]),
+            ("staging", "", "a", [true; 3]),
+        ] {
+            let mut record = record(old);
+            record.issuer = issuer.to_owned();
+            assert_eq!(
+                [5, 60, 90].map(|day| record.needs_order(new, day * DAY)),
+                expected,
+                "{old} to {new}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_expired_or_future_certificate_replaces_no_valid_one() {
+        for (first_day, expected) in [(-40, 0), (61, 0), (60, 60)] {
+            let mut record = record("a");
+            record.succeed(issued("a", first_day), 60 * DAY);
+            assert_eq!(record.error.is_some(), expected == 0);
+            assert_eq!(record.issued.unwrap().validity.start, expected * DAY);
+        }
+    }
+
+    #[test]
+    fn renewals_are_spread_and_retried_sooner_near_the_expiry() {
+        let times = ["a", "b"].map(|it| record(it).issued.unwrap().renew_at);
+        assert_ne!(times[0], times[1]);
+        assert!(times.iter().all(|it| (57 * DAY..=60 * DAY).contains(it)));
+        let mut record = record("a");
+        record.failures = 9;
+        let minutes = [60, 89, 90, 120].map(|day| {
+            record.fail("refused", None, day * DAY);
+            (record.retry_at - day * DAY) / 60
+        });
+        assert_eq!(minutes, [720, 144, 20, 720]);
     }
 }

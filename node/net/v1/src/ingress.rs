@@ -1,10 +1,17 @@
 //! The routes and documents of `/shoal/v1/ingress`. Times are seconds since 1970.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET` returns an [`Ingress`], and so does a `POST` to `enable`, `disable` or `renew` below it.
+/// `GET` returns an [`Ingress`], and so does every `POST` below it.
 pub const PATH: &str = "/shoal/v1/ingress";
+
+/// The route that sets or removes an `issuer` or a `wildcard`.
+pub fn grant_path(kind: &str, name: &str, verb: &str) -> String {
+    format!("{PATH}/{kind}s/{}/{verb}", shoal_http::query::encode(name))
+}
 
 /// The settings to change. The others keep their values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -67,6 +74,12 @@ pub struct Ingress {
     pub failures: Vec<IngressFailure>,
     /// The visible host names with `tls = true`, in alphabetical order.
     pub certificates: Vec<IngressCertificate>,
+    /// The named issuers. A token with a prefix sees those that are granted to it.
+    #[serde(default)]
+    pub issuers: BTreeMap<String, IngressIssuer>,
+    /// The granted wildcards, likewise.
+    #[serde(default)]
+    pub wildcards: BTreeMap<String, IngressWildcard>,
 }
 
 /// A port or a certificate that an agent cannot use.
@@ -85,7 +98,7 @@ pub struct IngressFailure {
 pub struct IngressCertificate {
     /// The host name.
     pub hostname: String,
-    /// A service that uses it.
+    /// A service that uses it. Empty for the certificate of a granted wildcard.
     pub service: String,
     /// `private`, `acme` or `secret`.
     pub source: String,
@@ -97,4 +110,60 @@ pub struct IngressCertificate {
     pub error: Option<String>,
     /// When a failed ACME order is tried again.
     pub retry: Option<f64>,
+    /// The issuer that its port or its wildcard selects.
+    #[serde(default)]
+    pub issuer: Option<String>,
+    /// The wildcard whose certificate it shares.
+    #[serde(default)]
+    pub wildcard: Option<String>,
+}
+
+/// All settings of a named issuer.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct IssuerDefinition {
+    /// The URL of an ACME directory, `letsencrypt` or `letsencrypt-staging`, whose terms this accepts.
+    pub acme: String,
+    /// The contact address of the ACME account.
+    pub acme_email: Option<String>,
+    /// The CA certificates of the ACME server's HTTPS, in PEM.
+    pub acme_ca: Option<String>,
+    /// The services that may select it. `/` covers all.
+    #[serde(default)]
+    pub prefixes: Vec<String>,
+    /// The zone whose names it validates with DNS-01. Absent for HTTP-01.
+    pub dns_zone: Option<String>,
+    /// The `HOST` or `HOST:PORT` that accepts RFC 2136 updates over TCP.
+    pub dns_server: Option<String>,
+    /// That server's key, as `ALGORITHM:NAME:SECRET`. No route returns it.
+    pub tsig_key: Option<String>,
+    /// Whether the program in the leader's `dns_hook` changes the zone.
+    #[serde(default)]
+    pub dns_hook: bool,
+    /// How long a record takes to reach all name servers of the zone. Default: 30 s.
+    pub dns_wait_ms: Option<u64>,
+}
+
+/// A named issuer.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct IngressIssuer {
+    /// The URL of its ACME directory.
+    pub acme: String,
+    /// `http`, `rfc2136` or `hook`.
+    pub challenge: String,
+    /// The zone whose names it validates with DNS-01.
+    pub dns_zone: Option<String>,
+    /// The services that may select it.
+    pub prefixes: Vec<String>,
+}
+
+/// The grant of a name such as `*.example.org`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct IngressWildcard {
+    /// The services that may use it. `/` covers all.
+    pub prefixes: Vec<String>,
+    /// A DNS-01 issuer or `private`, for one certificate that their names under it share.
+    pub issuer: Option<String>,
+    /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
+    pub site: Option<String>,
 }

@@ -270,6 +270,10 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   assert.deepEqual((await cluster.get("services/api-logged/access-log")).entries, []);
   assert.equal((await cluster.request("GET", "services/api-logged/access-log", { token })).status, 404);
   await cluster.post("ingress/disable");
+  await cluster.post("ingress/issuers/api/set", { acme: "https://127.0.0.1:1/dir", dns_zone: "api.test", dns_hook: true });
+  await cluster.post("ingress/wildcards/*.api.test/set", { prefixes: ["/api"], issuer: "api" });
+  await cluster.post("ingress/wildcards/*.api.test/remove");
+  await cluster.post("ingress/issuers/api/remove");
   assert.equal((await cluster.get("ingress")).enabled, false);
   await cluster.post("cluster/enforce");
   assert.equal((await cluster.request("GET", "agents", { token: "wrong" })).status, 401);

@@ -77,6 +77,7 @@ pub fn check_as(
         return Ok(());
     }
     check_level(state, changes)?;
+    check_grants(state, changes)?;
     let agents = agents(api, state);
     let services = state.services.services();
     let cluster = Cluster {
@@ -110,6 +111,16 @@ fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict>
         }
     }
     Ok(())
+}
+
+/// Grants also apply while the ingress is disabled, because an external router serves the same host names.
+fn check_grants(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict> {
+    let settings: Settings = state.records.get(Settings::NAME).unwrap_or_default();
+    let refusal = changes
+        .iter()
+        .find_map(|it| settings.refusal(&it.service, it.wanted.spec()?));
+    let hint = "an administrator grants it with `shoal ingress wildcard set` or `shoal ingress issuer set`";
+    refusal.map_or(Ok(()), |error| Err(Conflict { error, hint }))
 }
 
 /// Checks that no node or service uses the ports of the ingress on its agents.

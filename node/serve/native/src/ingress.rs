@@ -1,5 +1,6 @@
 //! Starts a master's share of the ingress, and describes its state.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use shoal_auth::authorize::Sight;
@@ -14,14 +15,17 @@ use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::Connection;
 use shoal_proxy::setup::Settings;
+use shoal_proxy::setup::grants::{NamedIssuer, WildcardGrant};
 use shoal_serve_core::state::Api;
-use shoal_v1::ingress::{Ingress, IngressCertificate, IngressFailure};
+use shoal_v1::ingress::{
+    Ingress, IngressCertificate, IngressFailure, IngressIssuer, IngressWildcard,
+};
 use shoal_workload::model::Constraint;
 use tokio::sync::mpsc;
 
 /// Runs the controller that issues certificates.
-pub async fn issue(driver: Driver, api: Arc<Api>) {
-    issuer::run(driver, api.secrets_key().cloned()).await;
+pub async fn issue(driver: Driver, api: Arc<Api>, dns_hook: Option<PathBuf>) {
+    issuer::run(driver, api.secrets_key().cloned(), dns_hook).await;
 }
 
 /// Serves the connections of agents until `stop` is set.
@@ -45,12 +49,14 @@ pub(crate) fn stored(records: &Records) -> Settings {
 
 /// The host names with TLS that a caller can see, in alphabetical order.
 pub(crate) fn hosts(api: &Api, state: &State, sight: &Sight) -> Vec<Host> {
-    let mut hosts = Inventory::of(state, api.secrets_key()).map_or_else(Vec::new, |it| it.hosts);
-    hosts.retain(|it| {
-        state
+    let mut hosts =
+        Inventory::of(state, api.secrets_key(), now()).map_or_else(Vec::new, |it| it.hosts);
+    hosts.retain(|it| match &it.service {
+        Some(id) => state
             .services
-            .service(&it.service)
-            .is_some_and(|row| sight.service(&it.service, &row.spec))
+            .service(id)
+            .is_some_and(|row| sight.service(id, &row.spec)),
+        None => sight.prefix().is_none(),
     });
     hosts.sort_by(|a, b| a.name.cmp(&b.name));
     hosts
@@ -87,6 +93,8 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
         setup,
         on,
         acme,
+        issuers,
+        wildcards,
     } = stored(&state.records);
     let (agents, mut failures) = agents(api, state).unwrap_or_default();
     failures.retain(|_| sight.prefix().is_none());
@@ -106,11 +114,50 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
             .map(|it: PrivateCa| it.certificate),
         agents,
         failures,
+        issuers: issuers
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, issuer(it, sight)?)))
+            .collect(),
+        wildcards: wildcards
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, wildcard(it, sight)?)))
+            .collect(),
         certificates: hosts(api, state, sight)
             .into_iter()
             .map(certificate)
             .collect(),
     }
+}
+
+/// The granted prefixes that overlap the caller's. `None` if the grant is only for other teams.
+fn visible(mut prefixes: Vec<String>, sight: &Sight) -> Option<Vec<String>> {
+    let Some(own) = sight.prefix() else {
+        return Some(prefixes);
+    };
+    prefixes.retain(|it| it == "/" || own.covers(it) || own.is_below(it));
+    (!prefixes.is_empty()).then_some(prefixes)
+}
+
+fn issuer(issuer: NamedIssuer, sight: &Sight) -> Option<IngressIssuer> {
+    let challenge = match &issuer.dns {
+        None => "http",
+        Some(dns) if dns.server.is_some() => "rfc2136",
+        Some(_) => "hook",
+    };
+    Some(IngressIssuer {
+        acme: issuer.acme.directory,
+        challenge: challenge.to_owned(),
+        dns_zone: issuer.dns.map(|it| it.zone),
+        prefixes: visible(issuer.prefixes, sight)?,
+    })
+}
+
+fn wildcard(grant: WildcardGrant, sight: &Sight) -> Option<IngressWildcard> {
+    Some(IngressWildcard {
+        prefixes: visible(grant.prefixes, sight)?,
+        issuer: grant.issuer,
+        site: grant.site,
+    })
 }
 
 fn certificate(host: Host) -> IngressCertificate {
@@ -120,7 +167,11 @@ fn certificate(host: Host) -> IngressCertificate {
         Source::Secret(_) => ("secret", None),
     };
     IngressCertificate {
-        service: host.service.to_string(),
+        service: host
+            .service
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         source: source.to_owned(),
         state: host.state(now()).to_owned(),
         expires: host
@@ -129,6 +180,8 @@ fn certificate(host: Host) -> IngressCertificate {
             .map(|(_, it)| it.end as f64),
         retry: retry.filter(|_| host.error.is_some()).map(|it| it as f64),
         error: host.error,
+        issuer: host.issuer,
+        wildcard: (host.subject != host.name).then_some(host.subject),
         hostname: host.name,
     }
 }

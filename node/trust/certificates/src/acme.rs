@@ -1,4 +1,4 @@
-//! One attempt to place or complete an order at an ACME server with the HTTP-01 challenge (RFC 8555).
+//! One attempt to place or complete an order at an ACME server (RFC 8555).
 
 use http::Method;
 use instant_acme::{
@@ -18,8 +18,10 @@ use shoal_proxy::setup::Acme;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::dns01::Solver;
 use crate::limits;
 use crate::records::{AccountRecord, PrivateKey, verify};
+use crate::rfc2136::Action;
 use crate::transport::{Transport, other};
 
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(limits::ACME_POLL);
@@ -33,6 +35,8 @@ pub(crate) struct Attempt {
     pub order: Option<OpenOrder>,
     /// The HTTP ports of the agents that must answer the challenge.
     pub agents: Vec<HostPort>,
+    /// Absent for the HTTP-01 challenge.
+    pub solver: Option<Solver>,
 }
 
 impl Attempt {
@@ -52,7 +56,25 @@ impl Attempt {
 
     async fn outcome(self, mailbox: Mailbox) -> Outcome {
         let (host, transport) = (&self.host, Transport::new(&self.acme));
-        let result = timeout(limits::ACME_ATTEMPT, self.advance(&mailbox, &transport)).await;
+        let propagation = self
+            .solver
+            .as_ref()
+            .map(Solver::propagation)
+            .unwrap_or_default();
+        let result = timeout(
+            limits::ACME_ATTEMPT + propagation,
+            self.advance(&mailbox, &transport),
+        )
+        .await;
+        if let Some((solver, value)) = self.txt_record()
+            && let Err(error) = solver.change(Action::Delete, host, value).await
+        {
+            tracing::warn!(
+                host,
+                error,
+                "cannot delete the record of a DNS-01 challenge"
+            );
+        }
         result
             .unwrap_or(Err(Error::Timeout(None)))
             .unwrap_or_else(|error| {
@@ -68,6 +90,19 @@ impl Attempt {
             })
     }
 
+    fn txt_record(&self) -> Option<(&Solver, &str)> {
+        self.solver
+            .as_ref()
+            .zip(self.order.as_ref()?.dns_value.as_deref())
+    }
+
+    fn challenge_type(&self) -> ChallengeType {
+        match self.solver {
+            Some(_) => ChallengeType::Dns01,
+            None => ChallengeType::Http01,
+        }
+    }
+
     async fn advance(&self, mailbox: &Mailbox, transport: &Transport) -> Result<Outcome, Error> {
         let account = self.account(mailbox, transport).await?;
         let Some(open) = self.order.clone() else {
@@ -79,7 +114,14 @@ impl Attempt {
                 // A master may have no route to an agent that the ACME server reaches.
                 let _ = timeout(limits::CHALLENGE_WAIT, self.await_agents(challenge)).await;
             }
-            request_validation(&mut order).await?;
+            if let Some((solver, value)) = self.txt_record() {
+                solver
+                    .change(Action::Add, &self.host, value)
+                    .await
+                    .map_err(other)?;
+                sleep(solver.propagation()).await;
+            }
+            request_validation(&mut order, self.challenge_type()).await?;
             order.poll_ready(&POLL).await?;
         }
         match order.state().status {
@@ -146,17 +188,24 @@ impl Attempt {
             url: order.url().to_owned(),
             key: EncryptedKey::generate(&self.key, &self.host).map_err(other)?,
             challenge: None,
+            dns_value: None,
         };
         if let Some(mut authorization) = order.authorizations().next().await.transpose()?
             && authorization.status == AuthorizationStatus::Pending
         {
-            let challenge = authorization.challenge(ChallengeType::Http01);
-            let challenge =
-                challenge.ok_or_else(|| other("the ACME server offers no HTTP-01 challenge"))?;
-            open.challenge = Some(Challenge {
-                token: challenge.token.clone(),
-                key_authorization: challenge.key_authorization().as_str().to_owned(),
-            });
+            let challenge = authorization.challenge(self.challenge_type());
+            let challenge = challenge.ok_or_else(|| {
+                other("the ACME server does not offer the issuer's type of challenge")
+            })?;
+            let answer = challenge.key_authorization();
+            if self.solver.is_some() {
+                open.dns_value = Some(answer.dns_value());
+            } else {
+                open.challenge = Some(Challenge {
+                    token: challenge.token.clone(),
+                    key_authorization: answer.as_str().to_owned(),
+                });
+            }
         }
         Ok(open)
     }
@@ -189,9 +238,9 @@ async fn fetch(url: &str) -> Option<Vec<u8>> {
     client::body(response.ok()?, limits::CHAIN_BYTES).await.ok()
 }
 
-async fn request_validation(order: &mut Order) -> Result<(), Error> {
+async fn request_validation(order: &mut Order, kind: ChallengeType) -> Result<(), Error> {
     if let Some(mut authorization) = order.authorizations().next().await.transpose()?
-        && let Some(mut challenge) = authorization.challenge(ChallengeType::Http01)
+        && let Some(mut challenge) = authorization.challenge(kind)
         && challenge.status == ChallengeStatus::Pending
     {
         challenge.set_ready().await?;

@@ -45,17 +45,25 @@ impl Audience {
         let mut hosts: Vec<_> = inventory
             .hosts
             .iter()
-            .filter(|it| self.serves(it))
+            .filter(|it| it.service.is_some() && self.serves(it))
             .collect();
         // As with routes, those of the site take precedence.
         hosts.sort_by_key(|host| host.site.is_none());
         let mut setup = inventory.settings.setup.clone();
+        let (config, mut positions) = (&mut setup.config, BTreeMap::new());
         for host in hosts {
-            setup
-                .config
-                .certificates
-                .extend(host.served.iter().map(|(it, _)| it.clone()));
-            setup.config.challenges.extend(host.challenge());
+            config.challenges.extend(host.challenge());
+            let Some((certificate, _)) = &host.served else {
+                continue;
+            };
+            // The names under a wildcard share one copy of its certificate.
+            let at = *positions
+                .entry((&host.site, &host.subject, &certificate.chain_pem))
+                .or_insert(config.certificates.len());
+            match config.certificates.get_mut(at) {
+                Some(shared) => shared.hosts.push(host.name.clone()),
+                None => config.certificates.push(certificate.clone()),
+            }
         }
         setup
     }

@@ -1,8 +1,13 @@
 //! Runs the controller [`Certificates`] with the private CA and the ACME client.
 
+use std::path::PathBuf;
+
+use prost::Message;
 use shoal_api::HostPort;
 use shoal_controllers::Inputs;
-use shoal_controllers::certificates::{Authority, Certificates, Demand, Effect, Issued, Wanted};
+use shoal_controllers::certificates::{
+    Authority, Certificates, Demand, Effect, Issued, Origin, Wanted,
+};
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::State;
@@ -12,12 +17,13 @@ use shoal_proxy::setup::Settings;
 
 use crate::acme::Attempt;
 use crate::delivery::Audience;
+use crate::dns01::Solver;
 use crate::inventory::{Host, Inventory, Source};
 use crate::limits;
 use crate::private_ca::PrivateCa;
 
 /// Runs the controller. Without the key of the secrets it issues nothing.
-pub async fn run(driver: Driver, key: Option<ClusterKey>) {
+pub async fn run(driver: Driver, key: Option<ClusterKey>, dns_hook: Option<PathBuf>) {
     for labels in [
         ["acme", "issued"],
         ["acme", "failed"],
@@ -29,6 +35,7 @@ pub async fn run(driver: Driver, key: Option<ClusterKey>) {
     let new = || {
         Certificates::new(Issuer {
             key: key.clone(),
+            dns_hook: dns_hook.clone(),
             ..Issuer::default()
         })
     };
@@ -56,6 +63,7 @@ pub async fn run(driver: Driver, key: Option<ClusterKey>) {
 #[derive(Debug, Default)]
 pub(crate) struct Issuer {
     pub key: Option<ClusterKey>,
+    pub dns_hook: Option<PathBuf>,
     /// The [`version`] of the state that `inventory` was read from.
     pub version: Inputs,
     pub inventory: Option<Inventory>,
@@ -75,25 +83,40 @@ impl Authority for Issuer {
     }
 
     fn demand(&mut self, state: &State, now: i64) -> Option<Demand> {
-        if self.version != version(state) {
+        if self.version != version(state)
+            || self
+                .inventory
+                .as_ref()
+                .is_some_and(|it| !it.period.contains(&now))
+        {
             (self.version, self.inventory) =
-                (version(state), Inventory::of(state, self.key.as_ref()));
+                (version(state), Inventory::of(state, self.key.as_ref(), now));
         }
         let inventory = self.inventory.as_ref()?;
         let hosts = inventory.hosts.iter().map(|host| Wanted {
-            name: host.name.clone(),
-            uses_acme: host.source == Source::Acme,
+            name: host.subject.clone(),
+            origin: match host.source {
+                Source::Acme => Origin::Acme(host.issuer.clone().unwrap_or_default()),
+                Source::Private if host.issuer.is_some() => Origin::Private,
+                Source::Private | Source::Secret(_) => Origin::Fallback,
+            },
             state: host.state(now),
             served: host.served.as_ref().map(|(_, validity)| *validity),
         });
-        let acme = inventory.settings.acme.as_ref();
+        let names = inventory
+            .settings
+            .issuers
+            .keys()
+            .cloned()
+            .chain([String::new()]);
+        let issuers = names.filter_map(|name| {
+            let issuer = inventory.settings.issuer(&name)?;
+            let fingerprint = Inputs::default().value(issuer.encode_to_vec());
+            Some((name, (issuer.acme.directory, fingerprint)))
+        });
         Some(Demand {
-            acme: acme.map(|it| {
-                (
-                    it.directory.clone(),
-                    Inputs::default().value((&it.email, &it.ca)),
-                )
-            }),
+            issuers: issuers.collect(),
+            changes_at: Some(inventory.period.end),
             hosts: hosts.collect(),
         })
     }
@@ -133,11 +156,22 @@ impl Authority for Issuer {
                 .take(limits::CHALLENGE_AGENTS)
                 .map(|row| HostPort::new(&row.info.http.host, port))
                 .collect();
-            agents.first()?;
+            let (key, issuer) = (
+                self.key.clone()?,
+                inventory.settings.issuer(&host.record.issuer)?,
+            );
+            if issuer.dns.is_none() && agents.is_empty() {
+                return None;
+            }
             let attempt = Attempt {
-                key: self.key.clone()?,
-                acme: inventory.settings.acme.clone()?,
-                host: host.name.clone(),
+                solver: issuer.dns.map(|dns| Solver {
+                    dns,
+                    key: key.clone(),
+                    hook: self.dns_hook.clone(),
+                }),
+                key,
+                acme: issuer.acme,
+                host: host.subject.clone(),
                 order: host.record.order.clone(),
                 agents,
             };

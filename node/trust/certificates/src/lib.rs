@@ -8,6 +8,7 @@
 
 mod acme;
 pub mod delivery;
+mod dns01;
 pub mod inventory;
 pub mod issuer;
 pub mod limits;
@@ -15,6 +16,7 @@ mod master;
 pub mod pem;
 pub mod private_ca;
 pub mod records;
+pub mod rfc2136;
 #[cfg(test)]
 mod tests;
 mod transport;

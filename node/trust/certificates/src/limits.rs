@@ -24,3 +24,13 @@ pub const CHALLENGE_AGENTS: usize = 32;
 pub const PAUSE: Duration = Duration::from_millis(100);
 /// The longest time between two readings of the ledger while the ingress is in use.
 pub const TICK: Duration = Duration::from_secs(1);
+/// How long a name server or the `dns_hook` may take to change a record. Longer: the attempt fails.
+pub const DNS_UPDATE: Duration = Duration::from_secs(60);
+/// The default pause between the change of a record and its validation, in milliseconds.
+pub const DNS_WAIT_MS: u64 = 30_000;
+/// The longest such pause, during which no other order advances. Longer: the issuer is refused.
+pub const DNS_WAIT_MAX_MS: u64 = 600_000;
+/// How long resolvers may cache the TXT record of a challenge.
+pub const CHALLENGE_TTL_SECONDS: u16 = 10;
+/// How far the clocks of the leader and a name server may differ. Further: the server refuses the update.
+pub const TSIG_FUDGE_SECONDS: u16 = 300;

@@ -37,12 +37,22 @@ pub(crate) fn check(host: &str, chain: &str, key: &str) -> Result<Validity, Stri
     let matches = CertifiedKey::new(chain.clone(), key).keys_match();
     matches.map_err(|_| "has a private key that does not match its first certificate")?;
     let covers = |name: ServerName<'_>| rustls::client::verify_server_name(&leaf, &name).is_ok();
-    if !ServerName::try_from(host).is_ok_and(covers) {
+    // No host name has an underscore, so only a wildcard covers this label.
+    let example = host.replace('*', "any_name");
+    if !ServerName::try_from(example.as_str()).is_ok_and(covers) {
         return Err(format!("has no subject alternative name for {host}"));
     }
     let (_, parsed) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| MALFORMED)?;
     Ok(Validity {
         start: parsed.validity().not_before.timestamp(),
         end: parsed.validity().not_after.timestamp(),
+    })
+}
+
+/// Whether a chain is from the staging server of Let's Encrypt, which marks the names of its CAs.
+pub(crate) fn is_staging(chain: &str) -> bool {
+    certificates(chain).is_ok_and(|all| {
+        x509_parser::parse_x509_certificate(&all[0])
+            .is_ok_and(|(_, leaf)| leaf.issuer().to_string().contains("(STAGING)"))
     })
 }

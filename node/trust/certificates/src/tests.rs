@@ -11,6 +11,7 @@ use shoal_controllers::{Input, Machine, Output};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, Request, State, View};
 use shoal_pki::ClusterKey;
+use shoal_proxy::setup::grants::{Dns01, NamedIssuer, WildcardGrant};
 use shoal_proxy::setup::{Acme, Settings};
 
 use crate::delivery::Audience;
@@ -27,6 +28,8 @@ struct Cluster {
     records: Records,
     settings: Settings,
     services: Vec<(ServiceId, ServiceSpec)>,
+    /// The names of the ACME attempts that leaders have started.
+    attempts: Vec<String>,
 }
 
 impl Cluster {
@@ -46,6 +49,7 @@ impl Cluster {
             records: Records::default(),
             settings: Settings::default(),
             services: services.collect(),
+            attempts: Vec::new(),
         };
         assert_eq!(cluster.maintain(NOW), 0, "the first round creates the CA");
         assert!(cluster.maintain(NOW) > 0);
@@ -53,12 +57,17 @@ impl Cluster {
     }
 
     fn inventory(&self) -> Inventory {
+        self.inventory_at(NOW)
+    }
+
+    fn inventory_at(&self, now: i64) -> Inventory {
         let services = self.services.iter().map(|(id, spec)| (id, spec));
         Inventory::new(
             self.settings.clone(),
             services,
             &self.records,
             Some(&self.key),
+            now,
         )
     }
 
@@ -89,7 +98,8 @@ impl Cluster {
         let mut machine = Machine::new(Certificates::new(Issuer {
             key: Some(self.key.clone()),
             version: version(&state),
-            inventory: Some(self.inventory()),
+            inventory: Some(self.inventory_at(now)),
+            dns_hook: None,
         }));
         let view = View {
             state: state.into(),
@@ -111,6 +121,8 @@ impl Cluster {
                 if let Output::Effect(Effect::Signed(result)) = output {
                     assert_eq!(result, "issued");
                     issued += 1;
+                } else if let Output::Effect(Effect::Attempt(attempt)) = output {
+                    self.attempts.push(attempt.host);
                 } else if let Output::Request(request) = output {
                     let mut answer = Answer::State(view.clone());
                     if let Request::ChangeRecords(changes) = request.unfenced() {
@@ -122,6 +134,34 @@ impl Cluster {
             }
         }
         issued
+    }
+
+    /// Grants `*.shop.test`, with a DNS-01 issuer that no service may select.
+    fn grant_wildcard(&mut self, prefix: &str) {
+        let mut issuer = NamedIssuer::default();
+        issuer.acme.directory = DIRECTORY.to_owned();
+        issuer.dns = Some(Dns01 {
+            zone: "shop.test".to_owned(),
+            ..Dns01::default()
+        });
+        self.settings.issuers.insert("dns".to_owned(), issuer);
+        let grant = WildcardGrant {
+            issuer: Some("dns".to_owned()),
+            prefixes: vec![prefix.to_owned()],
+            site: None,
+        };
+        self.settings
+            .wildcards
+            .insert("*.shop.test".to_owned(), grant);
+        for _ in 0..3 {
+            self.maintain(NOW);
+        }
+    }
+
+    fn edit(&mut self, name: &str, change: impl FnOnce(&mut HostRecord)) {
+        let mut record: HostRecord = self.records.get(name).unwrap();
+        change(&mut record);
+        self.write(|_, writes| writes.put(name, &record));
     }
 
     fn set_secret(&mut self, text: &str) -> Host {
@@ -265,7 +305,7 @@ fn an_acme_certificate_is_ordered_once_and_outlives_its_service() {
     issued.directory = Some(DIRECTORY.to_owned());
     record.succeed(issued.clone(), NOW);
     assert_eq!(
-        [240, 245].map(|days| record.needs_order(DIRECTORY, NOW + days * DAY)),
+        [230, 245].map(|days| record.needs_order(DIRECTORY, NOW + days * DAY)),
         [false, true]
     );
     let wrong = NOW + 1000 * DAY;
@@ -320,5 +360,116 @@ fn failures_back_off_and_a_rate_limit_outlasts_a_requested_renewal() {
             expected,
             "{header}"
         );
+    }
+}
+
+#[test]
+fn a_version_of_a_secret_is_served_only_while_clients_accept_it() {
+    let mut cluster = Cluster::new(&[(
+        None,
+        json!({ "hostnames": ["a.test"], "tls_secret": "shop/tls" }),
+    )]);
+    let versions = [(-10, "CA"), (-100, "CA"), (-1, "(STAGING) CA"), (7, "CA")];
+    for (first_day, issuer) in versions {
+        let mut params = rcgen::CertificateParams::new(["a.test".to_owned()]).unwrap();
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, issuer);
+        params.not_before =
+            time::OffsetDateTime::from_unix_timestamp(NOW + first_day * DAY).unwrap();
+        params.not_after = params.not_before + Duration::from_hours(90 * 24);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let host =
+            cluster.set_secret(&(params.self_signed(&key).unwrap().pem() + &key.serialize_pem()));
+        assert_eq!(host.error.is_none(), first_day == -10);
+        assert_eq!(host.served.unwrap().1.start, NOW - 10 * DAY);
+    }
+    let later = cluster.inventory().period.end;
+    assert_eq!(later, NOW + 7 * DAY);
+    let host = cluster.inventory_at(later).hosts.remove(0);
+    assert_eq!((host.error, host.served.unwrap().1.start), (None, later));
+}
+
+#[test]
+fn names_share_a_wildcard_certificate_but_a_site_gets_its_own() {
+    let mut cluster = Cluster::new(&[
+        (None, named("a.shop.test")),
+        (None, named("b.shop.test")),
+        (None, named("x.y.shop.test")),
+        (Some("oslo"), named("c.shop.test")),
+        (Some("oslo"), named("*.shop.test")),
+    ]);
+    cluster.grant_wildcard("/");
+    let delivered = |site: Option<&str>| {
+        let audience = Audience {
+            site: site.map(Into::into),
+            is_confined: site.is_some(),
+        };
+        let all = audience.setup(&cluster.inventory()).config.certificates;
+        Vec::from_iter(all.iter().map(|it| {
+            let is_wildcard = crate::pem::check("*.shop.test", &it.chain_pem, &it.key_pem).is_ok();
+            format!("{} {is_wildcard}", it.hosts.join(" "))
+        }))
+    };
+    assert_eq!(
+        delivered(None),
+        ["a.shop.test b.shop.test true", "x.y.shop.test false"]
+    );
+    assert_eq!(delivered(Some("oslo")), ["c.shop.test false"]);
+}
+
+#[test]
+fn a_name_keeps_its_trusted_certificate_until_its_wildcard_has_one() {
+    let mut cluster = Cluster::new(&[(None, named("a.shop.test"))]);
+    let trust =
+        |it: &mut HostRecord| it.issued.as_mut().unwrap().directory = Some(DIRECTORY.to_owned());
+    cluster.edit("a.shop.test", trust);
+    let own = cluster.first().served;
+    cluster.grant_wildcard("/");
+    assert_eq!(cluster.first().served, own);
+    cluster.edit("*.shop.test", trust);
+    assert_ne!(cluster.first().served, own);
+}
+
+#[test]
+fn wildcards_and_issuers_need_a_grant() {
+    let mut cluster = Cluster::new(&[(None, named("a.test")), (None, named("b.test"))]);
+    cluster.grant_wildcard("/s0");
+    for (service, host, issuer, expected) in [
+        (0, "*.shop.test", None, Some("*.shop.test")),
+        (0, "a.shop.test", Some("private"), Some("a.shop.test")),
+        (0, "*.shop.test", Some("private"), None),
+        (0, "*.a.shop.test", None, None),
+        (0, "a.test", Some("unknown"), None),
+        (1, "*.shop.test", None, None),
+        (1, "a.shop.test", Some("dns"), None),
+        (1, "a.shop.test", None, Some("a.shop.test")),
+    ] {
+        let (id, spec) = &cluster.services[service];
+        let chosen = cluster.settings.choose(id, spec, host, issuer).ok();
+        assert_eq!(
+            chosen.map(|it| it.subject).as_deref(),
+            expected,
+            "{id} {host}"
+        );
+    }
+    assert!(cluster.settings.check_issuer("dns", "myshop.test").is_err());
+}
+
+#[test]
+fn only_the_rate_limit_of_an_account_delays_its_other_names() {
+    let mut cluster = Cluster::new(&[(Some("oslo"), named("a.shop.test"))]);
+    cluster.grant_wildcard("/");
+    for (error, seconds, expected) in [
+        ("too many new orders", 3599, ""),
+        ("too many new orders", 3600, "*.shop.test"),
+        ("too many failed authorizations", 0, "*.shop.test"),
+    ] {
+        cluster.edit("a.shop.test", |it| {
+            it.fail(error, Some(Duration::from_hours(1)), NOW)
+        });
+        cluster.attempts.clear();
+        cluster.maintain(NOW + seconds);
+        assert_eq!(cluster.attempts.concat(), expected, "{error}");
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use shoal_api::FormatLevel;
 use shoal_controllers::Inputs;
 use shoal_controllers::certificates::{
-    Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder, Outcome,
-    Validity, Wanted,
+    Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder, Origin,
+    Outcome, Validity, Wanted, account_limits,
 };
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::{Request, State};
@@ -70,14 +70,26 @@ impl Authority for Ingress {
                 || instances.all(|(_, it)| it.placed().is_some())
         });
         self.names = services.map(|(id, _)| id.to_string()).collect();
+        let issuers: &[&str] = match state.level() >= FormatLevel(4) {
+            true => &["", "named"],
+            false => &[""],
+        };
         let hosts = self.names.iter().map(|name| Wanted {
             name: name.clone(),
-            uses_acme: uses_acme(name),
+            origin: match uses_acme(name) {
+                // Host names move to the other issuer whenever a service is added or removed.
+                true => Origin::Acme(issuers[self.names.len() % issuers.len()].to_owned()),
+                false => Origin::Fallback,
+            },
             state: "valid",
             served: None,
         });
         Some(Demand {
-            acme: Some((DIRECTORY.to_owned(), Inputs::default())),
+            issuers: issuers
+                .iter()
+                .map(|it| ((*it).to_owned(), (DIRECTORY.to_owned(), Inputs::default())))
+                .collect(),
+            changes_at: None,
             hosts: hosts.collect(),
         })
     }
@@ -108,7 +120,7 @@ impl Simulated for Certificates<Ingress> {
         tasks.spawn(world, Duration::from_secs(1), move |world| match order {
             _ if world.injects(100) => Outcome::Failed {
                 error: "the server is down".to_owned(),
-                retry_after: None,
+                retry_after: world.injects(300).then_some(Duration::from_secs(2)),
                 ends_order: world.injects(500),
             },
             None => Outcome::Placed(OpenOrder {
@@ -144,13 +156,15 @@ impl Cluster {
     pub(super) fn missing_certificate(&self) -> Option<String> {
         let (state, now) = (&self.newest.1, self.true_seconds());
         state.records.get::<Enabled>("")?;
+        let limits = account_limits(&state.records, |_| Some(DIRECTORY.to_owned()), now);
         state.services.services().find_map(|(id, _)| {
             let record: HostRecord = state.records.get(id.as_str()).unwrap_or_default();
             let is_valid = record
                 .issued
                 .as_ref()
                 .is_some_and(|it| (it.validity.start..it.validity.end).contains(&now));
-            let is_due = uses_acme(id.as_str()) && record.needs_order(DIRECTORY, now);
+            let is_due =
+                uses_acme(id.as_str()) && limits.is_empty() && record.needs_order(DIRECTORY, now);
             (!is_valid || is_due)
                 .then(|| format!("at {now}, the certificate of {id} is {record:?}"))
         })

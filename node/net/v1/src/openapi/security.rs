@@ -4,7 +4,7 @@ use shoal_auth::audit::query::Report;
 use shoal_client::secrets::{Listing, NewValue, Revealed, Summary};
 
 use super::Operation;
-use crate::ingress::{Ingress, IngressChange, IngressRenewal};
+use crate::ingress::{Ingress, IngressChange, IngressRenewal, IngressWildcard, IssuerDefinition};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList};
 use crate::teams::{HostnameList, HostnameRelease, Team, TeamChange, TeamList};
@@ -38,6 +38,21 @@ fn ingress() -> Vec<Operation> {
         Operation::post("ingress/renew", "Replace certificates of the ingress")
             .takes::<IngressRenewal>()
             .returns::<Ingress>(),
+        Operation::post(
+            "ingress/issuers/{issuer}/set",
+            "Create or replace an issuer",
+        )
+        .takes::<IssuerDefinition>()
+        .returns::<Ingress>(),
+        Operation::post("ingress/issuers/{issuer}/remove", "Remove an issuer").returns::<Ingress>(),
+        Operation::post("ingress/wildcards/{wildcard}/set", "Grant a wildcard")
+            .takes::<IngressWildcard>()
+            .returns::<Ingress>(),
+        Operation::post(
+            "ingress/wildcards/{wildcard}/remove",
+            "Remove the grant of a wildcard",
+        )
+        .returns::<Ingress>(),
     ]
 }
 

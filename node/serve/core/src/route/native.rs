@@ -330,6 +330,10 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "ingress/enable"  ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Enable;
         POST "ingress/disable" ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Disable;
         POST "ingress/renew"   ADMIN admin("security") Method Writes Node All "ingress" => IngressRoute::Renew;
+        POST "ingress/issuers/{issuer}/set"        ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::SetIssuer(id);
+        POST "ingress/issuers/{issuer}/remove"     ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::RemoveIssuer(id);
+        POST "ingress/wildcards/{wildcard}/set"    ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::SetWildcard(id);
+        POST "ingress/wildcards/{wildcard}/remove" ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::RemoveWildcard(id);
     }
     |it| security(SecurityRoute::Offsite(it)) => {
         GET  "offsite"         ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Show;

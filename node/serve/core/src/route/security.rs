@@ -95,6 +95,14 @@ pub enum IngressRoute {
     Disable,
     /// Replaces certificates.
     Renew,
+    /// Sets the issuer with this name.
+    SetIssuer(String),
+    /// Removes the issuer with this name.
+    RemoveIssuer(String),
+    /// Sets the wildcard with this name.
+    SetWildcard(String),
+    /// Removes the wildcard with this name.
+    RemoveWildcard(String),
 }
 
 /// The routes below `cluster`.

@@ -1,5 +1,7 @@
 //! `/shoal/v1/ingress`: enables and disables the ingress, and requests renewals.
 
+mod grants;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -7,9 +9,9 @@ use http::StatusCode;
 use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::pem;
 use shoal_certificates::private_ca::PrivateCa;
-use shoal_certificates::records::HostRecord;
+use shoal_certificates::records::{HostRecord, now};
 use shoal_http::reply::Reply;
-use shoal_ledger::records::Transaction;
+use shoal_ledger::records::{Records, Transaction};
 use shoal_master::Refused;
 use shoal_proxy::protocol::Selector;
 use shoal_proxy::setup::{Acme, LEVEL, Settings};
@@ -28,6 +30,10 @@ impl Call<'_> {
             IngressRoute::Show => {}
             IngressRoute::Enable => self.enable_ingress(&self.json()?).await?,
             IngressRoute::Renew => self.renew_certificates(&self.json()?).await?,
+            IngressRoute::SetIssuer(name) => self.set_issuer(&name).await?,
+            IngressRoute::RemoveIssuer(name) => self.remove_issuer(&name).await?,
+            IngressRoute::SetWildcard(name) => self.set_wildcard(&name).await?,
+            IngressRoute::RemoveWildcard(name) => self.remove_wildcard(&name).await?,
             IngressRoute::Disable => {
                 let disabled = self.update_records(|records, writes| {
                     if let Some(mut settings) = Settings::of(records) {
@@ -64,13 +70,7 @@ impl Call<'_> {
             if records.get::<PrivateCa>(PrivateCa::NAME).is_none() {
                 self.create_private_ca(writes)?;
             }
-            if old.acme != new.acme {
-                for (name, mut record) in records.list::<HostRecord>() {
-                    record.forget_attempts();
-                    writes.put(name, &record);
-                }
-            }
-            writes.put(Settings::NAME, &new);
+            store(records, writes, &old, &new);
             Ok(())
         });
         enabled.await
@@ -87,7 +87,7 @@ impl Call<'_> {
     }
 
     async fn renew_certificates(&self, renewal: &IngressRenewal) -> Result<(), Box<Reply>> {
-        let Some(inventory) = Inventory::of(&self.view().await?.state, None) else {
+        let Some(inventory) = Inventory::of(&self.view().await?.state, None, now()) else {
             return Err(problem(
                 StatusCode::CONFLICT,
                 "the ingress is disabled",
@@ -97,6 +97,7 @@ impl Call<'_> {
         if self.api.secrets_key().is_none() {
             self.trust()?;
         }
+        let mut subjects: Vec<&str> = Vec::new();
         for name in &renewal.hostnames {
             let is_issued = |it: &Host| {
                 it.name.eq_ignore_ascii_case(name) && !matches!(it.source, Source::Secret(_))
@@ -106,17 +107,15 @@ impl Call<'_> {
                 let hint = "`shoal ingress status` lists the host names; `shoal secret set` replaces a `tls_secret`";
                 return Err(problem(StatusCode::NOT_FOUND, error, hint));
             }
+            let hosts = inventory.hosts.iter().filter(|it| is_issued(it));
+            subjects.extend(hosts.map(|it| it.subject.as_str()));
         }
         let requested = self.update_records(|records, writes| {
             if renewal.ca {
                 self.create_private_ca(writes)?;
             }
             for (name, mut record) in records.list::<HostRecord>() {
-                let is_named = renewal
-                    .hostnames
-                    .iter()
-                    .any(|it| it.eq_ignore_ascii_case(name));
-                if is_named || (renewal.ca && record.is_private()) {
+                if subjects.contains(&name) || (renewal.ca && record.is_private()) {
                     record.request_renewal();
                     writes.put(name, &record);
                 }
@@ -143,9 +142,6 @@ fn changed(mut settings: Settings, change: IngressChange) -> Result<Settings, St
             setup.http_port
         ));
     }
-    if setup.http_port == 0 && settings.acme.is_some() {
-        return Err("ACME needs an HTTP port for its challenges".to_owned());
-    }
     if change
         .response_timeout_ms
         .is_some_and(|it| !(1..=INGRESS_RESPONSE_TIMEOUT_MS).contains(&it))
@@ -165,12 +161,34 @@ fn changed(mut settings: Settings, change: IngressChange) -> Result<Settings, St
         }
         config.trusted_proxies = proxies;
     }
-    if prost::Message::encoded_len(&settings) > INGRESS_SETTINGS_BYTES {
+    check_settings(&settings)?;
+    Ok(settings)
+}
+
+fn check_settings(settings: &Settings) -> Result<(), String> {
+    let uses_http = settings.acme.is_some() || settings.issuers.values().any(|it| it.dns.is_none());
+    if settings.setup.http_port == 0 && uses_http {
+        return Err("ACME needs an HTTP port for its challenges".to_owned());
+    }
+    if prost::Message::encoded_len(settings) > INGRESS_SETTINGS_BYTES {
         return Err(format!(
             "the settings of the ingress have more than {INGRESS_SETTINGS_BYTES} bytes"
         ));
     }
-    Ok(settings)
+    Ok(())
+}
+
+/// Writes the settings, and discards the orders and failures of each issuer whose server or challenge has changed.
+fn store(records: &Records, writes: &mut Transaction, old: &Settings, new: &Settings) {
+    for (name, mut record) in records.list::<HostRecord>() {
+        let [before, after] =
+            [old, new].map(|it| it.issuer(&record.issuer).map(|it| (it.acme, it.dns)));
+        if before != after {
+            record.forget_attempts();
+            writes.put(name, &record);
+        }
+    }
+    writes.put(Settings::NAME, new);
 }
 
 fn selector(text: &str) -> Result<Selector, String> {
@@ -241,8 +259,6 @@ fn changed_acme(old: Option<Acme>, change: &IngressChange) -> Result<Option<Acme
 
 #[cfg(test)]
 mod tests {
-    use shoal_ledger::records::Records;
-
     use super::*;
 
     fn after(changes: &[&str]) -> Result<Settings, String> {

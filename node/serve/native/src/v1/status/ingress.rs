@@ -23,7 +23,11 @@ impl Inspector<'_> {
         };
         let (mut problems, now) = (Vec::new(), now());
         for host in ingress::hosts(api, &self.view.state, self.sight) {
-            let (name, service) = (&host.name, &host.service);
+            let name = &host.name;
+            let service = &host
+                .service
+                .as_ref()
+                .map_or_else(|| name.clone(), ToString::to_string);
             if let Some(error) = &host.error {
                 let (severity, verb) = if host.is_from_source {
                     (Warning, "renewed")

@@ -19,7 +19,7 @@ const COLUMNS = [
     <strong>${hostname}</strong>${error && html`<div class="muted"><${Message} text=${error} /></div>`}
   ` },
   { title: "Service", cell: ({ service }) => service },
-  { title: "Source", cell: ({ source }) => source },
+  { title: "Source", cell: ({ wildcard, issuer, source }) => wildcard ?? issuer ?? source },
   { title: "State", cell: ({ state }) => html`<${Badge} state=${state} />` },
   { title: "Expires", cell: ({ expires }) => html`<${Time} at=${expires} />` },
 ];
@@ -29,6 +29,30 @@ const actionsOf = ({ hostname, source }) => source !== "secret" && html`
   <${Action} small label="Renew" needs=${RENEW} confirm="Renew the certificate of ${hostname}" done="The renewal is requested"
     run=${() => post("ingress/renew", { hostnames: [hostname] })} />
 `;
+
+/** @typedef {{name: string, detail: string, prefixes: string[]}} Grant */
+
+/** @type {Column<Grant>[]} */
+const GRANT_COLUMNS = [
+  { title: "Name", cell: ({ name }) => html`<strong>${name}</strong>` },
+  { title: "Certificates", class: "wide", cell: ({ detail }) => detail },
+  { title: "Granted to", cell: ({ prefixes }) => prefixes.join(", ") },
+];
+
+/** @param {Api<"Ingress">} ingress */
+function grants({ issuers, wildcards }) {
+  const rows = [
+    ...Object.entries(issuers ?? {}).map(([name, { acme, dns_zone: zone, prefixes }]) =>
+      ({ name, prefixes, detail: `${zone ? `DNS-01 in ${zone}` : "HTTP-01"} at ${acme}` })),
+    ...Object.entries(wildcards ?? {}).map(([name, { issuer, site, prefixes }]) =>
+      ({ name, prefixes, detail: (issuer ? `Shared, from ${issuer}` : "Not shared") + (site ? `, in site ${site}` : "") })),
+  ];
+  return rows.length > 0 && html`
+    <${Card} title="Issuers and wildcards" flush>
+      <${Table} label="Issuers and wildcards" columns=${GRANT_COLUMNS} rows=${rows} rowKey=${(/** @type {Grant} */ row) => row.name} />
+    <//>
+  `;
+}
 
 /** @param {Api<"Ingress">} ingress */
 function content(ingress) {
@@ -48,6 +72,7 @@ function content(ingress) {
         ["Private CA", ingress.ca && html`<a download="ingress-ca.crt" href="data:application/x-pem-file,${encodeURIComponent(ingress.ca)}">Download</a>`],
       ]} />
     <//>
+    ${grants(ingress)}
     <${Card} title="Certificates" flush>
       <${Table} label="Certificates" columns=${columns} rows=${ingress.certificates} rowKey=${(/** @type {Certificate} */ row) => row.hostname + row.service}
         empty=${html`<${Empty} title="No certificates"><p>A port with <code>hostnames</code> and <code>tls = true</code> gets one.</p><//>`} />

@@ -1,0 +1,189 @@
+//! Named issuers and wildcards, and the services to which an administrator has granted them.
+
+use std::collections::BTreeMap;
+
+use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
+use shoal_auth::prefix::Prefix;
+
+use super::{Acme, Settings};
+use crate::exposure::{Location, exposures};
+
+/// The first level with issuers and wildcards.
+pub const LEVEL: FormatLevel = FormatLevel(4);
+/// The issuer name of the private CA. It needs no grant.
+pub const PRIVATE: &str = "private";
+
+/// An ACME server with a way to answer its challenges.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct NamedIssuer {
+    /// The server.
+    #[prost(message, required, tag = "1")]
+    pub acme: Acme,
+    /// Absent for the HTTP-01 challenge.
+    #[prost(message, optional, tag = "2")]
+    pub dns: Option<Dns01>,
+    /// The services that may select it. `/` covers all.
+    #[prost(string, repeated, tag = "3")]
+    pub prefixes: Vec<String>,
+}
+
+/// How the TXT records of DNS-01 challenges are published.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Dns01 {
+    /// The zone of all host names, in lower case and without a final dot.
+    #[prost(string, tag = "1")]
+    pub zone: String,
+    /// The `HOST:PORT` that accepts dynamic updates. Absent for the leader's `dns_hook`.
+    #[prost(string, optional, tag = "2")]
+    pub server: Option<String>,
+    /// The server's TSIG key, encrypted with the cluster key.
+    #[prost(bytes = "vec", tag = "3")]
+    pub tsig_key: Vec<u8>,
+    /// How long a record takes to reach all name servers of the zone.
+    #[prost(uint64, tag = "4")]
+    pub wait_ms: u64,
+}
+
+/// The right to a name such as `*.example.org`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WildcardGrant {
+    /// The issuer of a certificate that the names under it share. Absent for no such certificate.
+    #[prost(string, optional, tag = "1")]
+    pub issuer: Option<String>,
+    /// The services that may use it. `/` covers all.
+    #[prost(string, repeated, tag = "2")]
+    pub prefixes: Vec<String>,
+    /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
+    #[prost(string, optional, tag = "3")]
+    pub site: Option<String>,
+}
+
+/// The certificate for one host name of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Choice {
+    /// The name in the certificate: the host name, or the wildcard above it.
+    pub subject: String,
+    /// Absent for the cluster's default.
+    pub issuer: Option<String>,
+}
+
+/// The wildcard that matches a host name. That of a wildcard is the wildcard itself.
+pub fn wildcard_of(host: &str) -> Option<String> {
+    host.split_once('.').map(|(_, rest)| format!("*.{rest}"))
+}
+
+/// The `issuer` of each port that has one.
+pub fn issuers(spec: &ServiceSpec) -> BTreeMap<String, String> {
+    let decoded = shoal_workload::Decoded::of(spec);
+    let issuers = decoded.native().map(|it| it.issuers.clone());
+    issuers.unwrap_or_default()
+}
+
+fn covers(prefixes: &[String], service: &ServiceId) -> bool {
+    prefixes
+        .iter()
+        .any(|it| it == "/" || Prefix::parse(it).is_ok_and(|it| it.covers(service.as_str())))
+}
+
+impl Settings {
+    /// An issuer by name. The empty name is the server of `shoal ingress enable --acme`.
+    pub fn issuer(&self, name: &str) -> Option<NamedIssuer> {
+        match name {
+            "" => self.acme.clone().map(|acme| NamedIssuer {
+                acme,
+                ..NamedIssuer::default()
+            }),
+            _ => self.issuers.get(name).cloned(),
+        }
+    }
+
+    /// Checks that an issuer exists and can validate a host name.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn check_issuer(&self, name: &str, host: &str) -> Result<(), String> {
+        match self.issuers.get(name).map(|it| &it.dns) {
+            None if name != PRIVATE => Err(format!("issuer '{name:.63}' does not exist")),
+            Some(None) if host.starts_with("*.") => Err(format!(
+                "{host} needs DNS-01, but issuer '{name}' uses HTTP-01"
+            )),
+            Some(Some(Dns01 { zone, .. }))
+                if host != zone && !host.ends_with(&format!(".{zone}")) =>
+            {
+                Err(format!(
+                    "{host} is outside the zone {zone} of issuer '{name}'"
+                ))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Chooses the certificate of a host name whose port selects `issuer`.
+    ///
+    /// # Errors
+    /// The service may not use the wildcard or the issuer.
+    pub fn choose(
+        &self,
+        service: &ServiceId,
+        spec: &ServiceSpec,
+        host: &str,
+        issuer: Option<&str>,
+    ) -> Result<Choice, String> {
+        let wildcard = wildcard_of(host).unwrap_or_default();
+        let grant = self
+            .wildcards
+            .get(&wildcard)
+            .filter(|it| covers(&it.prefixes, service));
+        let site = spec.site().map(|policy| &*policy.site);
+        let holds_key = grant.is_some_and(|it| it.site.as_deref() == site);
+        if host == wildcard && !holds_key {
+            let place = site.map(|it| format!(" in site {it}")).unwrap_or_default();
+            return Err(format!(
+                "the wildcard {host} is not granted to {service}{place}"
+            ));
+        }
+        let mut subject = host.to_owned();
+        if let Some(shared) = grant.and_then(|it| it.issuer.as_deref()) {
+            if issuer.is_none_or(|it| it == shared) {
+                if holds_key {
+                    subject = wildcard;
+                }
+                return Ok(Choice {
+                    subject,
+                    issuer: Some(shared.to_owned()),
+                });
+            } else if host == wildcard {
+                return Err(format!(
+                    "{service} cannot select an issuer for {host}, which has the issuer '{shared}'"
+                ));
+            }
+        }
+        if let Some(name) = issuer {
+            if self
+                .issuers
+                .get(name)
+                .is_some_and(|it| !covers(&it.prefixes, service))
+            {
+                return Err(format!("issuer '{name}' is not granted to {service}"));
+            }
+            self.check_issuer(name, host)?;
+        }
+        Ok(Choice {
+            subject,
+            issuer: issuer.map(str::to_owned),
+        })
+    }
+
+    /// Why a service may not use one of its wildcards or issuers.
+    pub fn refusal(&self, service: &ServiceId, spec: &ServiceSpec) -> Option<String> {
+        let issuers = issuers(spec);
+        exposures(spec).into_iter().find_map(|(port, exposure)| {
+            let issuer = issuers.get(&port).map(String::as_str);
+            let mut locations = exposure
+                .hostnames
+                .iter()
+                .filter_map(|it| Location::parse(it));
+            locations.find_map(|it| self.choose(service, spec, &it.host, issuer).err())
+        })
+    }
+}
