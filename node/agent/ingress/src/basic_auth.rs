@@ -124,6 +124,11 @@ impl User {
     }
 }
 
+/// Whether the ingress accepts a text as a password file.
+pub fn is_password_file(text: &str) -> bool {
+    Users::parse(text).is_some()
+}
+
 fn credentials(header: &HeaderValue) -> Option<(HeaderValue, Vec<u8>)> {
     let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(encoded.trim()).ok()?;

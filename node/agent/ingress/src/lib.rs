@@ -35,5 +35,6 @@ mod watchdog;
 
 pub use access::dropped_access_lines;
 pub use backend::{Dial, dial_directly};
+pub use basic_auth::is_password_file;
 pub use counters::{CLASSES, REASONS};
 pub use ingress::Ingress;

@@ -50,6 +50,11 @@ impl Audience {
         // As with routes, those of the site take precedence.
         hosts.sort_by_key(|host| host.site.is_none());
         let mut setup = inventory.settings.setup.clone();
+        let sites = self.site.clone().map(Some).into_iter();
+        let sites = sites.chain((!self.is_confined).then_some(None));
+        setup.config.password_files = sites
+            .flat_map(|it| inventory.passwords.of_site(it))
+            .collect();
         let (config, mut positions) = (&mut setup.config, BTreeMap::new());
         for host in hosts {
             config.challenges.extend(host.challenge());
@@ -169,6 +174,7 @@ impl Setups {
                                 .map_or_else(Setup::default, |(audience, all)| audience.setup(all));
                             if !follower.gets_keys {
                                 setup.config.certificates.clear();
+                                setup.config.password_files.clear();
                             }
                             let mut publisher = known.as_deref().cloned().unwrap_or_default();
                             publisher.publish(Table::of(&setup));

@@ -17,6 +17,7 @@ use shoal_proxy::setup::grants::{self, Choice, PRIVATE, wildcard_of};
 use shoal_proxy::setup::{Acme, Settings};
 use shoal_secrets::{references, store};
 
+use crate::passwords::Passwords;
 use crate::pem::{self, Validity};
 use crate::records::{HostRecord, PrivateKey, now};
 
@@ -274,6 +275,8 @@ pub struct Inventory {
     pub settings: Settings,
     /// Those with a secret first, then those with an issuer, then by the age of their services.
     pub hosts: Vec<Host>,
+    /// The users of basic authentication.
+    pub passwords: Passwords,
     /// The times at which the same ledger gives the same certificates.
     pub period: Range<i64>,
 }
@@ -285,7 +288,10 @@ impl Inventory {
         let mut services: Vec<_> = state.services.services().collect();
         services.sort_by_key(|(_, row)| row.number);
         let services = services.into_iter().map(|(id, row)| (id, &*row.spec));
-        Some(Inventory::new(settings, services, &state.records, key, now))
+        Some(Inventory {
+            passwords: Passwords::of(state, key),
+            ..Inventory::new(settings, services, &state.records, key, now)
+        })
     }
 
     pub(crate) fn new<'a>(
@@ -349,6 +355,7 @@ impl Inventory {
         let end = loader.boundaries.range(now + 1..).next().copied();
         Inventory {
             settings,
+            passwords: Passwords::default(),
             hosts,
             period: start.unwrap_or(i64::MIN)..end.unwrap_or(i64::MAX),
         }

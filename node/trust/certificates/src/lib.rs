@@ -13,6 +13,7 @@ pub mod inventory;
 pub mod issuer;
 pub mod limits;
 mod master;
+pub mod passwords;
 pub mod pem;
 pub mod private_ca;
 pub mod records;

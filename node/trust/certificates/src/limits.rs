@@ -34,3 +34,5 @@ pub const DNS_WAIT_MAX_MS: u64 = 600_000;
 pub const CHALLENGE_TTL_SECONDS: u16 = 10;
 /// How far the clocks of the leader and a name server may differ. Further: the server refuses the update.
 pub const TSIG_FUDGE_SECONDS: u16 = 300;
+/// Bytes of the password files of one site, or of all services outside sites. More: the newest routes answer 503.
+pub const PASSWORD_BYTES: usize = 2 * 1024 * 1024;

@@ -43,7 +43,8 @@ pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
         let mut demands = spec.demands.iter().chain(containers);
         demands.any(|demand| matches!(demand, Demand::Secrets(all) if all.iter().any(is_it)))
             || tls_secrets(spec)
-                .values()
+                .into_values()
+                .chain(password_files(spec))
                 .any(|it| it.parse().as_ref() == Ok(name))
     };
     let mut found = Vec::new();
@@ -80,4 +81,11 @@ pub fn tls_secrets(spec: &ServiceSpec) -> BTreeMap<String, String> {
     let decoded = shoal_workload::Decoded::of(spec);
     let secrets = decoded.native().map(|it| it.tls_secrets.clone());
     secrets.unwrap_or_default()
+}
+
+/// The secrets that hold the users of a service's basic authentication.
+pub fn password_files(spec: &ServiceSpec) -> Vec<String> {
+    let decoded = shoal_workload::Decoded::of(spec);
+    let names = decoded.all_http().filter_map(|it| it.basic_auth.clone());
+    names.collect()
 }
