@@ -113,6 +113,10 @@ conditions! {
         "The certificate of a host name cannot be issued, renewed or read from its secret.";
     INGRESS_CERTIFICATE_EXPIRING = "ingress_certificate_expiring", "certificate", Some(PROBLEM_ALERT),
         "The certificate of a host name has less than a sixth of its lifetime and less than 30 days left.";
+    ROUTE_AUTH_UNAVAILABLE = "route_auth_unavailable", "port", Some(PROBLEM_ALERT),
+        "A route answers 503, because its password file or its authentication service is unavailable.";
+    ROUTE_UNSUPPORTED = "route_unsupported", "port", Some(PROBLEM_ALERT),
+        "A route has `http` options, but the ingress is disabled or runs on an agent of an earlier release.";
     INGRESS_WITHOUT_AGENTS = "ingress_without_agents", "port", Some(PROBLEM_ALERT),
         "The ingress is enabled, but no agent runs it.";
     PRIVATE_NETWORK_FAILING = "private_network_failing", "network", Some(PROBLEM_ALERT),

@@ -3,6 +3,7 @@
 use shoal_certificates::records::now;
 use shoal_host::telemetry::metrics::catalogue::conditions::{
     INGRESS_CERTIFICATE_EXPIRING, INGRESS_CERTIFICATE_FAILING, INGRESS_WITHOUT_AGENTS, PORT_TAKEN,
+    ROUTE_AUTH_UNAVAILABLE,
 };
 use shoal_serve_core::state::Api;
 use shoal_v1::status::Problem;
@@ -59,8 +60,15 @@ impl Inspector<'_> {
             problems.push(new(Error, INGRESS_WITHOUT_AGENTS, message.to_owned()));
         }
         let mut ports = std::collections::BTreeSet::new();
-        for first in failures.iter().filter(|it| ports.insert(it.port)) {
-            let condition = if first.port == 0 {
+        // Routes and certificates share port 0.
+        let is_route = |error: &str| error.contains(" answers 503: ");
+        for first in failures
+            .iter()
+            .filter(|it| ports.insert((it.port, is_route(&it.error))))
+        {
+            let condition = if is_route(&first.error) {
+                ROUTE_AUTH_UNAVAILABLE
+            } else if first.port == 0 {
                 INGRESS_CERTIFICATE_FAILING
             } else {
                 PORT_TAKEN

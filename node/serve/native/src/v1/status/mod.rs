@@ -16,6 +16,7 @@ mod nodes;
 mod offsite;
 mod paths;
 mod plan;
+mod routes;
 mod services;
 mod sites;
 mod summary;
@@ -99,6 +100,12 @@ impl Call<'_> {
             let is_own = |it: &Problem| it.object.as_ref() == Some(&service.summary.service);
             problems.extend(inspector.taken_ports(self.api).filter(is_own));
             problems.extend(inspector.broken_paths(self.api).into_iter().filter(is_own));
+            problems.extend(
+                inspector
+                    .route_problems(self.api)
+                    .into_iter()
+                    .filter(is_own),
+            );
             problems.extend(inspector.data_at_risk(self.api).filter(is_own));
             problems.extend(
                 inspector
@@ -175,6 +182,7 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(self.taken_ports(api));
         overview.problems.extend(self.broken_paths(api));
         overview.problems.extend(self.ingress_problems(api));
+        overview.problems.extend(self.route_problems(api));
         overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.image_problems());
         overview.problems.extend(self.data_at_risk(api));

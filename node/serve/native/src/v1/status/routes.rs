@@ -1,0 +1,111 @@
+//! The routes whose options are not in effect.
+
+use shoal_api::{AgentInfo, FormatLevel, ServiceSpec};
+use shoal_certificates::passwords::Passwords;
+use shoal_host::telemetry::metrics::catalogue::conditions::{
+    ROUTE_AUTH_UNAVAILABLE, ROUTE_UNSUPPORTED,
+};
+use shoal_proxy::setup::Settings;
+use shoal_serve_core::state::Api;
+use shoal_v1::status::Problem;
+use shoal_v1::status::Severity::{Error, Warning};
+use shoal_workload::Decoded;
+use shoal_workload::model::HttpOptions;
+
+use super::{Inspector, problem};
+
+/// The first level whose agents apply the options of routes.
+const LEVEL: FormatLevel = FormatLevel(4);
+
+impl Inspector<'_> {
+    pub(super) fn route_problems(&self, api: &Api) -> Vec<Problem> {
+        let state = &self.view.state;
+        let passwords = Passwords::of(state, api.secrets_key());
+        let old_agents = Settings::of(&state.records).map(|settings| {
+            let selects = settings.filter(state);
+            let all = state.offers.agents().map(|(_, row)| &*row.info);
+            Vec::from_iter(
+                all.filter(|it| FormatLevel::of_agent(&it.version) < LEVEL && selects(it)),
+            )
+        });
+        let (services, mut problems) = (state.services.services(), Vec::new());
+        for (id, row) in services.filter(|(id, row)| self.sight.service(id, &row.spec)) {
+            let decoded = Decoded::of(&row.spec);
+            for (port, exposure) in decoded.exposures() {
+                let Some((options, route)) = decoded.http(port).zip(exposure.hostnames.first())
+                else {
+                    continue;
+                };
+                if let Some((why, next)) = self.auth_failure(&passwords, &row.spec, options) {
+                    let message = format!("route {route} of {id} answers 503: {why}");
+                    problems.push(problem(Error, ROUTE_AUTH_UNAVAILABLE, message, next).about(id));
+                }
+                if let Some((why, next)) = self.lack_of_support(old_agents.as_deref(), &row.spec) {
+                    let (severity, effect) = match options.is_protected() {
+                        true => (Error, "is not served"),
+                        false => (Warning, "lacks its `http` options"),
+                    };
+                    let message = format!("route {route} of {id} {effect} {why}");
+                    problems.push(
+                        problem(severity, ROUTE_UNSUPPORTED, message, next.to_owned()).about(id),
+                    );
+                }
+            }
+        }
+        problems
+    }
+
+    /// Why a route cannot authenticate its clients, and the next command.
+    fn auth_failure(
+        &self,
+        passwords: &Passwords,
+        spec: &ServiceSpec,
+        options: &HttpOptions,
+    ) -> Option<(String, String)> {
+        if let Some(name) = &options.basic_auth {
+            let why = passwords.error(spec, name)?;
+            return Some((why.clone(), format!("shoal secret set {name}")));
+        }
+        let (state, auth) = (&self.view.state, &options.forward_auth.as_ref()?.0);
+        let (why, next) = match state.auth_service(spec, auth) {
+            Err(why) => (why, "shoal services".to_owned()),
+            Ok((id, row)) => {
+                let mut instances = state.services.instances_of(row.number);
+                // A site may run instances that masters cannot see, and reports its own faults.
+                let may_run = spec.site().is_some() && row.spec.instances > 0;
+                if may_run || instances.any(|(_, it)| it.placed().is_some_and(|it| it.serves())) {
+                    return None;
+                }
+                (
+                    "has no ready instance".to_owned(),
+                    format!("shoal status {id}"),
+                )
+            }
+        };
+        let name = &auth.service;
+        Some((format!("its authentication service {name} {why}"), next))
+    }
+
+    /// Where no ingress applies a service's options, and the next command. `old_agents` is `None` without an ingress.
+    fn lack_of_support(
+        &self,
+        old_agents: Option<&[&AgentInfo]>,
+        spec: &ServiceSpec,
+    ) -> Option<(String, &'static str)> {
+        let Some(agents) = old_agents else {
+            return Some((
+                "while the ingress is disabled".to_owned(),
+                "shoal ingress enable",
+            ));
+        };
+        let first = agents.iter().find(|agent| match spec.site() {
+            Some(policy) => agent.site().as_ref() == Some(&policy.site),
+            None => !agent.is_confined(),
+        })?;
+        let example = self
+            .sees_nodes()
+            .then(|| format!(", such as {}", first.name));
+        let why = format!("on agents of release 0.3{}", example.unwrap_or_default());
+        Some((why, "shoal upgrade status"))
+    }
+}
