@@ -121,6 +121,10 @@ impl Drop for Upload {
     fn drop(&mut self) {
         if let Some(mut stream) = self.0.take().filter(|it| !it.body.is_end_stream()) {
             tokio::spawn(async move {
+                // The instance's refusal must reach the client before the body is polled.
+                if let Some(approval) = stream.approval.take() {
+                    let _elapsed = approval.await;
+                }
                 let discard = async { while let Some(Ok(_)) = stream.body.frame().await {} };
                 timeout(limits::INGRESS_LINGER, discard).await
             });
