@@ -31,6 +31,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         time.sleep(60 * (self.path == "/slow"))
         self.send_response(401 if self.path == "/verify" and self.headers["Cookie"] != "session=ann" else 200)
         self.send_header("X-User", "ann")
+        if self.path == "/verify":
+            self.send_header("Set-Cookie", "renewed=1")
         self.end_headers()
         host, port = self.request.getsockname()
         self.wfile.write(f"path={self.path} user={self.headers['X-User']} {host}:{port}".encode())
@@ -117,6 +119,7 @@ def forward_authentication(cluster: Cluster, client: Client) -> None:
     until_status(cluster, "shop/auth does not exist")
     cluster.apply(service("auth", "ports.http = {}"), "--wait")
     client.expect(200, "a.test/app", *SESSION, having="user=ann ")
+    client.expect(200, "a.test/app", *SESSION, having="renewed=1")
     client.expect(401, "a.test/app")
     cluster.shoal("scale", "shop/auth", "0")
     client.expect(503, "a.test/app", *SESSION)

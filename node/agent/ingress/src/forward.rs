@@ -117,9 +117,12 @@ impl Client {
         drop(table);
         let entry = rules.entry(address, &head, version);
         let Visit {
-            rules, instance, ..
+            rules,
+            instance,
+            cookies,
+            ..
         } = visit.insert(Visit::new(rules, entry));
-        if let Some(answer) = rules.admit(self, address, &mut head).await? {
+        if let Some(answer) = rules.admit(self, address, &mut head, cookies).await? {
             return Ok(answer.map(|body| Either::Right(Full::new(body))));
         }
         body.limit(rules.max_body_bytes)?;

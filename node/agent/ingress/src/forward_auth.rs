@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST};
+use http::header::{CACHE_CONTROL, CONTENT_LENGTH, HOST, SET_COOKIE};
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Request, Response, Uri, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, Version};
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
@@ -48,6 +48,7 @@ impl Approver {
         client: &Client,
         address: IpAddr,
         head: &mut Parts,
+        cookies: &mut Cookies,
     ) -> Result<Option<Response<Bytes>>, Refusal> {
         let request = self
             .request(address, head)
@@ -59,6 +60,7 @@ impl Approver {
             300..500 => return Ok(Some(response)),
             _ => return Err(Refusal::NoApprover),
         }
+        cookies.0 = Vec::from_iter(response.headers().get_all(SET_COOKIE).iter().cloned());
         for name in &self.headers {
             head.headers.remove(name);
             for value in response.headers().get_all(name) {
@@ -102,5 +104,45 @@ impl Approver {
         headers::remove_hop_by_hop(&mut head.headers, |_| false);
         head.version = Version::HTTP_11;
         Some(Response::from_parts(head, Bytes::from(bytes)))
+    }
+}
+
+/// The cookies that an approval sets, for example to renew a session.
+#[derive(Debug, Default)]
+pub(crate) struct Cookies(Vec<HeaderValue>);
+
+impl Cookies {
+    /// Moves them into a response. The instance's cookies come last, so that a sign-out overrides a renewal.
+    pub fn relay(&mut self, headers: &mut HeaderMap) {
+        if self.0.is_empty() {
+            return;
+        }
+        self.0.extend(headers.get_all(SET_COOKIE).iter().cloned());
+        headers.remove(SET_COOKIE);
+        for cookie in self.0.drain(..) {
+            headers.append(SET_COOKIE, cookie);
+        }
+        // A shared cache must not give the session to other clients.
+        headers.append(CACHE_CONTROL, HeaderValue::from_static("private"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_approvals_cookies_come_first_and_make_the_response_private() {
+        let mut headers = HeaderMap::new();
+        headers.insert(SET_COOKIE, HeaderValue::from_static("a="));
+        Cookies::default().relay(&mut headers);
+        assert_eq!(headers.len(), 1);
+        Cookies(vec![HeaderValue::from_static("a=1")]).relay(&mut headers);
+        let cookies = headers.get_all(SET_COOKIE).into_iter();
+        assert_eq!(
+            Vec::from_iter(cookies.map(|it| it.to_str().unwrap())),
+            ["a=1", "a="]
+        );
+        assert_eq!(headers[CACHE_CONTROL], "private");
     }
 }

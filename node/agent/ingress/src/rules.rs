@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::basic_auth::Users;
 use crate::config::{Options, Redirect};
 use crate::forward::Client;
-use crate::forward_auth::Approver;
+use crate::forward_auth::{Approver, Cookies};
 use crate::refusal::Refusal;
 use crate::sticky::{Affinity, Sticky};
 use crate::table::{decode, range};
@@ -115,6 +115,7 @@ impl Rules {
         client: &Client,
         address: IpAddr,
         head: &mut Parts,
+        cookies: &mut Cookies,
     ) -> Result<Option<Response<Bytes>>, Refusal> {
         let policy = self.policy.as_ref().ok_or(Refusal::Misconfigured)?;
         if !policy.allow.is_empty() && !policy.allow.iter().any(|it| it.contains(&address)) {
@@ -132,7 +133,7 @@ impl Rules {
             return Ok(Some(challenge));
         }
         if let Some(approver) = &policy.approver
-            && let Some(denial) = Box::pin(approver.check(client, address, head)).await?
+            && let Some(denial) = Box::pin(approver.check(client, address, head, cookies)).await?
         {
             return Ok(Some(denial));
         }

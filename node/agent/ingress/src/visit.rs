@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::access::Entry;
 use crate::backend::Backend;
+use crate::forward_auth::Cookies;
 use crate::refusal::Refusal;
 use crate::rules::Rules;
 
@@ -18,6 +19,7 @@ pub(crate) struct Visit {
     pub rules: Arc<Rules>,
     /// The instance that was tried last.
     pub instance: Option<Arc<Backend>>,
+    pub cookies: Cookies,
     entry: Option<Entry>,
     started: Instant,
 }
@@ -27,6 +29,7 @@ impl Visit {
         Visit {
             rules,
             instance: None,
+            cookies: Cookies::default(),
             entry,
             started: Instant::now(),
         }
@@ -37,6 +40,7 @@ impl Visit {
         self.rules
             .traffic
             .record(response.status(), response.headers(), self.started);
+        self.cookies.relay(response.headers_mut());
         self.rules.finish(response.headers_mut());
         if let Some(entry) = &mut self.entry {
             entry.status(response.status());
