@@ -122,7 +122,10 @@ impl Client {
             cookies,
             ..
         } = visit.insert(Visit::new(rules, entry));
-        if let Some(answer) = rules.admit(self, address, &mut head, cookies).await? {
+        if let Some(answer) = rules
+            .admit(self, address, &mut head, &mut body, cookies)
+            .await?
+        {
             return Ok(answer.map(|body| Either::Right(Full::new(body))));
         }
         body.limit(rules.max_body_bytes)?;

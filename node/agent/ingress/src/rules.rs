@@ -20,6 +20,7 @@ use crate::refusal::Refusal;
 use crate::sticky::{Affinity, Sticky};
 use crate::table::{decode, range};
 use crate::traffic::Traffic;
+use crate::upload::Upload;
 
 static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
@@ -115,6 +116,7 @@ impl Rules {
         client: &Client,
         address: IpAddr,
         head: &mut Parts,
+        body: &mut Upload,
         cookies: &mut Cookies,
     ) -> Result<Option<Response<Bytes>>, Refusal> {
         let policy = self.policy.as_ref().ok_or(Refusal::Misconfigured)?;
@@ -124,7 +126,8 @@ impl Rules {
         if policy.users.is_some() || policy.approver.is_some() {
             let named = policy.approver.as_ref().map(|it| &it.headers[..]);
             remove_identity(&mut head.headers, named.unwrap_or_default());
-            // Trailers could name a user too. HTTP/1.1 instances receive only those that are announced.
+            // Trailers could name a user too.
+            body.omit_trailers();
             head.headers.remove(http::header::TRAILER);
         }
         if let Some(users) = &policy.users

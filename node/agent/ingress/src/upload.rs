@@ -54,6 +54,7 @@ struct Stream {
     /// How long the client may still pause. Each byte adds to it.
     credit: Duration,
     may_pause: bool,
+    keeps_trailers: bool,
     pause: Option<Pin<Box<Sleep>>>,
     /// Polling the body sends `100 Continue` to the client, so it waits for the instance's.
     approval: Option<Pin<Box<Timeout<OwnedNotified>>>>,
@@ -68,6 +69,7 @@ impl Upload {
                 bytes_left: 0,
                 credit: limits::INGRESS_BODY_LAG,
                 may_pause: false,
+                keeps_trailers: true,
                 pause: None,
                 approval: None,
                 progress: Arc::new(Progress {
@@ -108,6 +110,13 @@ impl Upload {
     pub fn allow_pauses(&mut self) {
         if let Some(stream) = &mut self.0 {
             stream.may_pause = true;
+        }
+    }
+
+    /// Ends the body before its trailers.
+    pub fn omit_trailers(&mut self) {
+        if let Some(stream) = &mut self.0 {
+            stream.keeps_trailers = false;
         }
     }
 
@@ -166,6 +175,9 @@ impl Body for Upload {
         }
         if let Poll::Ready(frame) = Pin::new(&mut stream.body).poll_frame(context) {
             stream.progress.set(Some(Instant::now()));
+            if !stream.keeps_trailers && matches!(&frame, Some(Ok(it)) if it.is_trailers()) {
+                return Poll::Ready(None);
+            }
             let frame = Poll::Ready(frame.map(|frame| stream.account(frame)));
             return frame.map_err(|it| stream.progress.fail(it));
         }
