@@ -42,9 +42,12 @@ impl std::fmt::Debug for Users {
 impl Users {
     /// `None` if the file has no user or an invalid line.
     pub fn parse(htpasswd: &str) -> Option<Users> {
-        let (mut users, lines) = (BTreeMap::new(), htpasswd.lines().map(str::trim));
+        let text = htpasswd.trim_start_matches('\u{feff}');
+        let (mut users, lines) = (BTreeMap::new(), text.lines().map(str::trim));
         for line in lines.filter(|it| !it.is_empty() && !it.starts_with('#')) {
             let (name, hash) = line.split_once(':')?;
+            // A third field is a comment.
+            let hash = hash.split(':').next()?;
             if hash.parse::<bcrypt::HashParts>().ok()?.get_cost() > limits::BCRYPT_COST {
                 return None;
             }
@@ -140,6 +143,18 @@ fn credentials(header: &HeaderValue) -> Option<(HeaderValue, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_byte_order_mark_line_ends_and_comments_are_ignored() {
+        let hash = bcrypt::hash_with_salt("right", 4, [0; 16])
+            .unwrap()
+            .to_string();
+        let text = format!("\u{feff}ann:{hash}\r\n\r\n# guests\r\nbob:{hash}:Bob\r\n");
+        let users = Users::parse(&text).unwrap().users;
+        for name in ["ann", "bob"] {
+            assert_eq!(users[name.as_bytes()].hash, hash);
+        }
+    }
 
     #[tokio::test]
     async fn only_the_right_password_passes_and_a_full_queue_spares_known_users() {
