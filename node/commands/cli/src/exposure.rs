@@ -6,7 +6,7 @@ use shoal_api::host_ports;
 use shoal_client::client::Client;
 use shoal_v1::agents::{self, AgentList};
 use shoal_workload::Workload;
-use shoal_workload::model::Port;
+use shoal_workload::model::{Port, Service};
 
 use crate::definitions::Definition;
 use crate::output::say;
@@ -40,6 +40,7 @@ impl Notes {
             let name = one.sites.as_ref().map_or(&one.name, |it| &it.name);
             match &one.native {
                 Some(Workload::Service(service)) => {
+                    notes.add_bypasses(name, service);
                     let of_sidecars = service.sidecars.values().flat_map(|it| it.ports.values());
                     for port in service.ports.values().chain(of_sidecars) {
                         notes.add(name, service.project.as_deref(), port);
@@ -64,6 +65,27 @@ impl Notes {
         match &port.publish_address {
             Some(address) => self.others.push(format!("{start} {address}")),
             None => self.own.push(format!("{start} {OWN_ADDRESS}{loopback}")),
+        }
+    }
+
+    /// Notes the protected ports that a client can reach without the ingress.
+    fn add_bypasses(&mut self, name: &str, service: &Service) {
+        let fix = match service.private_network.0.is_empty() {
+            true => "set `private_network`",
+            false => "remove its `host`",
+        };
+        let service = service.with_implied_network();
+        let of_sidecars = service.sidecars.values().flat_map(|it| it.ports.iter());
+        for (key, port) in service.ports.iter().chain(of_sidecars) {
+            if port.http.is_protected()
+                && port.http.redirect.is_none()
+                && port.host_port().is_some()
+            {
+                self.others.push(format!(
+                    "{name}: only the ingress protects port `{key}`, and each instance also has a host port; \
+                     {fix}, or block the host port in your firewall"
+                ));
+            }
         }
     }
 
@@ -98,4 +120,26 @@ fn is_on_loopback(client: &Client) -> bool {
         host.parse::<IpAddr>().ok()
     });
     ip.is_some_and(|it| it.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_protected_port_has_a_note_only_with_a_host_port() {
+        let private = r#""private_network": "a","#;
+        for (network, host, count) in [
+            ("", "", 1),
+            (private, "", 0),
+            (private, r#""host": 81,"#, 1),
+        ] {
+            let port = format!(r#"{{ {host} "http": {{ "basic_auth": "users" }} }}"#);
+            let text = format!(r#"{{ {network} "ports": {{ "open": {{}}, "web": {port} }} }}"#);
+            let service: Service = serde_json::from_str(&text).unwrap();
+            let mut notes = Notes::default();
+            notes.add_bypasses("web", &service);
+            assert_eq!(notes.others.len(), count, "{text}");
+        }
+    }
 }
