@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use shoal_api::host_ports;
+use shoal_api::service::Field;
 use shoal_client::client::Client;
-use shoal_v1::agents::{self, AgentList};
+use shoal_v1::agents::{self, AgentList, AgentSummary};
 use shoal_workload::Workload;
-use shoal_workload::model::{Port, Service};
+use shoal_workload::model::{Constraint, Port, Service};
 
 use crate::definitions::Definition;
 use crate::output::say;
@@ -111,6 +112,38 @@ impl Notes {
     }
 }
 
+/// Warns of each selector of the ingress that compares `hostname` with an agent's name.
+pub(crate) fn warn_of_agent_names(client: &Client, selectors: &[String]) {
+    if selectors.iter().any(|it| it.contains("hostname"))
+        && let Ok(list) = client.get(agents::PATH).and_then(parse::<AgentList>)
+    {
+        for warning in selectors
+            .iter()
+            .filter_map(|it| name_warning(it, &list.agents))
+        {
+            say(warning);
+        }
+    }
+}
+
+fn name_warning(selector: &str, agents: &[AgentSummary]) -> Option<String> {
+    let constraint: Constraint = serde_json::from_value(selector.into()).ok()?;
+    // `!=` holds its value as an escaped pattern.
+    let name = constraint.value.as_ref()?.replace('\\', "");
+    let agent = agents.iter().find(|it| it.name == name)?;
+    let (host, _) = agent.http.rsplit_once(':')?;
+    let host = host.trim_matches(['[', ']']);
+    let verb = match constraint.operator {
+        "UNLIKE" => "exclude",
+        _ => "select",
+    };
+    (Field::named(&constraint.field) == Field::Hostname && host != name).then(|| {
+        format!(
+            "warning: `{selector}` does not {verb} agent {name}; use its hostname, {host}, in --on"
+        )
+    })
+}
+
 fn is_on_loopback(client: &Client) -> bool {
     let list = client
         .get(&format!("{}?limit=1", agents::PATH))
@@ -125,6 +158,21 @@ fn is_on_loopback(client: &Client) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_selector_with_an_agents_name_has_a_warning() {
+        let agents =
+            [("a.lan", "10.0.0.1:5051"), ("b", "b:5051")].map(|(name, http)| AgentSummary {
+                name: name.to_owned(),
+                http: http.to_owned(),
+                ..AgentSummary::default()
+            });
+        let warning = name_warning("hostname != a.lan", &agents).unwrap();
+        assert!(warning.contains("exclude agent a.lan; use its hostname, 10.0.0.1"));
+        for selector in ["hostname != 10.0.0.1", "hostname != b", "rack == a.lan"] {
+            assert_eq!(name_warning(selector, &agents), None);
+        }
+    }
 
     #[test]
     fn a_protected_port_has_a_note_only_with_a_host_port() {

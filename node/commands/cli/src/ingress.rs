@@ -8,7 +8,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::ingress::{Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH};
 use shoal_workload::model::{Duration, Size};
 
-use crate::exposure::Notes;
+use crate::exposure::{Notes, warn_of_agent_names};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, table};
 use crate::response::{read, to_json};
@@ -152,6 +152,7 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
     };
     confirm(form, &document, &text)?;
     if matches!(command, IngressCommand::Enable(_)) && form == OutputForm::Table {
+        warn_of_agent_names(client, &ingress.on);
         Notes::of_ingress().print(client);
     }
     Ok(())
