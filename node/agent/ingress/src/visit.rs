@@ -40,8 +40,8 @@ impl Visit {
         self.rules
             .traffic
             .record(response.status(), response.headers(), self.started);
-        self.cookies.relay(response.headers_mut());
         self.rules.finish(response.headers_mut());
+        self.cookies.relay(response.headers_mut());
         if let Some(entry) = &mut self.entry {
             entry.status(response.status());
             if let Some(refusal) = refusal {
