@@ -56,6 +56,7 @@ def pipeline(cluster: BaseCluster, provider: Provider) -> None:
     (runner.home / "id.jwt").write_text(provider.pipeline_token() + "\n")
     runner.shoal("login", "--id-token-file", runner.home / "id.jwt")
     runner.shoal("login", "--id-token-file", "-", stdin=provider.pipeline_token())
+    check(len(token_ids(cluster) - before) == 1, "signing in again did not revoke the previous token")
     deploy(runner, "shop/web", 1)
     deploy(runner, "bank/web", 1, status=1)
 

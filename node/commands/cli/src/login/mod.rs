@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use shoal_client::context::Context;
-use shoal_client::contexts::{Contexts, NODE_DIRECTORY, NODE_FILE};
+use shoal_client::contexts::{Contexts, Located, NODE_DIRECTORY, NODE_FILE};
 use shoal_client::limits::CONTEXT_BYTES;
 use shoal_client::target::{TOKEN_VARIABLE, Target, sign_in_client};
 use shoal_host::failure::{Exit, Failure};
@@ -114,7 +114,15 @@ fn login(target: &Target, form: OutputForm, flags: &LoginFlags) -> Result<(), Fa
     destination.context.token = Some(token);
     destination.context.login_id = Some(info.id.clone());
     let Destination { located, context } = destination;
+    let previous = Context::load(&located.path).ok();
     context.save(&located.path)?;
+    let previous = previous.filter(Context::is_signed_in);
+    if previous.is_some_and(|it| revoke(&located, &it).is_err()) {
+        say(format_args!(
+            "warning: cannot revoke the previous token of context {}; it may stay valid until it expires",
+            located.label
+        ));
+    }
 
     let default = contexts.default_context();
     let of_node = PathBuf::from(NODE_DIRECTORY).join(NODE_FILE);
@@ -178,14 +186,7 @@ fn logout(target: &Target, form: OutputForm, name: Option<&str>) -> Result<(), F
             "`shoal token revoke` revokes a token, and `shoal context remove` deletes a context";
         return Err(Failure::new(Exit::Failed, error, hint));
     }
-    let client = sign_in_client(&located, &context)?;
-    let answer = client.request("POST", SIGN_OUT_PATH, None);
-    let revoked = answer.and_then(|answer| match answer.status {
-        // The token has expired, or is already revoked.
-        401 => Ok(false),
-        _ => parse::<SignedOut>(answer.into_json()?).map(|it| it.revoked),
-    });
-    let revoked = revoked.map_err(|failure| Failure {
+    let revoked = revoke(&located, &context).map_err(|failure| Failure {
         hint: format!("the token may still be valid; try again, or discard it with `shoal context remove {name}`"),
         ..failure
     })?;
@@ -195,6 +196,17 @@ fn logout(target: &Target, form: OutputForm, name: Option<&str>) -> Result<(), F
         revoked,
         &escaped(&format!("signed out of context {name}\n")),
     )
+}
+
+/// Revokes a context's token at that context's masters. Returns whether it was still valid.
+fn revoke(located: &Located, context: &Context) -> Result<bool, Failure> {
+    let client = sign_in_client(located, context)?;
+    let answer = client.request("POST", SIGN_OUT_PATH, None)?;
+    match answer.status {
+        // The token has expired, or is already revoked.
+        401 => Ok(false),
+        _ => parse::<SignedOut>(answer.into_json()?).map(|it| it.revoked),
+    }
 }
 
 fn timed_out() -> Failure {
