@@ -1,5 +1,5 @@
 // What is shown without a session: the sign-in form, or the reason why this node has no console.
-import { token } from "../lib/api.js";
+import { ApiError, token } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { useResource } from "../lib/live.js";
 import { failure, signInOptions, startSignIn } from "../lib/sso.js";
@@ -7,10 +7,12 @@ import { useStore } from "../lib/store.js";
 import { ErrorNotice } from "../ui/layout.js";
 import { useEffect, useState } from "../vendor/preact.js";
 
-/** @param {{error: import("../lib/api.js").ApiError}} props */
+/** @param {{error: ApiError}} props */
 export function Gate({ error }) {
   const needsToken = error.status === 401 || error.status === 429;
-  const shown = useStore(failure) ?? ((!needsToken || token.value) && error);
+  // The API's hint names commands, which a person with single sign-on does not need.
+  const reason = error.status === 401 ? new ApiError(401, { ...error.body, hint: "Sign in again." }) : error;
+  const shown = useStore(failure) ?? ((!needsToken || token.value) && reason);
   useEffect(() => void (document.title = needsToken ? "Sign in · Shoal" : "Shoal"), [needsToken]);
   return html`
     <main class="gate card stack">
