@@ -210,10 +210,12 @@ pub const PROBED_UPDATES: usize = 8;
 pub const PROBED_INSTANCES: usize = 64;
 /// How often the error rate of an update with `max_error_rate` is measured.
 pub const ERROR_RATE_INTERVAL: Duration = Duration::from_secs(2);
-/// Requests that its new instances must have had. Fewer: the update does not fail.
+/// Requests to its new instances that make a full sample. Fewer: only a clear failure counts.
 pub const ERROR_RATE_REQUESTS: u64 = 20;
-/// The same for their errors, so that one early error does not decide.
+/// Errors that they must have had, so that one early error does not decide.
 pub const ERROR_RATE_ERRORS: u64 = 5;
+/// The same if most of their requests failed.
+pub const ERROR_RATE_CLEAR_ERRORS: u64 = 3;
 /// Old instances that a path must reach to count as working.
 pub const BASELINE_INSTANCES: usize = 2;
 /// The pause before a failed off-site backup is tried again, unless the next run comes first.

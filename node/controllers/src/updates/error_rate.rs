@@ -9,7 +9,7 @@ use shoal_builtin::Services;
 use shoal_builtin::services::{Defect, JudgedUpdate};
 use shoal_workload::Decoded;
 
-use crate::limits::{ERROR_RATE_ERRORS, ERROR_RATE_REQUESTS};
+use crate::limits::{ERROR_RATE_CLEAR_ERRORS, ERROR_RATE_ERRORS, ERROR_RATE_REQUESTS};
 
 /// What one ingress has counted for one port of a new instance.
 #[derive(Debug)]
@@ -85,7 +85,10 @@ impl ErrorRate {
     fn excess(&self, limit: f64) -> Option<String> {
         let (requests, errors) = (self.requests, self.errors.min(self.requests));
         let rate = 100.0 * errors as f64 / requests as f64;
-        (requests >= ERROR_RATE_REQUESTS && errors >= ERROR_RATE_ERRORS && rate > limit).then(|| {
+        // A small sample is padded with successes, unless most of it failed.
+        let padded = 100.0 * errors as f64 / requests.max(ERROR_RATE_REQUESTS) as f64;
+        let is_clear = errors >= ERROR_RATE_CLEAR_ERRORS && rate > limit.max(50.0);
+        (is_clear || (errors >= ERROR_RATE_ERRORS && padded > limit)).then(|| {
             format!("failed {errors} of {requests} requests ({rate:.1}%), above the max_error_rate of {limit}%")
         })
     }
@@ -112,10 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn a_small_sample_or_a_rate_at_the_limit_passes() {
+    fn a_small_sample_fails_only_if_the_failure_is_clear() {
         for (totals, fails) in [
             ((0, 0), false),
-            ((19, 19), false),
+            ((2, 2), false),
+            ((3, 3), true),
+            ((6, 3), false),
+            ((19, 5), true),
             ((20, 4), false),
             ((100, 5), false),
             ((99, 5), true),
