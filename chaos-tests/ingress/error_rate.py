@@ -82,13 +82,16 @@ def main() -> None:
         done = deploy(cluster, 503)
         check(done.returncode == 0 and "has no effect" in done.stderr, str(done))
         cluster.shoal("ingress", "enable")
+        step("without requests, an update passes with a warning")
+        done = deploy(cluster, 502, 'update.watch = "10s"')
+        check(done.returncode == 0 and "is unconfirmed" in done.stderr, str(done))
         for host in cluster.hosts:
             threading.Thread(target=load, args=(host.address,), daemon=True).start()
         until("the errors are counted", lambda: cluster.get("traffic/web")["error_rate"] > 0.2)
 
         step("a good release passes, despite 404s and the errors of the old instances")
         done = deploy(cluster, 200, 'update.watch = "10s"')
-        check(done.returncode == 0 and "max_error_rate" not in done.stderr, str(done))
+        check(done.returncode == 0 and "update.max_error_rate" not in done.stderr, str(done))
 
         step("a release that answers 500 rolls back")
         done = deploy(cluster, 500)

@@ -59,6 +59,8 @@ pub struct Rollout {
     pub rolled_back: bool,
     /// The indexes, such as `0-2,5`, to which the last update was limited.
     pub indexes: Option<String>,
+    /// The `update.max_error_rate` in percent, if it applies to the requested deployment.
+    pub max_error_percent: Option<f64>,
 }
 
 /// The retained versions of a service, newest first.

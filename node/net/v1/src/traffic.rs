@@ -21,4 +21,6 @@ pub struct ServiceTraffic {
     pub p50_seconds: Option<f64>,
     /// The 99th percentile of that time.
     pub p99_seconds: Option<f64>,
+    /// Why the requests to the newest instances do not confirm `update.max_error_rate`. Null if they do, or without a limit.
+    pub unconfirmed: Option<String>,
 }

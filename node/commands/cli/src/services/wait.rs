@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
 use shoal_v1::deployments::{Deployment, DeploymentList, PATH};
 use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
+use shoal_v1::traffic::{self, ServiceTraffic};
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
@@ -65,6 +67,7 @@ fn last_output(client: &Client, deployment: &str) -> Option<String> {
 
 fn conclude(client: &Client, deployment: &str, deadline: Instant) -> Result<(), Failure> {
     let Some(why) = follow(client, deployment, deadline)? else {
+        warn_of_unconfirmed_limits(client, deployment);
         return Ok(());
     };
     let Some(rollback) = rollback_of(client, deployment, &why) else {
@@ -80,6 +83,24 @@ fn conclude(client: &Client, deployment: &str, deadline: Instant) -> Result<(), 
         format!("deployment {deployment} failed and {outcome}: {why}"),
         "`shoal status SERVICE` shows the failures, and `shoal history SERVICE` lists the versions",
     ))
+}
+
+/// Missing measurements never fail an update, so its success does not prove that `update.max_error_rate` was met.
+fn warn_of_unconfirmed_limits(client: &Client, deployment: &str) {
+    let all = rollouts(client, Some(deployment)).ok().flatten();
+    for rollout in all.unwrap_or_default() {
+        let Some(limit) = rollout.max_error_percent else {
+            continue;
+        };
+        let service = &rollout.service;
+        let path = format!("{}/{}", traffic::PATH, encode(service));
+        let found = client.get(&path).and_then(parse::<ServiceTraffic>);
+        if let Some(why) = found.map_or_else(|it| Some(it.error), |it| it.unconfirmed) {
+            say(format!(
+                "warning: {service} was updated, but its max_error_rate of {limit}% is unconfirmed: {why}"
+            ));
+        }
+    }
 }
 
 fn failed(why: String, hint: &str) -> Failure {

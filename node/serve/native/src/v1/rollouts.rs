@@ -15,6 +15,7 @@ use shoal_master::View;
 use shoal_serve_core::releases;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
+use shoal_workload::Decoded;
 
 use super::deployments::unknown;
 use super::{Call, Outcome, listing};
@@ -176,6 +177,9 @@ fn of_deployment<'a>(
             let (services, spec) = (&view.state.services, &row.goal.spec);
             let exhaustion = services.exhaustion(row).map(|it| format!("{id}: {it}"));
             found.unhealthy = exhaustion.or_else(|| unhealthy(services, id, row).map(|it| it.why));
+            if action.kind == ActionKind::Restart && row.goal.configured == deployment.version {
+                found.max_error_percent = Decoded::of(spec).max_error_rate().map(|it| it.0);
+            }
             let is_limited = spec.restarts_per_index() && spec.restarts.limit.is_some();
             found.supervised = deployment.runs()
                 && (is_limited || row.goal.tolerated_failures(action.kind).is_some());

@@ -1,9 +1,12 @@
 //! `GET /shoal/v1/traffic/{service}`: asks the agents of the ingress what they have counted.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use http_body_util::Empty;
 use shoal_api::{AgentId, FormatLevel, ServiceId, ServiceSpec};
 use shoal_client::copy::Order;
+use shoal_controllers::limits::ERROR_RATE_REQUESTS;
 use shoal_master::State;
 use shoal_proxy::setup::Settings;
 use shoal_proxy::traffic::{BOUNDS_MS, Reading};
@@ -13,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::copy::Copier;
+use super::updates::samples_of;
 use super::{Call, Outcome, busy, listing};
 use crate::limits::{TRAFFIC_AGENTS, TRAFFIC_REQUESTS, TRAFFIC_WAIT};
 
@@ -30,7 +34,18 @@ impl Call<'_> {
             .await
             .map_err(|_| busy())?;
         let readings = agents.read(&copier, &id).await;
-        let traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
+        let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
+        if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
+            let all = view.state.services.instances_of(row.number);
+            let new = all.filter(|(_, it)| it.configured == row.goal.configured);
+            let new = BTreeSet::from_iter(new.map(|(id, _)| id));
+            let (mut requests, mut errors) = (0_u64, 0_u64);
+            for sample in samples_of(&view.state, &id, row, &new, &readings) {
+                requests = requests.saturating_add(sample.requests);
+                errors = errors.saturating_add(sample.errors);
+            }
+            traffic.unconfirmed = unconfirmed(&traffic, (requests, errors), limit.0);
+        }
         Ok(listing(&view, &traffic))
     }
 }
@@ -123,6 +138,28 @@ fn summarize<'a>(agents: usize, readings: impl Iterator<Item = &'a Reading>) -> 
         },
         p50_seconds: quantile(0.5),
         p99_seconds: quantile(0.99),
+        unconfirmed: None,
+    }
+}
+
+/// Why the totals of the newest instances do not show an error rate within `limit` percent.
+fn unconfirmed(
+    traffic: &ServiceTraffic,
+    (requests, errors): (u64, u64),
+    limit: f64,
+) -> Option<String> {
+    let (reporting, agents) = (traffic.reporting_agents, traffic.agents);
+    let counted = format!("the new instances failed {errors} of {requests} requests");
+    if agents == 0 {
+        Some("no agent runs the ingress for it".to_owned())
+    } else if reporting < agents {
+        Some(format!(
+            "{counted}, and only {reporting} of {agents} ingress agents reported"
+        ))
+    } else if requests < ERROR_RATE_REQUESTS {
+        Some(format!("{counted}, too few to judge; raise `update.watch`"))
+    } else {
+        (100.0 * errors as f64 / requests as f64 > limit).then_some(counted)
     }
 }
 
@@ -141,6 +178,20 @@ fn seconds_at(buckets: &[f64], mut rank: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_full_sample_from_all_agents_confirms_the_limit() {
+        for (agents, totals, is_confirmed) in [
+            (1, (20, 1), true),
+            (1, (20, 2), false),
+            (1, (19, 0), false),
+            (2, (99, 0), false),
+        ] {
+            let traffic = summarize(agents, [Reading::default()].iter());
+            let why = unconfirmed(&traffic, totals, 5.0);
+            assert_eq!(why.is_none(), is_confirmed, "{totals:?}: {why:?}");
+        }
+    }
 
     #[test]
     fn the_rates_of_agents_add_up_although_their_windows_differ() {

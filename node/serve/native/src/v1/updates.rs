@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::Full;
 use shoal_api::{AgentId, FormatLevel, HostPort, InstanceId, ServiceId, ServiceSpec};
-use shoal_builtin::services::Path;
+use shoal_builtin::services::{Path, ServiceRow};
 use shoal_client::copy::Order;
 use shoal_controllers::updates::{Attempt, Effect, Finding, Probe, Sample, Updates};
 use shoal_host::telemetry::metrics::{catalogue, counter};
@@ -15,6 +15,7 @@ use shoal_master_shell::controllers::Driver;
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::setup::Settings;
 use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_proxy::traffic::Reading;
 use shoal_serve_core::state::Api;
 use shoal_workload::Decoded;
 use tokio::time::timeout;
@@ -79,10 +80,19 @@ async fn measure(copier: Copier, probe: Probe) -> Vec<Sample> {
     for (result, count) in [("ok", readings.len()), ("failed", silent)] {
         counter(&catalogue::UPDATE_MEASUREMENTS, &[result]).increment(count as u64);
     }
-    let (new, mut samples) = (
-        BTreeSet::from_iter(probe.instances.iter().copied()),
-        Vec::new(),
-    );
+    let new = BTreeSet::from_iter(probe.instances.iter().copied());
+    samples_of(state, id, row, &new, &readings)
+}
+
+/// What the readings have counted for the instances in `new`.
+pub(super) fn samples_of(
+    state: &State,
+    id: &ServiceId,
+    row: &ServiceRow,
+    new: &BTreeSet<InstanceId>,
+    readings: &[(AgentId, Reading)],
+) -> Vec<Sample> {
+    let mut samples = Vec::new();
     for endpoint in Deriver::default().endpoints_of(state, id, row) {
         let backends = endpoint.instances.iter().copied().zip(&endpoint.backends);
         for (instance, address) in backends.filter(|(it, _)| new.contains(it)) {
