@@ -117,7 +117,6 @@ impl Operator {
             "ports": { "http": { "publish": WEB_PORT, "hostnames": ["web.test"] } },
         });
         if state.level() >= shoal_api::FormatLevel(4) && self.defined % 3 == 2 {
-            service["ports"]["http"]["hostnames"] = json!(["web.test"]);
             service["update"] = json!({ "max_error_rate": "5%", "watch": "10s" });
         }
         let service = serde_json::from_value(service).expect("it is a service");

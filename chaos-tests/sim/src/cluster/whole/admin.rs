@@ -14,6 +14,7 @@ use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::Transaction;
+use shoal_master::hostnames::HostnameRecord;
 use shoal_master::teams::{self, TeamRecord};
 use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
 use shoal_offers::QuotaChange;
@@ -173,6 +174,10 @@ impl Cluster {
             }
             14 if features.has(Feature::Store) && state.level() >= teams::LEVEL => {
                 records.put(TEAM, &team(state));
+                // Releases a host name, which the next deployment of its service claims again.
+                if state.records.get::<HostnameRecord>("web.test").is_some() {
+                    records.delete::<HostnameRecord>("web.test");
+                }
                 Request::ChangeRecords(records)
             }
             _ => return None,
