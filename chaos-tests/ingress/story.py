@@ -83,7 +83,9 @@ class Shop:
         return file
 
     def visit(self, address: str) -> str:
-        target = ["--resolve", f"chat.apps.test:443:{address}", "https://chat.apps.test/"]
+        # The cookie binds this client to an old instance during an update.
+        jar = f"{self.directory}/cookies"
+        target = ["-b", jar, "-c", jar, "--resolve", f"chat.apps.test:443:{address}", "https://chat.apps.test/"]
         return run("curl", "-sSm20", "--noproxy", "*", "-w%{http_code}", "--cacert", self.zone.root, *target)
 
     def check_clients(self) -> None:

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shoal_api::extension::Exposure;
 use shoal_api::{AgentId, HostPort, InstanceId, ServiceId, ServiceSpec};
-use shoal_builtin::services::ServiceRow;
+use shoal_builtin::services::{Pace, ServiceRow};
 use shoal_master::{State, services_framework};
 use shoal_workload::Decoded;
 
@@ -155,7 +155,10 @@ impl Deriver {
         name: &str,
         exposure: &Exposure,
     ) -> (Vec<InstanceId>, Vec<HostPort>) {
+        let skips_old = moves_sessions(state, row, name);
         let instances = state.services.instances_of(row.number);
+        let instances =
+            instances.filter(|(_, it)| !skips_old || it.configured == row.goal.configured);
         let backends = instances.filter_map(|(id, instance)| {
             let placed = instance.placed().filter(|placed| placed.serves())?;
             if self.is_killed(state, placed.agent, id) {
@@ -199,6 +202,25 @@ impl Deriver {
         });
         killed.contains(&instance)
     }
+}
+
+/// Whether a sticky port leaves its old instances early, because all new ones are verified. Its clients would otherwise
+/// reach the new instances only after the update, and `max_error_rate` would measure nothing.
+fn moves_sessions(state: &State, row: &ServiceRow, port: &str) -> bool {
+    let goal = &row.goal;
+    if goal.former.is_none() || goal.pace != Pace::Goes {
+        return false;
+    }
+    let decoded = Decoded::of(&goal.spec);
+    let verified = state.services.instances_of(row.number).filter(|(_, it)| {
+        it.configured == goal.configured
+            && it
+                .placed()
+                .is_some_and(|it| it.serves() && it.steady.is_some())
+    });
+    decoded.max_error_rate().is_some()
+        && decoded.http(port).is_some_and(|it| it.sticky)
+        && verified.count() >= goal.instances as usize
 }
 
 fn position(spec: &ServiceSpec, name: &str) -> Option<usize> {
