@@ -36,8 +36,8 @@ pub const PROVIDER_REQUEST: Duration = Duration::from_secs(10);
 pub const RESPONSE_BYTES: usize = 256 * 1024;
 /// The signing keys of a provider. The rest is ignored.
 pub const KEYS: usize = 64;
-/// The age at which keys are fetched again.
-pub const KEYS_FRESH: Duration = Duration::from_secs(300);
+/// The age at which keys are fetched again. Each master notices an outage or a withdrawn key by then.
+pub const KEYS_FRESH: Duration = Duration::from_secs(40);
 /// The age up to which keys are used while the provider is unavailable.
 pub const KEYS_STALE: Duration = Duration::from_secs(3600);
 /// The shortest time between two fetches of a provider's keys.
