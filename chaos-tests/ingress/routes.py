@@ -120,6 +120,7 @@ def forward_authentication(cluster: Cluster, client: Client) -> None:
     cluster.apply(service("auth", "ports.http = {}"), "--wait")
     client.expect(200, "a.test/app", *SESSION, having="user=ann ")
     client.expect(200, "a.test/app", *SESSION, having="renewed=1")
+    check("user=eve" not in client.expect(200, "a.test", "-H", "X-User: eve"), "an open route passes on an identity")
     client.expect(401, "a.test/app")
     cluster.shoal("scale", "shop/auth", "0")
     client.expect(503, "a.test/app", *SESSION)

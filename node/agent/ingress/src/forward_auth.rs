@@ -21,7 +21,7 @@ use crate::{headers, limits};
 pub(crate) struct Approver {
     rules: Rules,
     uri: Uri,
-    pub headers: Vec<HeaderName>,
+    headers: Vec<HeaderName>,
 }
 
 impl Approver {

@@ -175,8 +175,8 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&str) -> 
 
 /// Whether applications read a header as a proxy's statement about the client. CGI treats `_` like `-`.
 fn is_forwarding(name: &str) -> bool {
-    if name.contains('_') {
-        return is_forwarding(&name.replace('_', "-"));
+    if name.contains(['_', '.']) {
+        return is_forwarding(&name.replace(['_', '.'], "-"));
     }
     name.starts_with("x-forwarded")
         || matches!(

@@ -32,6 +32,8 @@ pub(crate) struct Rules {
     pub path: String,
     /// Whether requests go to the route's authentication service.
     pub is_approver: bool,
+    /// The headers that forward authentication sets on any route of the service.
+    pub identity_headers: Vec<HeaderName>,
     pub is_grpc: bool,
     pub max_body_bytes: u64,
     pub response_timeout: Duration,
@@ -123,9 +125,9 @@ impl Rules {
         if !policy.allow.is_empty() && !policy.allow.iter().any(|it| it.contains(&address)) {
             return Err(Refusal::Forbidden);
         }
-        if policy.users.is_some() || policy.approver.is_some() {
-            let named = policy.approver.as_ref().map(|it| &it.headers[..]);
-            remove_identity(&mut head.headers, named.unwrap_or_default());
+        if policy.users.is_some() || policy.approver.is_some() || !self.identity_headers.is_empty()
+        {
+            remove_identity(&mut head.headers, &self.identity_headers);
             // Trailers could name a user too.
             body.omit_trailers();
             head.headers.remove(http::header::TRAILER);

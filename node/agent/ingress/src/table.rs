@@ -1,6 +1,6 @@
 //! One configuration, indexed for requests.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -34,6 +34,8 @@ pub(crate) struct Table {
     /// The routes that refuse all requests.
     pub problems: Vec<Problem>,
     challenges: Vec<Challenge>,
+    /// By service. Its program may trust them on its unprotected routes too.
+    identity_headers: HashMap<String, HashSet<http::HeaderName>>,
     trusted_proxies: Vec<IpNet>,
     pub https_port: u16,
 }
@@ -77,6 +79,23 @@ impl Table {
             let known = known.filter(|it| it.htpasswd == file.htpasswd).cloned();
             if let Some(users) = known.or_else(|| Users::parse(&file.htpasswd).map(Arc::new)) {
                 table.users.insert(file.name.clone(), users);
+            }
+        }
+        for route in &config.routes {
+            if let Some(auth) = route
+                .options
+                .as_ref()
+                .and_then(|it| it.forward_auth.as_ref())
+            {
+                let names = table
+                    .identity_headers
+                    .entry(route.service.clone())
+                    .or_default();
+                names.extend(
+                    auth.headers
+                        .iter()
+                        .filter_map(|it| crate::rules::settable(it)),
+                );
             }
         }
         let defaults = Options::default();
@@ -137,6 +156,13 @@ impl Table {
             host: host.clone(),
             path: path.clone(),
             is_approver: false,
+            identity_headers: self
+                .identity_headers
+                .get(service)
+                .into_iter()
+                .flatten()
+                .cloned()
+                .collect(),
             is_grpc: options.grpc,
             max_body_bytes: match options.max_body_bytes.or(config.max_body_bytes) {
                 Some(0) => u64::MAX,
