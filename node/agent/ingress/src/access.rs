@@ -14,13 +14,11 @@ use http::header::{HOST, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, Version};
 
-use crate::access_files::Files;
+use crate::access_files::{Files, LINE_START};
 use crate::backend::Backend;
 use crate::limits;
 use crate::refusal::Refusal;
 
-/// Begins each line, and is followed by seconds since 1970.
-pub(crate) const LINE_START: &str = "{\"time\":";
 /// The status of a request whose client left before the response, as in nginx.
 const ABANDONED: u16 = 499;
 

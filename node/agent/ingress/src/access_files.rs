@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 
-use crate::access::LINE_START;
 use crate::limits;
 
 const FILE: &str = "stdout";
+
+/// Begins each line, and is followed by seconds since 1970.
+pub(crate) const LINE_START: &str = "{\"time\":";
 
 /// The directory with the access logs of one agent.
 #[derive(Clone, Debug)]

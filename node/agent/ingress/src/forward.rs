@@ -122,8 +122,10 @@ impl Client {
             cookies,
             ..
         } = visit.insert(Visit::new(rules, entry));
+        let rules = &**rules;
+        let ask = |request| async move { self.send(&rules.of_approver(), None, request).await };
         if let Some(answer) = rules
-            .admit(self, address, &mut head, &mut body, cookies)
+            .admit(ask, address, &mut head, &mut body, cookies)
             .await?
         {
             return Ok(answer.map(|body| Either::Right(Full::new(body))));

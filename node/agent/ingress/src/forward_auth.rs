@@ -9,32 +9,26 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, Version};
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
+use crate::backend::Lease;
 use crate::config::ForwardAuth;
-use crate::forward::Client;
+use crate::headers::settable;
 use crate::refusal::Refusal;
-use crate::rules::{Rules, settable};
 use crate::upload::Upload;
 use crate::{headers, limits};
+
+/// The response of an authentication service, with its connection.
+pub(crate) type Answer = Result<(Response<hyper::body::Incoming>, Lease), Refusal>;
 
 /// The authentication service of one route.
 #[derive(Debug)]
 pub(crate) struct Approver {
-    rules: Rules,
     uri: Uri,
     headers: Vec<HeaderName>,
 }
 
 impl Approver {
-    pub fn new(config: &ForwardAuth, route: &Rules) -> Option<Approver> {
+    pub fn new(config: &ForwardAuth) -> Option<Approver> {
         Some(Approver {
-            rules: Rules {
-                service: route.service.clone(),
-                host: route.host.clone(),
-                path: route.path.clone(),
-                is_approver: true,
-                response_timeout: limits::FORWARD_AUTH,
-                ..Rules::default()
-            },
             uri: format!("/{}", config.path.trim_start_matches('/'))
                 .parse()
                 .ok()?,
@@ -43,9 +37,9 @@ impl Approver {
     }
 
     /// Adds the identity headers to an approved request. Otherwise returns the service's denial or redirect.
-    pub async fn check(
+    pub async fn check<F: Future<Output = Answer>>(
         &self,
-        client: &Client,
+        send: impl FnOnce(Request<Upload>) -> F,
         address: IpAddr,
         head: &mut Parts,
         cookies: &mut Cookies,
@@ -53,7 +47,7 @@ impl Approver {
         let request = self
             .request(address, head)
             .ok_or(Refusal::Malformed("the path is invalid"))?;
-        let response = timeout(limits::FORWARD_AUTH, self.ask(client, request)).await;
+        let response = timeout(limits::FORWARD_AUTH, Self::read(send(request))).await;
         let response = response.ok().flatten().ok_or(Refusal::NoApprover)?;
         match response.status().as_u16() {
             200..300 => {}
@@ -92,8 +86,8 @@ impl Approver {
         Some(request)
     }
 
-    async fn ask(&self, client: &Client, request: Request<Upload>) -> Option<Response<Bytes>> {
-        let (response, _lease) = client.send(&self.rules, None, request).await.ok()?;
+    async fn read(answer: impl Future<Output = Answer>) -> Option<Response<Bytes>> {
+        let (response, _lease) = answer.await.ok()?;
         let ((mut head, mut body), mut bytes) = (response.into_parts(), Vec::new());
         while let Some(frame) = body.frame().await {
             bytes.extend_from_slice(&frame.ok()?.into_data().unwrap_or_default());

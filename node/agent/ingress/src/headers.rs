@@ -227,3 +227,16 @@ fn join(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
         headers.insert(name, joined);
     }
 }
+
+/// Parses the name of a header that affects neither the framing nor the routing of a message.
+pub(crate) fn settable(name: &str) -> Option<HeaderName> {
+    let name: HeaderName = name.parse().ok()?;
+    let reserved = [
+        "connection",
+        "content-length",
+        "host",
+        "transfer-encoding",
+        "upgrade",
+    ];
+    (!reserved.contains(&name.as_str())).then_some(name)
+}

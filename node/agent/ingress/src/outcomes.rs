@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
 use tokio::time::Instant;
 
 use crate::limits::{FAILING_AFTER, FAILING_COUNT, FAILING_MEMORY};
+
+static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// What the traffic to one instance has shown.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -46,7 +48,7 @@ impl Outcomes {
     /// Counts a response head for the instance's error rate.
     pub fn answered(&self, status: StatusCode, headers: &HeaderMap) {
         self.requests.fetch_add(1, Relaxed);
-        if crate::traffic::is_error(status, headers) {
+        if is_error(status, headers) {
             self.count_error();
         }
     }
@@ -134,6 +136,12 @@ impl Drop for Exchange<'_> {
     fn drop(&mut self) {
         self.0.fail();
     }
+}
+
+/// The gRPC codes are those that OpenTelemetry's conventions count as errors of a server.
+pub(crate) fn is_error(status: StatusCode, headers: &HeaderMap) -> bool {
+    let code = headers.get(&GRPC_STATUS).and_then(|it| it.to_str().ok());
+    status.is_server_error() || matches!(code, Some("2" | "4" | "12" | "13" | "14" | "15"))
 }
 
 #[cfg(test)]

@@ -7,18 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::LOCATION;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version};
 use ipnet::IpNet;
 
 use crate::access::{Entry, Log};
 use crate::backend::Backend;
 use crate::basic_auth::Users;
 use crate::config::{Options, Redirect};
-use crate::forward::Client;
-use crate::forward_auth::{Approver, Cookies};
+use crate::forward_auth::{Answer, Approver, Cookies};
+use crate::headers::settable;
 use crate::refusal::Refusal;
 use crate::sticky::{Affinity, Sticky};
-use crate::table::{decode, range};
 use crate::traffic::Traffic;
 use crate::upload::Upload;
 
@@ -74,7 +73,7 @@ impl Policy {
             .collect();
         let approver = match &options.forward_auth {
             Some(config) => Some(Box::new(
-                Approver::new(config, rules).ok_or("`forward_auth` is invalid")?,
+                Approver::new(config).ok_or("`forward_auth` is invalid")?,
             )),
             None => None,
         };
@@ -93,29 +92,29 @@ fn response_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)>
     Some((settable(name)?, value.parse().ok()?))
 }
 
-/// Parses the name of a header that affects neither the framing nor the routing of a message.
-pub(crate) fn settable(name: &str) -> Option<HeaderName> {
-    let name: HeaderName = name.parse().ok()?;
-    let reserved = [
-        "connection",
-        "content-length",
-        "host",
-        "transfer-encoding",
-        "upgrade",
-    ];
-    (!reserved.contains(&name.as_str())).then_some(name)
-}
-
 impl Rules {
+    /// The rules of a request to this route's authentication service.
+    pub fn of_approver(&self) -> Rules {
+        Rules {
+            service: self.service.clone(),
+            host: self.host.clone(),
+            path: self.path.clone(),
+            is_approver: true,
+            response_timeout: crate::limits::FORWARD_AUTH,
+            ..Rules::default()
+        }
+    }
+
     /// Begins the request's line in the access log.
     pub fn entry(&self, address: IpAddr, head: &Parts, version: Version) -> Option<Entry> {
         Some(Entry::new(self.log.as_ref()?, address, head, version))
     }
 
     /// Checks a request and prepares it for an instance. Returns a response if no instance may receive it.
-    pub async fn admit(
+    /// `send` reaches the authentication service.
+    pub async fn admit<F: Future<Output = Answer>>(
         &self,
-        client: &Client,
+        send: impl FnOnce(Request<Upload>) -> F,
         address: IpAddr,
         head: &mut Parts,
         body: &mut Upload,
@@ -138,7 +137,7 @@ impl Rules {
             return Ok(Some(challenge));
         }
         if let Some(approver) = &policy.approver
-            && let Some(denial) = Box::pin(approver.check(client, address, head, cookies)).await?
+            && let Some(denial) = Box::pin(approver.check(send, address, head, cookies)).await?
         {
             return Ok(Some(denial));
         }
@@ -239,6 +238,30 @@ fn redirect(config: &Redirect, prefix: &str, uri: &Uri) -> Option<Response<Bytes
     };
     let response = Response::builder().status(status);
     response.header(LOCATION, location).body(Bytes::new()).ok()
+}
+
+/// Decodes percent escapes and merges repeated slashes.
+pub(crate) fn decode(path: &str) -> Vec<u8> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let (mut rest, mut decoded) = (path.as_bytes(), Vec::with_capacity(path.len()));
+    while let [first, tail @ ..] = rest {
+        let mut byte = *first;
+        rest = tail;
+        if let (b'%', [high, low, tail @ ..]) = (byte, tail)
+            && let Some((high, low)) = digit(high).zip(digit(low))
+        {
+            (byte, rest) = ((high * 16 + low) as u8, tail);
+        }
+        if byte != b'/' || decoded.last() != Some(&b'/') {
+            decoded.push(byte);
+        }
+    }
+    decoded
+}
+
+/// Parses an address or a CIDR range.
+pub(crate) fn range(text: &str) -> Option<IpNet> {
+    (text.parse().ok()).or(text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
 #[cfg(test)]

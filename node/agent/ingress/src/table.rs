@@ -15,7 +15,7 @@ use crate::basic_auth::Users;
 use crate::config::{Challenge, Config, Options, Problem, Route};
 use crate::limits;
 use crate::refusal::Refusal;
-use crate::rules::{Policy, Rules};
+use crate::rules::{Policy, Rules, decode, range};
 use crate::sticky::{Affinity, Sticky};
 use crate::traffic::Traffic;
 
@@ -94,7 +94,7 @@ impl Table {
                 names.extend(
                     auth.headers
                         .iter()
-                        .filter_map(|it| crate::rules::settable(it)),
+                        .filter_map(|it| crate::headers::settable(it)),
                 );
             }
         }
@@ -339,11 +339,6 @@ fn keep<K: Eq + std::hash::Hash, V>(
     )
 }
 
-/// Parses an address or a CIDR range.
-pub(crate) fn range(text: &str) -> Option<IpNet> {
-    (text.parse().ok()).or(text.parse::<IpAddr>().ok().map(IpNet::from))
-}
-
 /// Whether a decoded path is below `prefix` for a server that ignores case or `;parameters`, or splits at backslashes.
 fn resembles(path: &[u8], prefix: &str) -> bool {
     let segments = path.split(|byte| b"/\\".contains(byte));
@@ -355,25 +350,6 @@ fn resembles(path: &[u8], prefix: &str) -> bool {
             .next()
             .is_some_and(|it| it.eq_ignore_ascii_case(wanted))
     })
-}
-
-/// Decodes percent escapes and merges repeated slashes.
-pub(crate) fn decode(path: &str) -> Vec<u8> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let (mut rest, mut decoded) = (path.as_bytes(), Vec::with_capacity(path.len()));
-    while let [first, tail @ ..] = rest {
-        let mut byte = *first;
-        rest = tail;
-        if let (b'%', [high, low, tail @ ..]) = (byte, tail)
-            && let Some((high, low)) = digit(high).zip(digit(low))
-        {
-            (byte, rest) = ((high * 16 + low) as u8, tail);
-        }
-        if byte != b'/' || decoded.last() != Some(&b'/') {
-            decoded.push(byte);
-        }
-    }
-    decoded
 }
 
 #[cfg(test)]

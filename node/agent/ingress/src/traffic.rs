@@ -8,19 +8,17 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use http::{HeaderMap, HeaderName, StatusCode};
+use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::CLASSES;
 use crate::backend::Backend;
 use crate::limits::{TRAFFIC_IDLE, TRAFFIC_STEP, TRAFFIC_STEPS};
-use crate::outcomes::Outcomes;
+use crate::outcomes::{Outcomes, is_error};
 
 /// The upper bounds of the latency buckets, in milliseconds. One more bucket has no bound.
 pub const BOUNDS_MS: [u64; 12] = [1, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000, 60_000];
-
-static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The counters of one service. Only the first request of each [`TRAFFIC_STEP`] takes a lock.
 #[derive(Debug)]
@@ -204,12 +202,6 @@ pub(crate) fn readings(
     all
 }
 
-/// The gRPC codes are those that OpenTelemetry's conventions count as errors of a server.
-pub(crate) fn is_error(status: StatusCode, headers: &HeaderMap) -> bool {
-    let code = headers.get(&GRPC_STATUS).and_then(|it| it.to_str().ok());
-    status.is_server_error() || matches!(code, Some("2" | "4" | "12" | "13" | "14" | "15"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -217,8 +209,9 @@ mod tests {
     #[test]
     fn only_server_errors_count_and_old_requests_leave_the_window() {
         let (traffic, instance) = (Traffic::default(), Outcomes::default());
-        let grpc =
-            |code: u16| -> HeaderMap { HeaderMap::from_iter([(GRPC_STATUS.clone(), code.into())]) };
+        let grpc = |code: u16| -> HeaderMap {
+            HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.into())])
+        };
         for (status, code) in [(200, 0), (404, 0), (200, 5), (200, 13), (502, 0)] {
             traffic.record(
                 StatusCode::from_u16(status).unwrap(),
