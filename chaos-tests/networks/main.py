@@ -254,7 +254,7 @@ def restarts(cluster: Cluster) -> None:
 
 
 def check_reset(connection: socket.socket) -> None:
-    with contextlib.suppress(ConnectionResetError):
+    with contextlib.suppress(ConnectionResetError, ConnectionAbortedError):
         check_echo(connection)
         raise CheckError("the connection still works")
 
