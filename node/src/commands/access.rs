@@ -50,6 +50,8 @@ pub(super) const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["team", "set"],
         &["shoal team set /shop --roles shop --max-priority 10 --kv-quota 8MiB"],
     ),
+    (&["team", "hostnames"], &["shoal team hostnames"]),
+    (&["team", "release"], &["shoal team release example.org"]),
     (
         &["sso", "provider", "set"],
         &[
