@@ -127,7 +127,7 @@ impl User {
     }
 }
 
-/// Whether the ingress accepts a text as a password file.
+/// Whether the ingress accepts a string as a password file.
 pub fn is_password_file(text: &str) -> bool {
     Users::parse(text).is_some()
 }
