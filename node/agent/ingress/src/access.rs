@@ -113,10 +113,12 @@ impl Entry {
         let mut line = Vec::with_capacity(384);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         thousandths(&mut line, LINE_START, now.as_millis() as u64);
-        let _infallible = write!(
-            line,
-            ",\"client\":\"{client}\",\"protocol\":\"{version:?}\""
-        );
+        address(&mut line, client);
+        line.extend_from_slice(match version {
+            Version::HTTP_2 => b",\"protocol\":\"HTTP/2.0\"",
+            Version::HTTP_11 => b",\"protocol\":\"HTTP/1.1\"",
+            _ => b",\"protocol\":\"HTTP/1.0\"",
+        });
         text(&mut line, "method", head.method.as_str().as_bytes());
         text(&mut line, "path", head.uri.path().as_bytes());
         for (key, name) in [("host", HOST), ("user_agent", USER_AGENT)] {
@@ -166,6 +168,19 @@ impl Drop for Entry {
     }
 }
 
+/// Avoids `std::fmt` for IPv4, because this runs for every request.
+fn address(line: &mut Vec<u8>, client: IpAddr) {
+    line.extend_from_slice(b",\"client\":\"");
+    if let IpAddr::V4(client) = client {
+        for (before, octet) in ["", ".", ".", "."].into_iter().zip(client.octets()) {
+            number(line, before, octet.into());
+        }
+    } else {
+        let _infallible = write!(line, "{client}");
+    }
+    line.push(b'"');
+}
+
 fn number(line: &mut Vec<u8>, before: &str, value: u64) {
     line.extend_from_slice(before.as_bytes());
     line.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
@@ -183,13 +198,14 @@ fn text(line: &mut Vec<u8>, key: &str, value: &[u8]) {
         line.extend_from_slice(part.as_bytes());
     }
     let end = line.len() + limits::ACCESS_LOG_FIELD_BYTES;
-    for &byte in value.iter().take(limits::ACCESS_LOG_FIELD_BYTES) {
-        if matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\' {
-            line.push(byte);
-        } else {
-            let _infallible = write!(line, "%{byte:02X}");
-        }
+    let mut rest = &value[..value.len().min(limits::ACCESS_LOG_FIELD_BYTES)];
+    let is_special = |byte: &u8| matches!(byte, ..b' ' | b'"' | b'\\' | 0x7f..);
+    while let Some(at) = rest.iter().position(is_special) {
+        line.extend_from_slice(&rest[..at]);
+        let _infallible = write!(line, "%{:02X}", rest[at]);
+        rest = &rest[at + 1..];
     }
+    line.extend_from_slice(rest);
     line.truncate(end);
     line.push(b'"');
 }
