@@ -26,3 +26,8 @@ pub const DATAPLANE_SITE_DELAY: Duration = Duration::from_secs(5);
 pub const DATAPLANE_MESSAGE_BYTES: u64 = 128 * 1024 * 1024;
 /// Bytes in the process's log file. More: it is emptied.
 pub const DATAPLANE_LOG_BYTES: u64 = 1024 * 1024;
+
+/// [`DATAPLANE_THREADS`] for this machine. The ingress may start as many of its own.
+pub(crate) fn threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(DATAPLANE_THREADS))
+}

@@ -45,9 +45,8 @@ pub fn run(agent: &Path) -> Result<(), String> {
 }
 
 fn serve(directory: Directory) -> io::Result<()> {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cpus.min(limits::DATAPLANE_THREADS))
+        .worker_threads(limits::threads())
         .thread_name("shoal-dataplane")
         .enable_all()
         .build()?;

@@ -67,15 +67,22 @@ impl Backend {
         (self.pool().failed).is_some_and(|at| at.elapsed() < limits::INGRESS_SUSPENSION)
     }
 
-    /// Takes the idle connection that was used last.
+    /// Takes the idle connection that was used last, preferably one of this thread.
     pub fn reuse(&self, version: Version) -> Option<Sender> {
         let mut pool = self.pool();
-        let Some(at) = pool.idle.iter().rposition(|(it, _)| it.is_ready(version)) else {
+        let (thread, now) = (std::thread::current().id(), Instant::now());
+        let fresh = pool.idle.iter().enumerate().rev();
+        let mut fresh =
+            fresh.take_while(|(_, (_, since))| now - *since < limits::INGRESS_POOL_IDLE);
+        let local = fresh
+            .clone()
+            .find(|(_, (it, _))| it.thread == thread && it.is_ready(version));
+        let Some((at, _)) = local.or_else(|| fresh.find(|(_, (it, _))| it.is_ready(version)))
+        else {
             pool.idle.retain(|(sender, _)| !sender.is_closed());
             return None;
         };
-        let (sender, since) = pool.idle.remove(at);
-        (since.elapsed() < limits::INGRESS_POOL_IDLE).then_some(sender)
+        Some(pool.idle.remove(at).0)
     }
 
     /// Opens a connection, which holds `slot` until it closes or is upgraded. A failure suspends the instance.

@@ -18,13 +18,14 @@ use crate::counters::{Counters, Reason};
 use crate::forward::{Client, Shared};
 use crate::headers::{Peer, Scheme};
 use crate::table::Table;
-use crate::{connection, limits};
+use crate::{connection, limits, workers};
 
 /// A reverse proxy. Its methods must be called inside a Tokio runtime.
 #[derive(Debug)]
 pub struct Ingress {
     shared: Arc<Shared>,
     max_connections: usize,
+    threads: usize,
     listeners: BTreeMap<(String, Scheme), Listener>,
     listener_problems: Vec<Problem>,
     /// Routes change far more often than certificates, which are slow to parse.
@@ -60,11 +61,17 @@ impl Ingress {
                 dial,
             }),
             max_connections,
+            threads: 0,
             listeners: BTreeMap::new(),
             listener_problems: Vec::new(),
             certificates: Vec::new(),
             certificate_problems: Vec::new(),
         }
+    }
+
+    /// Serves connections on up to `threads` dedicated threads. By default it uses the caller's runtime.
+    pub fn with_threads(self, threads: usize) -> Ingress {
+        Ingress { threads, ..self }
     }
 
     /// Switches to a configuration without interrupting any request. It takes listening sockets from `inherited`,
@@ -136,6 +143,7 @@ impl Ingress {
             Arc::clone(&socket),
             scheme,
             shared,
+            self.threads,
             Arc::clone(&is_draining),
         );
         Listener {
@@ -187,6 +195,7 @@ async fn accept(
     socket: Arc<TcpListener>,
     scheme: Scheme,
     shared: Arc<Shared>,
+    threads: usize,
     is_draining: Arc<AtomicBool>,
 ) {
     let acceptor = Arc::clone(&shared.certificates).acceptor();
@@ -210,9 +219,14 @@ async fn accept(
             is_draining: Arc::clone(&is_draining),
             _slot: slot,
         });
+        let acceptor = acceptor.clone();
         match scheme {
-            Scheme::Http => tokio::spawn(connection::serve_plain(client, stream)),
-            Scheme::Https => tokio::spawn(connection::serve_tls(client, stream, acceptor.clone())),
-        };
+            Scheme::Http => {
+                workers::serve(threads, stream, |it| connection::serve_plain(client, it))
+            }
+            Scheme::Https => workers::serve(threads, stream, |it| {
+                connection::serve_tls(client, it, acceptor)
+            }),
+        }
     }
 }

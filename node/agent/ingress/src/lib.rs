@@ -32,6 +32,7 @@ pub mod traffic;
 mod upload;
 mod visit;
 mod watchdog;
+mod workers;
 
 pub use access::dropped_access_lines;
 pub use backend::{Dial, dial_directly};

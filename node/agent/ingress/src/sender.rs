@@ -3,6 +3,8 @@
 //! An HTTP/2 connection also carries one request at a time. A call therefore never waits for the flow control window
 //! of another client, or for the instance's limit on streams.
 
+use std::thread::{self, ThreadId};
+
 use http::header::{HOST, TRANSFER_ENCODING};
 use http::uri::Scheme;
 use http::{Request, Response, Uri, Version};
@@ -18,7 +20,14 @@ use crate::upload::Upload;
 
 /// Sends requests on one connection.
 #[derive(Debug)]
-pub(crate) enum Sender {
+pub(crate) struct Sender {
+    protocol: Protocol,
+    /// The thread that opened the connection, and drives it.
+    pub thread: ThreadId,
+}
+
+#[derive(Debug)]
+enum Protocol {
     Http1(http1::SendRequest<Upload>),
     Http2(http2::SendRequest<Upload>),
 }
@@ -31,6 +40,10 @@ impl Sender {
         slot: OwnedSemaphorePermit,
     ) -> hyper::Result<Sender> {
         let stream = TokioIo::new(Monitored::new(stream));
+        let with = |protocol| Sender {
+            protocol,
+            thread: thread::current().id(),
+        };
         if version == Version::HTTP_2 {
             let (sender, connection) = http2::Builder::new(TokioExecutor::new())
                 .initial_stream_window_size(limits::INGRESS_WINDOW_BYTES)
@@ -39,7 +52,7 @@ impl Sender {
                 .handshake(stream)
                 .await?;
             tokio::spawn(drive(connection, slot));
-            return Ok(Sender::Http2(sender));
+            return Ok(with(Protocol::Http2(sender)));
         }
         let (sender, connection) = http1::Builder::new()
             .writev(false)
@@ -48,20 +61,20 @@ impl Sender {
             .handshake(stream)
             .await?;
         tokio::spawn(drive(connection.with_upgrades(), slot));
-        Ok(Sender::Http1(sender))
+        Ok(with(Protocol::Http1(sender)))
     }
 
     pub fn is_ready(&self, version: Version) -> bool {
-        match self {
-            Sender::Http1(sender) => version != Version::HTTP_2 && sender.is_ready(),
-            Sender::Http2(sender) => version == Version::HTTP_2 && sender.is_ready(),
+        match &self.protocol {
+            Protocol::Http1(sender) => version != Version::HTTP_2 && sender.is_ready(),
+            Protocol::Http2(sender) => version == Version::HTTP_2 && sender.is_ready(),
         }
     }
 
     pub fn is_closed(&self) -> bool {
-        match self {
-            Sender::Http1(sender) => sender.is_closed(),
-            Sender::Http2(sender) => sender.is_closed(),
+        match &self.protocol {
+            Protocol::Http1(sender) => sender.is_closed(),
+            Protocol::Http2(sender) => sender.is_closed(),
         }
     }
 
@@ -69,9 +82,9 @@ impl Sender {
         &mut self,
         request: Request<Upload>,
     ) -> Result<Response<Incoming>, TrySendError<Request<Upload>>> {
-        match self {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
-            Sender::Http2(sender) => sender.try_send_request(request).await,
+        match &mut self.protocol {
+            Protocol::Http1(sender) => sender.try_send_request(request).await,
+            Protocol::Http2(sender) => sender.try_send_request(request).await,
         }
     }
 }

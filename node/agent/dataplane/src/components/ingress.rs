@@ -18,6 +18,7 @@ impl Component for Ingress {
         // a pooled connection.
         let slots = INGRESS_CONNECTIONS.min(descriptors::limit() / 8);
         Ingress::new(slots, |to| Box::pin(shoal_network::private::connect(to)))
+            .with_threads(crate::limits::threads())
     }
 
     fn apply(&mut self, config: &Config, inherited: &mut Descriptors) {
