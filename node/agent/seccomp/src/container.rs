@@ -3,6 +3,8 @@
 //! Unlike the built-in filter, it follows the container's capabilities, refuses a known call with EPERM, and runs
 //! 32-bit programs.
 
+use std::sync::{Mutex, PoisonError};
+
 use libc::{BPF_JEQ, BPF_JSET, SECCOMP_RET_ERRNO};
 use shoal_api::isolation::CapabilitySet;
 
@@ -52,6 +54,15 @@ const ARM_PRIVATE: std::ops::Range<u32> = 0xf_0001..0xf_0007;
 
 /// The filter for a container with this bounding set, as the keeper takes it.
 pub fn container_filter(capabilities: CapabilitySet) -> Vec<u64> {
+    // Every command check needs the filter, and most containers have the same capabilities.
+    static LAST: Mutex<Option<(u64, Vec<u64>)>> = Mutex::new(None);
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    last.take_if(|it| it.0 != capabilities.0);
+    let (_, filter) = last.get_or_insert_with(|| (capabilities.0, compile_native(capabilities)));
+    filter.clone()
+}
+
+fn compile_native(capabilities: CapabilitySet) -> Vec<u64> {
     match std::env::consts::ARCH {
         "x86_64" => compile(&[I386, PROCESSOR], capabilities),
         "aarch64" => compile(&[ARM, PROCESSOR], capabilities),
