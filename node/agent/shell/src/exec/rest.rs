@@ -50,10 +50,11 @@ pub struct OwnGroup(PathBuf);
 impl OwnGroup {
     /// Makes one below one of these groups and enters it; none where that cannot be had.
     pub fn below(groups: &[PathBuf]) -> Option<OwnGroup> {
-        let around = groups
-            .iter()
-            .filter(|group| counts_below(group) && !keeps_to_processors(group))
-            .min_by_key(|group| has_v1_limits(group))?;
+        let is_usable = |group: &&PathBuf| counts_below(group) && !keeps_to_processors(group);
+        let mut unlimited = groups.iter().filter(|group| !has_v1_limits(group));
+        let around = unlimited
+            .find(is_usable)
+            .or_else(|| groups.iter().find(is_usable))?;
         let own = around.join(format!("exec-{}", std::process::id()));
         match fs::create_dir(&own) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return None,
@@ -113,6 +114,8 @@ pub fn end(command: u32, group: Option<&OwnGroup>) {
     loop {
         let left = left_behind(command, group);
         if left.is_empty() || Instant::now() >= deadline {
+            // A privileged task may have moved some of them to another cgroup.
+            let _ended = rustix::process::kill_process_group(pid(command), Signal::KILL);
             return;
         }
         let pause = Timespec::try_from(limits::EXEC_LOOK).ok();
@@ -130,13 +133,24 @@ pub fn end(command: u32, group: Option<&OwnGroup>) {
 /// to this process.
 fn left_behind(command: u32, group: Option<&OwnGroup>) -> BTreeSet<u32> {
     let own = std::process::id();
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let numbers = all.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let is_of = |stat: Stat| stat.parent == own || stat.session == command;
-    let known =
-        numbers.filter(|number| Stat::of(*number).is_some_and(|stat| stat.lives && is_of(stat)));
+    let known = candidates(group).into_iter().filter(|number| {
+        *number != command && Stat::of(*number).is_some_and(|stat| stat.lives && is_of(stat))
+    });
     let mut left: BTreeSet<u32> = known.collect();
     left.extend(group.into_iter().flat_map(OwnGroup::processes));
     left.retain(|number| *number != command && *number != own);
     left
+}
+
+/// The processes to examine besides those in the command's cgroup. Only a command without one needs a scan of `/proc`.
+fn candidates(group: Option<&OwnGroup>) -> Vec<u32> {
+    if group.is_some()
+        && let Ok(children) = fs::read_to_string("/proc/thread-self/children")
+    {
+        return children.split_whitespace().flat_map(str::parse).collect();
+    }
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    all.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .collect()
 }
