@@ -4,6 +4,7 @@
 //! What holds it is read from its first process, as it may have been started by an agent that was told
 //! something else.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{fs, io};
@@ -36,9 +37,12 @@ impl Hold {
             return Hold::default();
         };
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        // A hierarchy can be mounted twice at one path.
+        let (mut groups, mut seen) = (cgroups::groups_in(CGROUP_PARENT, pid), BTreeSet::new());
+        groups.retain(|group| seen.insert(group.clone()));
         Hold {
             task: pid,
-            groups: cgroups::groups_in(CGROUP_PARENT, pid),
+            groups,
             no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
         }
     }
