@@ -7,7 +7,6 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
-use shoal_cli::inside_flags::EnterFlags;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::{Exit, Failure};
 
@@ -21,7 +20,7 @@ pub fn run() -> Option<Result<ExitCode, Failure>> {
     let name = words.next()?;
     match name.to_str()? {
         "keeper" => read::<KeeperFlags>(words).map(|flags| crate::commands::keeper(&flags)),
-        "enter" => read::<EnterFlags>(words).map(|flags| Ok(crate::commands::enter(&flags))),
+        "enter" => words.next().is_none().then(|| Ok(crate::commands::enter())),
         "node" if !speaks() => read::<NodeFlags>(words).map(|flags| super::node::run(&flags)),
         "dev" if !speaks() => read::<DevFlags>(words).map(|flags| crate::commands::dev(&flags)),
         shoal_dataplane::process::COMMAND => Some(guard(
@@ -94,8 +93,6 @@ mod tests {
         assert_eq!(format!("{read:?}"), format!("{dev:?}"));
         let keeper = own::<KeeperFlags>(&["--dir", "/d", "--lifeline"]).expect("valid flags");
         assert!(keeper.lifeline && keeper.dir.as_os_str() == "/d");
-        let enter = own::<EnterFlags>(&["--become", "{}"]).expect("valid flags");
-        assert_eq!(enter.entry.as_deref(), Some("{}"));
     }
 
     #[test]

@@ -29,7 +29,6 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches};
 use shoal_auth::credentials::Credential;
 use shoal_cli::agents::undrain;
-use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
     agents, backup, context, dashboards, events, frameworks, inspect, jobs, keyring, list,
@@ -122,7 +121,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Bench(flags) => return bench(flags, form),
         Command::DemoServer => return crate::dev::demo::serve(),
         Command::Keeper(flags) => return keeper(flags),
-        Command::Enter(flags) => return Ok(enter(flags)),
+        Command::Enter => return Ok(enter()),
         Command::Task(command) => return command.run(&client()?, form),
         Command::Doctor(flags) => return doctor::run(target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
@@ -210,15 +209,10 @@ pub fn dev(flags: &DevFlags) -> Result<ExitCode, Failure> {
     crate::dev::run(flags)
 }
 
-pub fn enter(flags: &EnterFlags) -> ExitCode {
+pub fn enter() -> ExitCode {
     shoal_program::take_name();
-    match &flags.entry {
-        Some(entry) => ExitCode::from(shoal_agent_shell::exec::enter::become_command(entry)),
-        None => {
-            shoal_agent_shell::exec::enter::supervise();
-            ExitCode::SUCCESS
-        }
-    }
+    shoal_agent_shell::exec::enter::run();
+    ExitCode::SUCCESS
 }
 
 pub fn keeper(flags: &KeeperFlags) -> Result<ExitCode, Failure> {

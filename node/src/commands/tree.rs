@@ -12,7 +12,6 @@ use shoal_cli::flags::{
     WhyFlags,
 };
 use shoal_cli::import::ImportCommand;
-use shoal_cli::inside_flags::EnterFlags;
 use shoal_cli::jobs::JobCommand;
 use shoal_cli::maintenance::MaintenanceCommand;
 use shoal_cli::members_flags::MembersCommand;
@@ -142,7 +141,7 @@ pub enum Command {
     Keeper(KeeperFlags),
     /// Enter a task's namespaces; started by the agent.
     #[command(hide = true)]
-    Enter(EnterFlags),
+    Enter,
     /// Members of the gossip.
     #[command(flatten)]
     Members(MembersCommand),

@@ -1,5 +1,6 @@
 //! An agent with real processes, a real disk and a real connection; the master is played by the test.
 
+mod checks;
 mod containers;
 mod gpus;
 mod groups;

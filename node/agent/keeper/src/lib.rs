@@ -17,6 +17,7 @@ mod descriptors;
 mod device_rules;
 mod failure;
 mod fixtures;
+mod fork;
 mod framing;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -66,6 +67,7 @@ use server::Server;
 pub use blocking::Blocking;
 pub use census::terminate_behind_init;
 pub use descriptors::reopen_null;
+pub use fork::fork;
 pub use groups::try_out;
 pub use memory::record_reservation;
 pub use oom::{OomShield, prefer_as_oom_victim};

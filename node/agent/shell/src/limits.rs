@@ -195,6 +195,10 @@ pub const CONTAINERS: usize = 1024;
 
 /// How long a command may take to exit after its client disconnects. Longer: it is killed. Ours.
 pub const EXEC_GRACE: Duration = Duration::from_secs(2);
+/// One wait for the fork server's answer. Ours.
+pub const FORK_WAIT: Duration = Duration::from_millis(100);
+/// Waits for one answer of the fork server. More: the server is replaced. Ours.
+pub const FORK_WAITS: u32 = 10;
 /// How long input is discarded after a command has ended, until its client disconnects. Ours.
 pub const EXEC_LINGER: Duration = Duration::from_secs(10);
 /// How often the agent checks whether a command's task has ended, if no cgroup stops both together.

@@ -83,14 +83,6 @@ fn port_spec(text: &str) -> Result<PortSpec, String> {
     }
 }
 
-/// `shoal enter`, which an agent starts.
-#[derive(Args, Clone, Debug)]
-pub struct EnterFlags {
-    /// The command to execute and its environment, as JSON.
-    #[arg(long = "become", value_name = "ENTRY")]
-    pub entry: Option<String>,
-}
-
 /// `shoal fs`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum FsCommand {

@@ -1,8 +1,8 @@
 //! The agent's side: starts what becomes the command, and stands between it and the client.
 
 use std::fs::File;
-use std::io::{self, IoSlice, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::io::{self, IoSlice};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream as Blocking;
 use std::path::Path;
 use std::process::Stdio;
@@ -20,7 +20,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 
-use super::enter::{Entry, LET_GO};
+use super::enter::{ANCILLARY_BYTES, Entry, LET_GO};
 use super::terminal::{self, Ends, Given};
 use crate::limits;
 
@@ -146,20 +146,19 @@ pub(crate) struct Begun {
 }
 
 /// Runs a command without input and with this stdout and stderr, and says how it ended. Once nobody waits here any
-/// more, it ends. `program` is this one.
+/// more, it ends. `control` leads to a new supervisor.
 ///
 /// # Errors
 /// It could not be started, or the task ended.
 pub async fn run(
-    program: &Path,
+    mut control: UnixStream,
     entry: Entry,
     [stdout, stderr]: [OwnedFd; 2],
 ) -> io::Result<Outcome> {
     let given = [File::open("/dev/null")?.into(), stdout, stderr];
-    let (mut child, mut control) = send(program, entry, given).await?;
+    hand_over(&mut control, &entry, given).await?;
     let mut result = Vec::new();
     control.read_to_end(&mut result).await?;
-    child.wait().await?;
     serde_json::from_slice(&result).map_err(|_| io::Error::other(WITH_ITS_TASK))
 }
 
@@ -169,20 +168,35 @@ pub(crate) async fn send(
     entry: Entry,
     given: Given,
 ) -> io::Result<(Child, UnixStream)> {
+    let (child, mut control) = execute_supervisor(program)?;
+    hand_over(&mut control, &entry, given).await?;
+    Ok((child, control))
+}
+
+/// Starts a supervisor as a child of the agent, and returns it with its control socket.
+pub(super) fn execute_supervisor(program: &Path) -> io::Result<(Child, UnixStream)> {
+    let (control, theirs) = control_pair()?;
+    Ok((enter_command(program, theirs).spawn()?, control))
+}
+
+/// The agent's end of a control socket, and the supervisor's, which blocks.
+pub(super) fn control_pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (own, theirs) = Blocking::pair()?;
-    let child = Command::new(program)
+    own.set_nonblocking(true)?;
+    Ok((UnixStream::from_std(own)?, theirs.into()))
+}
+
+/// `shoal enter`, with this socket as its standard input.
+pub(super) fn enter_command(program: &Path, socket: OwnedFd) -> Command {
+    let mut command = Command::new(program);
+    command
         .arg0(NAME)
         .arg("enter")
         .env_clear()
-        .stdin(OwnedFd::from(theirs))
+        .stdin(socket)
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()?;
-    // It may take as long as the other side reads.
-    let sent = tokio::task::spawn_blocking(move || hand_over(own, &entry, &given));
-    let control = sent.await.map_err(io::Error::other)??;
-    control.set_nonblocking(true)?;
-    Ok((child, UnixStream::from_std(control)?))
+        .stderr(Stdio::null());
+    command
 }
 
 /// Starts a command that is heard and may be spoken to.
@@ -212,26 +226,35 @@ pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> i
 }
 
 /// Sends what to run, with the descriptors that it gets.
-fn hand_over(mut to: Blocking, entry: &Entry, given: &Given) -> io::Result<Blocking> {
+async fn hand_over(to: &mut UnixStream, entry: &Entry, given: Given) -> io::Result<()> {
     let text = entry.encode()?.into_bytes();
     let length = u32::try_from(text.len()).map_err(io::Error::other)?;
-    let descriptors = given.each_ref().map(|one| one.as_fd());
-    let mut room = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    // The socket is empty, so the head fits.
+    send_head(to.as_fd(), length, &given.each_ref().map(|one| one.as_fd()))?;
+    to.write_all(&text).await
+}
+
+/// Sends the length of a request and at most three descriptors, without blocking.
+pub(super) fn send_head(
+    to: BorrowedFd<'_>,
+    length: u32,
+    descriptors: &[BorrowedFd<'_>],
+) -> io::Result<()> {
+    let mut room = [std::mem::MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut beside = SendAncillaryBuffer::new(&mut room);
-    let fits = beside.push(SendAncillaryMessage::ScmRights(&descriptors));
+    let fits = beside.push(SendAncillaryMessage::ScmRights(descriptors));
     assert!(fits, "there is room for three descriptors");
     let head = length.to_be_bytes();
     let sent = sendmsg(
-        &to,
+        to,
         &[IoSlice::new(&head)],
         &mut beside,
-        SendFlags::NOSIGNAL,
+        SendFlags::NOSIGNAL | SendFlags::DONTWAIT,
     )?;
     if sent != head.len() {
         return Err(io::ErrorKind::WriteZero.into());
     }
-    to.write_all(&text)?;
-    Ok(to)
+    Ok(())
 }
 
 /// Where the client's input goes.

@@ -1,25 +1,25 @@
 //! `shoal enter`, which only an agent starts: two processes that go where a task is.
 //!
 //! The first is the command's parent. It enters the task's control groups and the namespace of its processes,
-//! starts the second, and ends all that this leaves behind. The second enters everything else, gives up what the
+//! forks the second, and ends all that this leaves behind. The second enters everything else, gives up what the
 //! task does not have, and becomes the command. Both have one thread, as entering takes.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::Mode;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use rustix::process::{Pid, PidfdFlags, Resource, Rlimit, Signal};
+use rustix::process::{
+    DumpableBehavior, Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions, waitpid,
+};
 use rustix::thread::LinkNameSpaceType;
 use serde::{Deserialize, Serialize};
 use shoal_client::exec::Outcome;
@@ -28,7 +28,9 @@ use shoal_host::process_stat::Stat;
 use shoal_keeper::OomShield;
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
+use super::fork_server;
 use super::rest::{self, OwnGroup};
+use super::words::quoted_words;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
@@ -139,19 +141,24 @@ impl Entry {
 /// In the place of a signal: it is to go on without the agent.
 pub(crate) const LET_GO: u8 = 0;
 
+/// Room for the three standard streams in a message.
+pub(super) const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(3));
+
 /// Why nothing can be run in a task.
 const ENDED: &str = "the task has ended";
 
-/// What the names of the command's variables begin with until it is there. Whoever chose them must not choose what this
-/// program loads as the agent's user (`LD_PRELOAD`).
-const OWN: &str = "command:";
+/// Runs `shoal enter` as a fork server or as one supervisor, depending on the socket that is its standard input.
+pub fn run() {
+    let input = rustix::stdio::stdin();
+    if rustix::net::sockopt::socket_type(input) == Ok(fork_server::SOCKET) {
+        let _agent_replaces_it = fork_server::serve();
+    } else if let Ok(control) = input.try_clone_to_owned() {
+        supervise(control.into());
+    }
+}
 
-/// The first process: reads from standard input what to run, and tells there what became of it.
-pub fn supervise() {
-    let Ok(control) = rustix::stdio::stdin().try_clone_to_owned() else {
-        return;
-    };
-    let mut control = UnixStream::from(control);
+/// The first process: reads the request from `control`, and reports the outcome there.
+pub(super) fn supervise(mut control: UnixStream) {
     let outcome = supervised(&mut control).unwrap_or_else(Outcome::Failed);
     let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
     // An agent that let go does not want to know.
@@ -190,44 +197,29 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         )
         .map_err(failed("cannot enter the task's PID namespace"))?;
     }
-    let [stdin, stdout, stderr] = given;
-    // An argument has a bound.
-    let without = Entry {
-        environment: Vec::new(),
-        ..entry.clone()
-    };
-    let text = without.encode().map_err(|error| error.to_string())?;
-    let variables = entry.environment.into_iter();
-    let variables = variables.map(|(name, value)| (format!("{OWN}{name}"), value));
-    let mut child = Command::new("/proc/self/exe")
-        .args(["enter", "--become"])
-        .arg(text)
-        .env_clear()
-        .envs(variables)
-        .stdin(Stdio::from(stdin))
-        .stdout(Stdio::from(stdout))
-        .stderr(Stdio::from(stderr))
-        .spawn()
+    let child = shoal_keeper::fork(given, || become_command(&entry))
         .map_err(|error| format!("cannot start a process in the task: {error}"))?;
     if shield.is_some() {
         rest::avoid_oom_kill(&entry.groups);
     }
     if entry.is_announced {
-        let [a, b, c, d] = child.id().to_be_bytes();
+        let [a, b, c, d] = child.to_be_bytes();
         // An agent that is gone takes the command along, as is noticed next.
         let _gone = control.write_all(&[0, a, b, c, d]);
     }
     let holder = entry.ends_with.unwrap_or(entry.task);
-    let term = wait(control, &child, holder);
+    let term = wait(control, child, holder);
     let term = term.map_err(|error| format!("cannot wait for the command: {error}"))?;
     if is_terminating(term.as_ref()) {
-        rest::wait(child.id(), group.as_ref());
+        rest::wait(child, group.as_ref());
     }
     if !entry.keeps_children {
-        rest::end(child.id(), group.as_ref());
+        rest::end(child, group.as_ref());
     }
-    let status = child.wait().map_err(|error| error.to_string())?;
-    let outcome = outcome(status);
+    let status = waitpid(Some(pid(child)), WaitOptions::empty());
+    let status = status.map_err(failed("cannot reap the command"))?;
+    let (_, status) = status.expect("a blocking wait returns a status");
+    let outcome = outcome(ExitStatus::from_raw(status.as_raw()));
     if let Some(file) = &entry.leaves {
         let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
         // Without room for it the command counts as killed.
@@ -246,11 +238,21 @@ fn outcome(status: ExitStatus) -> Outcome {
 
 /// What to run, as it was written, and the descriptors that came with it.
 fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
+    let (length, given) = receive_head(control.as_fd())?;
+    let mut text = vec![0; length as usize];
+    control.read_exact(&mut text)?;
+    Ok((text, given))
+}
+
+/// Receives the length of a request and its descriptors, of which there are at most three.
+pub(super) fn receive_head<const N: usize>(
+    from: BorrowedFd<'_>,
+) -> io::Result<(u32, [OwnedFd; N])> {
     let mut head = [0; 4];
-    let mut room = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut room = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut beside = RecvAncillaryBuffer::new(&mut room);
     let received = recvmsg(
-        &*control,
+        from,
         &mut [IoSliceMut::new(&mut head)],
         &mut beside,
         RecvFlags::CMSG_CLOEXEC | RecvFlags::WAITALL,
@@ -261,13 +263,11 @@ fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
             given.extend(descriptors);
         }
     }
-    let given = <[OwnedFd; 3]>::try_from(given);
+    let given = <[OwnedFd; N]>::try_from(given);
     let (4, Ok(given)) = (received.bytes, given) else {
         return Err(io::ErrorKind::UnexpectedEof.into());
     };
-    let mut text = vec![0; u32::from_be_bytes(head) as usize];
-    control.read_exact(&mut text)?;
-    Ok((text, given))
+    Ok((u32::from_be_bytes(head), given))
 }
 
 /// Waits until the command has ended, which leaves it to be reaped. Hands on signals, and ends it once the agent
@@ -275,8 +275,8 @@ fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
 ///
 /// A detached command shares the grace period of its task. This process then defers TERM, and returns the descriptor
 /// that reports it. The keeper kills both processes at the end of the grace period.
-fn wait(control: &UnixStream, child: &Child, holder: u32) -> io::Result<Option<OwnedFd>> {
-    let pid = pid(child.id());
+fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<OwnedFd>> {
+    let pid = pid(child);
     let watch = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
     let mut force_at: Option<Instant> = None;
     let mut alone: Option<OwnedFd> = None;
@@ -336,7 +336,7 @@ fn order(mut control: &UnixStream) -> Option<u8> {
 }
 
 /// Readable once a process has ended; none if it has.
-fn watch_of(process: u32) -> Option<OwnedFd> {
+pub(super) fn watch_of(process: u32) -> Option<OwnedFd> {
     rustix::process::pidfd_open(pid(process), PidfdFlags::empty()).ok()
 }
 
@@ -374,16 +374,12 @@ fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
 }
 
 /// The second process: becomes the command, or says why not, with the codes of a shell for that.
-pub fn become_command(text: &str) -> u8 {
-    let why = match Entry::decode(text.as_bytes()) {
-        Ok(entry) => match prepare(&entry) {
-            Ok(()) => return execute(&entry),
-            Err((what, error)) => format!("{what}: {error}"),
-        },
-        Err(error) => error.to_string(),
-    };
-    complain(&why);
-    126
+fn become_command(entry: &Entry) -> u8 {
+    if let Err((what, error)) = prepare(entry) {
+        complain(&format!("{what}: {error}"));
+        return 126;
+    }
+    execute(entry)
 }
 
 fn complain(why: &str) {
@@ -391,13 +387,23 @@ fn complain(why: &str) {
     let _gone = writeln!(io::stderr(), "shoal: {why}");
 }
 
+/// The command's variables, such as `LD_PRELOAD`, take effect only here, after all privileges are dropped.
 fn execute(entry: &Entry) -> u8 {
-    let (program, arguments) = entry.command.split_first().expect("the agent looked");
-    let error = Command::new(program)
-        .args(arguments)
-        .env_clear()
-        .envs(std::env::vars_os().filter_map(own))
-        .exec();
+    let exec = |words: &[String]| {
+        let variables = entry.environment.iter().cloned();
+        Command::new(&words[0])
+            .args(&words[1..])
+            .env_clear()
+            .envs(variables)
+            .exec()
+    };
+    let list = without_shell(&entry.command);
+    let words = list.as_ref().unwrap_or(&entry.command);
+    let (program, error) = (&words[0], exec(words));
+    if list.is_some() {
+        // A shell also runs its own applets, and scripts without a `#!` line.
+        let _no_shell = exec(&entry.command);
+    }
     complain(&format!("cannot execute '{program}': {error}"));
     match error.kind() {
         io::ErrorKind::NotFound => 127,
@@ -405,10 +411,12 @@ fn execute(entry: &Entry) -> u8 {
     }
 }
 
-/// A variable of the command by its own name; nothing if it is none.
-fn own((name, value): (OsString, OsString)) -> Option<(OsString, OsString)> {
-    let name = name.as_bytes().strip_prefix(OWN.as_bytes())?;
-    Some((OsString::from_vec(name.to_vec()), value))
+/// The words of a command that a shell would only pass on to `exec`.
+fn without_shell(command: &[String]) -> Option<Vec<String>> {
+    match command {
+        [shell, flag, line] if shell == "/bin/sh" && flag == "-c" => quoted_words(line),
+        _ => None,
+    }
 }
 
 /// Goes where the task is, and gives up what it does not have.
@@ -463,6 +471,9 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     if entry.is_confined {
         shoal_keeper::reopen_null().map_err(failed("cannot open the container's /dev/null"))?;
     }
+    // The task must not read this process once both have the same privileges. Executing the command resets this.
+    rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)
+        .map_err(failed("cannot protect the process from tracing"))?;
     let seclusion = &entry.seclusion;
     let no_new_privileges =
         entry.no_new_privileges || (!entry.is_confined && !seclusion.filter.is_empty());

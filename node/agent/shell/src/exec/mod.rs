@@ -8,5 +8,7 @@
 
 pub mod attend;
 pub mod enter;
+pub mod fork_server;
 mod rest;
 mod terminal;
+mod words;

@@ -167,7 +167,7 @@ pub(super) async fn run(
             Ok((identity, way.transpose()?.flatten()))
         });
         (identity, way) = prepared.await?;
-        complete_entry(way.as_mut().map(|it| &mut it.1), &assignment.spec, command)?;
+        complete_entry(way.as_mut(), &assignment.spec, command)?;
     }
     let subject = Subject {
         assignment,
@@ -176,7 +176,9 @@ pub(super) async fn run(
         host,
         identity: identity.as_ref(),
         pid,
-        way: way.as_ref().map(|(program, entry)| (&**program, entry)),
+        way: way
+            .as_ref()
+            .map(|entry| (&*workshop.around.fork_server, entry)),
         output: &output,
     };
     let mut report = probe::look(subject, &probe, timeout).await?;

@@ -59,28 +59,6 @@ pub fn words(command: &Command) -> (String, Vec<String>) {
     }
 }
 
-/// The words of a shell line of the form `exec 'a' 'b'`, which is how a service stores a check that is a list.
-pub fn quoted_words(command: &Command) -> Option<Vec<String>> {
-    let Command::Shell(line) = command else {
-        return None;
-    };
-    let (mut rest, mut words, mut word) = (line.strip_prefix("exec '")?, Vec::new(), String::new());
-    loop {
-        let (part, after) = rest.split_once('\'')?;
-        word += part;
-        if let Some(more) = after.strip_prefix(r"\''") {
-            word.push('\'');
-            rest = more;
-            continue;
-        }
-        words.push(std::mem::take(&mut word));
-        if after.is_empty() {
-            return Some(words);
-        }
-        rest = after.strip_prefix(" '")?;
-    }
-}
-
 fn text(path: &Path) -> String {
     path.to_str()
         .expect("the agent's folder is checked to be text")
@@ -176,18 +154,6 @@ mod tests {
 
     fn assignment(command: Command, environment: &[(&str, &str)]) -> Assignment {
         sample::assignment(Some(command), environment)
-    }
-
-    #[test]
-    fn only_a_fully_quoted_line_needs_no_shell() {
-        let words = |line: &str| quoted_words(&Command::Shell(line.into()));
-        assert_eq!(
-            words(r"exec 'a' '' 'it'\''s $X'").unwrap(),
-            ["a", "", "it's $X"]
-        );
-        for line in ["a", "exec 'a' $X", "exec 'a' | 'b'", "exec 'a"] {
-            assert_eq!(words(line), None, "{line}");
-        }
     }
 
     #[test]

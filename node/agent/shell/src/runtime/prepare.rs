@@ -41,6 +41,7 @@ use super::{
     image, image_user, init, name_files, weigh,
 };
 use crate::exec::enter::Entry;
+use crate::exec::fork_server::ForkServer;
 use crate::limits;
 
 /// Prepares tasks and orders their processes.
@@ -101,6 +102,8 @@ pub struct Surroundings {
     pub tokens: Arc<Tokens>,
     /// This program, as a command goes by it to where a task is.
     pub(super) program: Arc<Path>,
+    /// Starts command checks and hooks.
+    pub fork_server: Arc<ForkServer>,
     /// Whether a task fails that takes more of the disk than it has.
     enforces_quota: bool,
     /// What was fetched for earlier tasks.
@@ -144,6 +147,7 @@ impl Surroundings {
             isolation: Arc::clone(&config.isolation),
             tokens: Arc::new(tokens.map_err(|error| folder(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
+            fork_server: Arc::new(ForkServer::new(config.keeper.program.clone())),
             enforces_quota: config.storage.enforces_quota,
             cache: Arc::new(kept.with_downloads(images.downloads())),
             images: Arc::new(images),
@@ -336,21 +340,20 @@ impl Workshop {
         }
     }
 
-    /// How a command gets to a task with this first process, and the program that takes it there; none if it can run
-    /// beside it.
+    /// How a command gets to a task with this first process; none if it can run beside it.
     pub fn way(
         &self,
         task: &Assignment,
         pid: u32,
         sandbox: &Path,
-    ) -> Result<Option<(Arc<Path>, Entry)>, String> {
+    ) -> Result<Option<Entry>, String> {
         let wanted = Wanted {
             command: Vec::new(),
             terminal: None,
         };
         let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.around, wanted)?;
         let goes = entry.seclusion != Seclusion::default() || entry::is_apart(pid);
-        Ok(goes.then(|| (Arc::clone(&self.around.program), entry)))
+        Ok(goes.then_some(entry))
     }
 
     /// Removes the files that a task had of an image, and has ready for the next such task what takes the disk longest.
@@ -764,6 +767,7 @@ mod tests {
             node,
             tokens: Arc::new(Tokens::of(data, false).unwrap()),
             program: Arc::from(data),
+            fork_server: Arc::new(ForkServer::new("shoal".into())),
             enforces_quota: false,
             nfs: Arc::default(),
             cache: Arc::new(Cache::new(data.join("fetched"), 0)),

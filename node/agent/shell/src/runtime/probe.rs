@@ -20,7 +20,6 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use rustls::pki_types::ServerName;
@@ -32,7 +31,7 @@ use shoal_client::exec::Outcome;
 use shoal_host::scripts::Group;
 use shoal_keeper::protocol::Identity;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
 use super::beside::Hold;
@@ -41,6 +40,7 @@ use super::command;
 use super::reach::{self, Connection, Host};
 use crate::exec::attend;
 use crate::exec::enter::Entry;
+use crate::exec::fork_server::ForkServer;
 use crate::limits;
 
 /// The exit codes of common shells that cannot fork or load a program.
@@ -56,8 +56,8 @@ pub struct Subject<'a> {
     pub identity: Option<&'a Identity>,
     /// Its first process, if that is known.
     pub pid: Option<u32>,
-    /// How a command gets to it, and the program that takes it there; none if it can run beside it.
-    pub way: Option<(&'a Path, &'a Entry)>,
+    /// How a command gets to it, and the server that forks it; none if it can run beside it.
+    pub way: Option<(&'a ForkServer, &'a Entry)>,
     /// Receives what a command prints, or the body of an error response.
     pub output: &'a CheckOutput,
 }
@@ -129,8 +129,14 @@ pub async fn look(
             timeout
         }
     };
-    let begun = Instant::now();
-    let (found, why, fallback) = match tokio::time::timeout(allowed, ask(subject, probe)).await {
+    // Waiting for a hung fork server must not use up the check's time.
+    let mut inside = None;
+    if let Some((server, entry)) = subject.way {
+        let control = server.supervisor().await;
+        inside = Some((control.map_err(|it| AgentFault(cannot_run(it)))?, entry));
+    }
+    let (begun, answer) = (Instant::now(), ask(subject, probe, inside));
+    let (found, why, fallback) = match tokio::time::timeout(allowed, answer).await {
         Ok(Ok((found, fallback))) => (found, describe(found), fallback),
         Ok(Err(Miss::Agent(fault))) => return Err(fault),
         Ok(Err(Miss::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
@@ -164,7 +170,11 @@ fn describe(found: Found) -> String {
 /// A result, and [`Report::fallback`].
 type Answer = (Found, Option<String>);
 
-async fn ask(subject: Subject<'_>, probe: &Probe) -> Result<Answer, Miss> {
+async fn ask(
+    subject: Subject<'_>,
+    probe: &Probe,
+    inside: Option<(UnixStream, &Entry)>,
+) -> Result<Answer, Miss> {
     match probe {
         Probe::Tcp { to } => Ok((Found::Tcp(Some(true)), open(subject, *to).await?.fallback)),
         Probe::Http { to, path } => ask_server(subject, *to, path, Scheme::Http).await,
@@ -179,9 +189,9 @@ async fn ask(subject: Subject<'_>, probe: &Probe) -> Result<Answer, Miss> {
             let ran = subject
                 .output
                 .capture(user.map(|user| user.uid), |streams| async move {
-                    match subject.way {
-                        Some((program, entry)) => {
-                            run_inside(program, entry, command, environment, streams).await
+                    match inside {
+                        Some((control, entry)) => {
+                            run_inside(control, entry, command, environment, streams).await
                         }
                         None => run(subject, command, environment, streams)
                             .await
@@ -353,7 +363,7 @@ async fn send(
 
 /// Runs a command where the task is.
 async fn run_inside(
-    program: &Path,
+    control: UnixStream,
     entry: &Entry,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
@@ -365,13 +375,9 @@ async fn run_inside(
         .into_iter()
         .chain(arguments.into_iter().skip(1))
         .collect();
-    // Where there is a shell, it also runs a script that has no `#!` line.
-    if let Some(words) = command::quoted_words(what).filter(|_| !has_shell(entry.task)) {
-        entry.command = words;
-    }
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
-    match attend::run(program, entry, streams)
+    match attend::run(control, entry, streams)
         .await
         .map_err(not_run)?
     {
@@ -380,14 +386,6 @@ async fn run_inside(
         Outcome::Failed(why) if is_out_of_processes(groups) => Err(Miss::Task(cannot_run(why))),
         Outcome::Failed(why) => Err(not_run(why)),
     }
-}
-
-/// Whether a process finds `/bin/sh` under its root.
-fn has_shell(pid: u32) -> bool {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    fs::File::open(format!("/proc/{pid}/root")).is_ok_and(|root| {
-        shoal_keeper::openat2(&root, "bin/sh", flags, Mode::empty(), ResolveFlags::IN_ROOT).is_ok()
-    })
 }
 
 fn cannot_run(error: impl Display) -> String {
