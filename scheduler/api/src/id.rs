@@ -496,7 +496,7 @@ pub struct RequestId {
 }
 
 /// One task of one framework, in one use of its id.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TaskKey {
     /// Whose task.
     pub framework: FrameworkId,
@@ -504,6 +504,30 @@ pub struct TaskKey {
     pub task: TaskId,
     /// Which use of that id.
     pub launch: LaunchIndex,
+}
+
+/// In the order of the fields. Most keys of a search share their framework. A long id is then equal by its address, and
+/// a short one by its inline buffer, without a call to `memcmp`.
+impl Ord for TaskKey {
+    #[inline]
+    fn cmp(&self, other: &TaskKey) -> Ordering {
+        let is_same_framework = match self.framework.0.is_heap_allocated() {
+            true => self.framework == other.framework,
+            false => self.framework.0 == other.framework.0,
+        };
+        if !is_same_framework {
+            return self.framework.cmp(&other.framework);
+        }
+        self.task
+            .cmp(&other.task)
+            .then(self.launch.cmp(&other.launch))
+    }
+}
+
+impl PartialOrd for TaskKey {
+    fn partial_cmp(&self, other: &TaskKey) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl fmt::Display for TaskKey {
