@@ -9,7 +9,7 @@ use shoal_ledger::Entry;
 use shoal_offers::Refusal;
 
 use crate::input::{Output, Refused};
-use crate::limits::COMMANDS_PER_FORWARD;
+use crate::limits::{COMMANDS_PER_FORWARD, ENTRY_BYTES};
 use crate::master::Master;
 use crate::peer::{Forwarded, LedgerMessage, PeerMessage};
 use crate::queue::together;
@@ -35,7 +35,7 @@ impl Master {
         }
         while !commands.is_empty() {
             let lengths = commands.iter().map(|forwarded| forwarded.body.len());
-            let rest = commands.split_off(together(lengths, COMMANDS_PER_FORWARD));
+            let rest = commands.split_off(together(lengths, COMMANDS_PER_FORWARD, ENTRY_BYTES));
             let message = PeerMessage::Ledger(LedgerMessage::Forward { lowest, commands });
             self.outputs.push_back(Output::Send {
                 to: leader,

@@ -17,11 +17,11 @@ use crate::limits::{
 use crate::peer::Forwarded;
 
 /// How many of some commands travel together, told by the lengths of their bodies: at least one.
-pub(crate) fn together(lengths: impl Iterator<Item = usize>, most: usize) -> usize {
+pub(crate) fn together(lengths: impl Iterator<Item = usize>, most: usize, room: usize) -> usize {
     let mut bytes = 0;
     let fitting = lengths.take(most).take_while(|length| {
         bytes += length;
-        bytes <= ENTRY_BYTES
+        bytes <= room
     });
     fitting.count().max(1)
 }
@@ -38,12 +38,15 @@ struct Queued {
 ///
 /// # Invariants
 /// - a request is queued or in flight at most once;
-/// - at most [`QUEUED_AT_LEADER`] commands wait, at most [`ENTRIES_IN_FLIGHT`] entries fly.
+/// - at most [`QUEUED_AT_LEADER`] commands wait, at most [`ENTRIES_IN_FLIGHT`] entries fly;
+/// - those entries hold at most [`ENTRY_BYTES`] of commands, or one command. The leader sends no heartbeat while it
+///   applies them.
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: VecDeque<Queued>,
     seen: Sorted<RequestId, ()>,
-    flying: usize,
+    /// The bytes of commands in each entry in flight, oldest first.
+    flying: VecDeque<usize>,
     /// Until when the next entry waits for company.
     pause: Instant,
     dropped: u64,
@@ -72,12 +75,12 @@ impl Queue {
 
     /// An entry of this leadership was applied.
     pub fn entry_applied(&mut self) {
-        self.flying = self.flying.saturating_sub(1);
+        self.flying.pop_front();
     }
 
     /// The quorum did not take an entry: its commands are tried again by their senders.
     pub fn entry_dropped(&mut self, entry: &Entry) {
-        self.flying = self.flying.saturating_sub(1);
+        self.flying.pop_back();
         for command in &entry.commands {
             self.seen.remove(&command.header.request);
         }
@@ -91,28 +94,40 @@ impl Queue {
     /// What waits, if it is little and nothing is under way.
     pub fn lonely(&self, most: usize) -> Option<impl Iterator<Item = &Forwarded>> {
         let few = (1..=most).contains(&self.waiting.len());
-        (few && self.flying == 0).then(|| self.waiting.iter().map(|queued| &queued.forwarded))
+        (few && self.flying.is_empty()).then(|| self.waiting.iter().map(|queued| &queued.forwarded))
     }
 
     /// When the next entry has waited long enough for company, if one waits for that.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let waits = !self.waiting.is_empty() && self.flying < ENTRIES_IN_FLIGHT;
-        waits.then_some(self.pause)
+        self.may_propose().then_some(self.pause)
+    }
+
+    fn may_propose(&self) -> bool {
+        self.waiting.front().is_some_and(|next| {
+            let fits = next.forwarded.body.len() <= self.room();
+            self.flying.is_empty() || (fits && self.flying.len() < ENTRIES_IN_FLIGHT)
+        })
+    }
+
+    /// The bytes that the entries in flight leave for another.
+    fn room(&self) -> usize {
+        ENTRY_BYTES.saturating_sub(self.flying.iter().sum())
     }
 
     /// The next entry to propose, if anything waits and another entry may fly. `time` is its ledger
     /// time.
     pub fn next_entry(&mut self, now: Instant, time: Instant, wall: Timestamp) -> Option<Bytes> {
-        if self.waiting.is_empty() || self.flying >= ENTRIES_IN_FLIGHT {
+        if !self.may_propose() {
             return None;
         }
-        let lonely = self.flying > 0 && self.waiting.len() < COMMANDS_WORTH_ENTRY;
+        let lonely = !self.flying.is_empty() && self.waiting.len() < COMMANDS_WORTH_ENTRY;
         if lonely && now < self.pause {
             return None;
         }
         self.pause = now + ENTRY_PAUSE;
         let lengths = self.waiting.iter().map(|next| next.forwarded.body.len());
-        let count = together(lengths, COMMANDS_PER_ENTRY);
+        let count = together(lengths.clone(), COMMANDS_PER_ENTRY, self.room());
+        self.flying.push_back(lengths.take(count).sum());
         let commands = self.waiting.drain(..count).map(|queued| Command {
             header: Header {
                 version: queued.level.0,
@@ -128,7 +143,6 @@ impl Queue {
         let entry = Entry {
             commands: commands.collect(),
         };
-        self.flying += 1;
         Some(entry.encode().expect("the bounds of an entry were kept"))
     }
 }
@@ -177,6 +191,12 @@ mod tests {
         for count in [1, 1, 2, 1, 0] {
             assert_eq!(commands(&mut queue, now), count);
             now = now + ENTRY_PAUSE;
+            // The next command does not fit beside the entry in flight.
+            assert_eq!(
+                (commands(&mut queue, now), queue.next_deadline()),
+                (0, None)
+            );
+            queue.entry_applied();
         }
     }
 
