@@ -10,10 +10,9 @@ pub const ENDED_SLOTS: u64 = 200_000;
 pub const PLACEMENTS_PER_PLAN: usize = 4_096;
 /// Tasks of services that a plan may place for each of its offers, if that is more. Instances spread over the agents, so a
 /// plan of fixed size would send fewer tasks to each agent of a larger cluster. Ours.
-pub const PLACEMENTS_PER_OFFER: usize = 16;
-/// Tasks of services in the largest plan. Ours: the leader sends no heartbeat while it plans, and a task takes about
-/// 10 µs, so a plan stays far below the election timeout.
-pub const PLACEMENTS_MOST: usize = 16_384;
+pub const PLACEMENTS_PER_OFFER: usize = 64;
+/// The planning work of one task or one definition, where examining one offer counts as 1. Ours.
+pub const PLACEMENT_WORK: usize = 16;
 /// Further agents that a service with GROUP_BY compares after it has found a good one; the rest are not ranked. Ours.
 pub const RANK_LOOKAHEAD: usize = 64;
 

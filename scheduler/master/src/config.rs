@@ -73,6 +73,8 @@ pub struct Tuning {
     pub kv_quota: u64,
     /// Writes per second that this master accepts for that store. Default 50,000.
     pub kv_write_rate: u32,
+    /// Tasks of services in one slice, at least 1. It also scales a step of planning. Default 4,096. Tests lower it.
+    pub slice_tasks: usize,
 }
 
 impl Default for Tuning {
@@ -94,6 +96,7 @@ impl Default for Tuning {
             unshared: Vec::new(),
             kv_quota: 512 << 20,
             kv_write_rate: 50_000,
+            slice_tasks: shoal_builtin::limits::PLACEMENTS_PER_PLAN,
         }
     }
 }

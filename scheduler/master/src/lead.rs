@@ -199,6 +199,7 @@ impl Lead {
             Effect::RolesChanged => allocator.roles_changed(),
             Effect::Revived { framework, roles } => {
                 self.round.is_due |= is_built_in(framework);
+                self.round.revived(framework);
                 allocator.revived(framework, roles);
             }
             Effect::Notice { framework, .. } => {

@@ -48,6 +48,12 @@ pub const COMMANDS_WORTH_ENTRY: usize = 512;
 /// Uncommitted commands with placements of services; further ones are built later. Ours: one is written while another is
 /// applied, and heartbeats pass between them.
 pub const SLICES_IN_FLIGHT: usize = 2;
+/// Slices that a round of placement commits although other work waits; the rest is planned again. Ours.
+pub const SLICES_GUARANTEED: usize = 4;
+/// The work of one step of planning, for each task that a slice holds; a later step continues. Ours.
+pub const PLANNING_WORK: usize = 2 * shoal_builtin::limits::PLACEMENT_WORK;
+/// The shortest time between the starts of two steps of planning. Ours: any pause lets the master take its inputs.
+pub const PLANNING_INTERVAL: Duration = Duration::from_millis(1);
 /// Commands queued at the leader; further ones are dropped and retried. Ours.
 pub const QUEUED_AT_LEADER: usize = 262_144;
 /// Commands in one batch forwarded to the leader. Ours.

@@ -295,6 +295,7 @@ impl Master {
         });
         Some(
             tick.min(entry.unwrap_or(Instant::NEVER))
+                .min(self.next_planning().unwrap_or(Instant::NEVER))
                 .min(self.next_job().unwrap_or(Instant::NEVER)),
         )
     }

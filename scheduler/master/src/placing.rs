@@ -5,23 +5,29 @@
 //! [`Placed`] command records the offer and its tasks. The allocator counts a held offer in the framework's share.
 //!
 //! A round plans all held offers. The plan of services is committed in *slices*, each with all tasks of some agents.
+//!
+//! A large plan takes several steps of the master, which all read one image of the ledger. Each slice is checked against
+//! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use serde::Serialize;
 use shoal_api::call::{Filters, Launch};
 use shoal_api::limits::TASKS_PER_ACCEPT;
 use shoal_api::offer::Offer;
-use shoal_api::{AgentId, FrameworkId, OfferId, Origin};
+use shoal_api::{AgentId, AgentInfo, FrameworkId, Instant, OfferId, Origin};
 use shoal_builtin::limits::PLACEMENTS_PER_PLAN;
-use shoal_builtin::services::{self, Claim, Moment};
+use shoal_builtin::services::{self, Backlog, Claim, Moment, Planner};
 use shoal_builtin::{Fleet as _, Placement, Plan};
 use shoal_offers::allocator::NewOffer;
 use shoal_offers::{OffersCommand, RescindCause};
 
 use crate::built_in::{jobs_framework, runs_framework, services_framework};
 use crate::level2;
-use crate::limits::{COMMAND_BYTES, SLICES_IN_FLIGHT};
+use crate::limits::{
+    COMMAND_BYTES, PLANNING_INTERVAL, PLANNING_WORK, SLICES_GUARANTEED, SLICES_IN_FLIGHT,
+};
 use crate::master::Master;
 use crate::placed::{Accept, PLACED_MODULE, Placed};
 use crate::proposals::Decision;
@@ -36,8 +42,14 @@ use crate::state::{LedgerCommand, State, claim_of};
 pub(crate) struct Round {
     /// Offers that wait for the next round.
     held: Vec<NewOffer>,
-    /// Placements of services that wait for a slice.
-    planned: VecDeque<(Offer, Placement<Claim>)>,
+    planning: Option<Planning>,
+    /// Placements of services that wait for a slice, each with its agent as the planner saw it.
+    planned: VecDeque<(Offer, Placement<Claim>, Arc<AgentInfo>)>,
+    /// What they were planned for.
+    backlog: Backlog,
+    /// The slices that this round has built.
+    slices: usize,
+    is_contested: bool,
     /// Commands that the ledger has yet to apply.
     in_flight: usize,
     /// Whether this round answers committed offers, as all rounds do below format level 3.
@@ -46,6 +58,19 @@ pub(crate) struct Round {
     pub(crate) is_due: bool,
     /// Whether agents have returned to the allocator without a commit, which would otherwise start its next pass.
     pub(crate) has_released: bool,
+}
+
+/// An unfinished plan of services.
+#[derive(Debug)]
+struct Planning {
+    planner: Planner,
+    offers: Vec<Offer>,
+    moment: Moment,
+    /// The ledger at the first step. A plan of one step needs no image.
+    image: Option<Box<State>>,
+    resume_at: Instant,
+    /// Whether services have asked for offers since the first step.
+    is_revived: bool,
 }
 
 impl Round {
@@ -58,7 +83,29 @@ impl Round {
     }
     /// Whether tasks are planned that the ledger does not have yet.
     pub(crate) fn is_active(&self) -> bool {
-        self.in_flight > 0 || !self.planned.is_empty()
+        self.in_flight > 0 || self.planning.is_some() || !self.planned.is_empty()
+    }
+
+    /// A framework has new work.
+    pub(crate) fn revived(&mut self, framework: &FrameworkId) {
+        if *framework != services_framework() {
+            self.is_contested |= self.is_active();
+        } else if let Some(planning) = &mut self.planning {
+            planning.is_revived = true;
+        }
+    }
+
+    /// Ends a contested round that has had its guaranteed slices. Returns the offers that it gives up.
+    fn give_way(&mut self, state: &State, now: Instant) -> Vec<Offer> {
+        if self.slices > 0 && !self.is_contested {
+            let own = services_framework();
+            self.is_contested = self.held.iter().any(|it| it.framework != own)
+                || self.backlog.is_outdated(&state.services, now);
+        }
+        match self.is_contested && self.slices >= SLICES_GUARANTEED {
+            true => self.planned.drain(..).map(|(offer, ..)| offer).collect(),
+            false => Vec::new(),
+        }
     }
 
     /// Takes the offers that need no commit out of the allocator's plan.
@@ -106,6 +153,7 @@ impl Master {
             }
             self.place_pins();
         }
+        self.continue_planning();
         while let Some(slice) = self.next_slice() {
             self.accept(slice);
         }
@@ -155,10 +203,66 @@ impl Master {
         let Some(now) = self.moment().filter(|_| !offers.is_empty()) else {
             return;
         };
-        let plan = services::place(&self.state.services, now.with(&self.state.fleet()), &offers);
-        let placements = self.decline_rest(offers, plan);
+        let Some(lead) = &mut self.lead else { return };
+        let limit = match std::mem::take(&mut lead.round.is_contested) {
+            true => SLICES_GUARANTEED * self.config.tuning.slice_tasks,
+            false => usize::MAX,
+        };
+        lead.round.planning = Some(Planning {
+            planner: Planner::new(&self.state.services, now.time, limit),
+            offers,
+            moment: now,
+            image: None,
+            resume_at: self.now,
+            is_revived: false,
+        });
+        self.continue_planning();
+    }
+
+    /// When the next step of planning is due.
+    pub(crate) fn next_planning(&self) -> Option<Instant> {
+        let planning = self.lead.as_ref()?.round.planning.as_ref()?;
+        self.proposals.has_room().then_some(planning.resume_at)
+    }
+
+    /// Takes one step of planning, if one is due.
+    fn continue_planning(&mut self) {
+        let Some(lead) = &mut self.lead else { return };
+        let Some(mut own) = lead.round.planning.take_if(|it| it.resume_at <= self.now) else {
+            return;
+        };
+        let state = own.image.as_deref().unwrap_or(&self.state);
+        let (fleet, budget) = (
+            state.fleet(),
+            PLANNING_WORK * self.config.tuning.slice_tasks,
+        );
+        let now = own.moment.with(&fleet);
+        let Some((plan, backlog)) = own.planner.step(&state.services, now, &own.offers, budget)
+        else {
+            own.image
+                .get_or_insert_with(|| Box::new(self.state.clone()));
+            own.resume_at = self.now + PLANNING_INTERVAL;
+            lead.round.planning = Some(own);
+            return;
+        };
+        if own.is_revived {
+            // A decline would hide the unused offers from instances that the image lacks.
+            let used = BTreeSet::from_iter(plan.placements.iter().map(|it| it.offer));
+            let unused = Vec::from_iter(own.offers.extract_if(.., |it| !used.contains(&it.id)));
+            self.postpone(unused);
+        }
+        let placements = self.decline_rest(own.offers, plan);
+        let state = own.image.as_deref().unwrap_or(&self.state);
+        let planned = placements.into_iter().map(|(offer, placement)| {
+            let row = state
+                .offers
+                .agent(offer.agent)
+                .expect("the planner knows the agent");
+            (offer, placement, Arc::clone(row.info.content()))
+        });
         if let Some(lead) = &mut self.lead {
-            lead.round.planned = placements.into();
+            lead.round.planned = planned.collect();
+            (lead.round.backlog, lead.round.slices) = (backlog, 0);
         }
     }
 
@@ -170,18 +274,25 @@ impl Master {
             return None;
         }
         let (mut slice, mut tasks) = (Vec::new(), 0);
-        let (mut unusable, mut outdated) = (Vec::new(), Vec::new());
-        while tasks < PLACEMENTS_PER_PLAN
-            && let Some((offer, mut placement)) = round.planned.pop_front()
+        let (mut unusable, mut outdated) = (Vec::new(), round.give_way(&self.state, now.time));
+        round.slices += 1;
+        while tasks < self.config.tuning.slice_tasks
+            && let Some((offer, mut placement, info)) = round.planned.pop_front()
         {
+            // An agent may have registered again with other attributes.
+            let row = self.state.offers.agent(offer.agent);
+            if row.is_none_or(|it| *it.info.content() != info) {
+                outdated.push(offer);
+                continue;
+            }
             placement.unbuilt.truncate(PLACEMENTS_PER_PLAN);
+            tasks += placement.launches.len() + placement.unbuilt.len();
             let is_current = services::build_tasks(
                 &self.state.services,
                 now.with(&fleet),
                 offer.agent,
                 &mut placement,
             );
-            tasks += placement.launches.len();
             match placement.is_empty() {
                 true if is_current => unusable.push(offer),
                 true => outdated.push(offer),

@@ -103,6 +103,12 @@ impl Cluster {
                 offer_timeout: Some(Duration::from_secs(40)),
                 snapshot_entries: SNAPSHOT_ENTRIES,
                 snapshot_expansion: 0,
+                // With small slices, a few instances take several steps to plan.
+                slice_tasks: if seed.is_multiple_of(2) {
+                    2
+                } else {
+                    Tuning::default().slice_tasks
+                },
                 ..Tuning::default()
             },
             plants: Plant::machine(self.plant),

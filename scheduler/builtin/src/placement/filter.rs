@@ -39,7 +39,7 @@ pub struct Filter<'a> {
     /// The agents that hold an instance of a system service.
     pub(crate) occupied: BTreeSet<AgentId>,
     loads: BTreeMap<AgentId, u32>,
-    pub(super) progress: Progress,
+    pub(crate) progress: Progress,
 }
 
 impl<'a> Filter<'a> {

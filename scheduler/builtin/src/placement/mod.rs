@@ -21,6 +21,7 @@ pub use filter::Filter;
 pub use fixed_ports::FixedPorts;
 pub use needs::{Fit, Needs, role_in};
 pub use obstacle::{Cause, Obstacle, Scope, Unavailable, VolumeState};
+pub(crate) use search::Progress;
 pub use search::{Candidate, Search, Target};
 
 /// Stands for a task that is not a particular instance.

@@ -3,6 +3,7 @@
 //! An agent in an empty GROUP_BY group ranks first. An instance of a service then takes the agent with the fewest
 //! instances of that service, and ties go round-robin. Other tasks take the first fit, which needs fewer accepts.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use shoal_api::{AgentId, AgentInfo, InstanceId, Resources, Role};
@@ -32,6 +33,11 @@ impl<'a> Target<'a> {
     /// Takes a fit that `filter` found on this target, and records the task there.
     pub fn take(&mut self, fit: &Fit, filter: &mut Filter<'_>) {
         self.free.subtract(&fit.resources).expect("a fit is free");
+        self.record(filter);
+    }
+
+    /// Records a task on this target in `filter`.
+    pub(crate) fn record(&self, filter: &mut Filter<'_>) {
         filter.add(self.agent, self.info);
         filter.volumes.create_on(self.agent);
     }
@@ -58,7 +64,7 @@ impl Candidate for Target<'_> {
 
 /// What the earlier searches for one workload have found. It keeps the cost per task constant.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The highest load that was the best available. Loads only grow, so a candidate with this load ends a scan.
     floor: u32,
     /// Where a first-fit scan resumes.
@@ -68,13 +74,15 @@ pub(super) struct Progress {
 }
 
 /// Searches one list of candidates, whose resources must not grow meanwhile.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Search {
     by_agent: BTreeSet<(AgentId, usize)>,
     /// Where the next round-robin scan begins.
     next: usize,
     /// Requests that no candidate has room for, so that a long queue is not compared with every candidate.
     exhausted: Vec<(Role, Resources)>,
+    /// The candidates that scans have examined. A planner adds its other work.
+    pub(crate) work: usize,
 }
 
 impl Search {
@@ -82,8 +90,7 @@ impl Search {
     pub fn new(all: &[impl Candidate]) -> Search {
         Search {
             by_agent: all.iter().map(|one| one.target().agent).zip(0..).collect(),
-            next: 0,
-            exhausted: Vec::new(),
+            ..Search::default()
         }
     }
 
@@ -118,7 +125,9 @@ impl Search {
         } else {
             filter.progress.resume
         };
-        let mut turns = (start..all.len()).chain(0..start);
+        let examined = Cell::new(0_usize);
+        let turns = (start..all.len()).chain(0..start);
+        let mut turns = turns.inspect(|_| examined.set(examined.get() + 1));
         let mut found = None;
         if filter.spread.has_groups() && !filter.progress.groups_are_filled {
             let is_empty = |at: &usize| filter.spread.is_in_empty_group(all[*at].target().info);
@@ -129,6 +138,7 @@ impl Search {
             true => least_loaded(all, turns, filter, attempt),
             false => turns.find_map(|at| attempt(filter, at)),
         });
+        self.work += examined.get();
         match &found {
             Some((at, _)) => (self.next, filter.progress.resume) = (at + 1, *at),
             None => self.note_exhausted(all, &filter.needs),
@@ -160,7 +170,10 @@ fn least_loaded(
     let mut lookahead = usize::from(filter.spread.has_groups()) * RANK_LOOKAHEAD;
     let (mut least, mut best) = (u32::MAX, None);
     for at in turns {
-        let load = filter.load(all[at].target().agent);
+        let load = match all[at].is_open_to(&filter.needs.role) {
+            true => filter.load(all[at].target().agent),
+            false => u32::MAX,
+        };
         if load < least
             && let Some(found) = attempt(filter, at)
         {

@@ -2,7 +2,7 @@
 //!
 //! All of it is worked out while an entry is applied: who changes a service, or tells of a task, is followed
 //! at once by what that makes necessary, the same on every replica. A leader only answers offers for what
-//! waits (`plan`), and says that time has passed (`Tick`).
+//! waits (`planner`), and says that time has passed (`Tick`).
 
 mod avoid;
 mod balance;
@@ -37,6 +37,7 @@ mod outcomes;
 mod overrides;
 mod partial;
 mod plan;
+mod planner;
 mod pods;
 mod ports;
 mod preemption;
@@ -96,8 +97,9 @@ pub use named::NamedVolumes;
 pub use observe::Seen;
 pub use orphans::Orphan;
 use partial::Reach;
-pub use plan::{Claim, INDEX_VARIABLE, build_tasks, place, places};
+pub use plan::{Claim, INDEX_VARIABLE, build_tasks, places};
 pub(crate) use plan::{choose_ports, with_ports};
+pub use planner::{Backlog, Planner};
 pub use ports::PORTS;
 pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 pub use rebalance::Move;

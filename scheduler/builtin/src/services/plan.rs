@@ -1,6 +1,5 @@
-//! Answers offers for waiting instances, and builds their tasks. Writes nothing.
+//! Finds the pending instances, and builds their tasks. Writes nothing.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -9,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use shoal_api::call::{AgentName, Launch};
 use shoal_api::check::{Check, HealthCheck, Probe};
 use shoal_api::network::Outside;
-use shoal_api::offer::Offer;
 use shoal_api::service::{ProbePort, ServiceCheck, ServiceHealth, ServiceProbe};
 use shoal_api::task::Demand;
 use shoal_api::{
@@ -17,11 +15,9 @@ use shoal_api::{
     TaskSpec, Timestamp, Value, host_ports,
 };
 
-use super::preemption::Kept;
-use super::{Context, ServiceRow, Services, homes, networks, pods};
-use crate::limits::{PLACEMENTS_MOST, PLACEMENTS_PER_OFFER, PLACEMENTS_PER_PLAN};
-use crate::placement::{Candidate, FixedPorts, Needs, Search, Target};
-use crate::plan::{Placement, Plan};
+use super::{Context, ServiceRow, Services, networks, pods};
+use crate::placement::FixedPorts;
+use crate::plan::Placement;
 use crate::spread::Spread;
 
 /// Where an agent finds its instances, if nothing else is said.
@@ -42,7 +38,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    fn without_home(instance: InstanceId, ports: Vec<u16>) -> Claim {
+    pub(super) fn without_home(instance: InstanceId, ports: Vec<u16>) -> Claim {
         Claim {
             instance,
             ports,
@@ -53,77 +49,6 @@ impl Claim {
 
 /// An offer on its way through a plan.
 pub(super) type Open<'a> = crate::plan::Open<'a, Claim>;
-
-/// Plans for `offers` as the ledger stands. A plan can be large, so it leaves most tasks [unbuilt](build_tasks).
-pub fn place<'a>(
-    services: &Services,
-    now: Context<'a>,
-    offers: impl IntoIterator<Item = &'a Offer>,
-) -> Plan<Claim> {
-    let (mut plan, mut open) = (Plan::default(), Open::all(offers, now.fleet));
-    let (mut placed, mut search) = (0, Search::new(&open));
-    let limit = (PLACEMENTS_PER_OFFER * open.len()).clamp(PLACEMENTS_PER_PLAN, PLACEMENTS_MOST);
-    // Of one service and one definition, all ask for the same.
-    let line = services.line(now.time);
-    let kept = Kept::new(services, line.iter().map(|(_, row, _)| *row), now.time);
-    let fixed = FixedPorts::new(services);
-    for (id, row, mut definition) in line {
-        definition.delegation = services.delegation((id, row), definition.configured, *now);
-        if placed >= limit {
-            plan.deferred += 1;
-            break;
-        }
-        let spec = definition.spec;
-        let tasks = spec.containers().len().max(1);
-        if spec.is_resident() {
-            let most = PLACEMENTS_PER_PLAN.min(limit - placed) / tasks;
-            let (service, bound) = ((id, row, definition), (most, &mut plan));
-            let offers = (&mut open[..], &mut search, &fixed);
-            placed += tasks * homes::place(services, service, offers, now, bound);
-            continue;
-        }
-        if search.is_exhausted(&Needs::service(spec)) {
-            plan.unplaced += 1;
-            continue;
-        }
-        let (mut filter, closed) = (services.filter(row, spec, now), kept.closed_to(spec));
-        filter.needs.avoided_ports = Some(&fixed);
-        let offered = open.iter().filter(|it| it.is_open_to(&spec.holding.role));
-        let offered = offered.filter(|it| !closed.contains(&it.target.agent));
-        let targets = offered.map(|it| &it.target);
-        let avoided = services.avoided_agents((row, definition), &filter, targets, now);
-        let mut awaited = services.awaited_agents(row, spec, now);
-        awaited.retain(|it| !avoided.contains(&it.agent));
-        for (instance, own) in services.pending(row, definition) {
-            if placed + tasks > limit {
-                plan.deferred += 1;
-                break;
-            }
-            services.prefer_layer((instance, own), &mut filter, [&avoided, &closed], now);
-            let found = search.find(&open, &mut filter, instance, |filter, one| {
-                let agent = one.target.agent;
-                let is_emptier = |it: &Target<'_>| filter.load(it.agent) < filter.load(agent);
-                let is_better = |it| is_emptier(it) && filter.fit(instance, it).is_some();
-                let is_avoided = avoided.contains(&agent) && !filter.is_assigned(instance);
-                !is_avoided
-                    && !closed.contains(&agent)
-                    && (filter.is_assigned(instance) || !awaited.iter().any(is_better))
-            });
-            let Some((at, fit)) = found else {
-                plan.unplaced += 1;
-                match filter.affinity(instance) {
-                    Some(_) => continue,
-                    None => break,
-                }
-            };
-            open[at].target.take(&fit, &mut filter);
-            let claim = Claim::without_home(instance, fit.ports);
-            open[at].placement.unbuilt.push((claim, fit.resources));
-            placed += tasks;
-        }
-    }
-    plan.finish(open)
-}
 
 /// Builds the unbuilt tasks of a placement on `agent`. Returns false if it has dropped an instance that no longer waits.
 pub fn build_tasks(
@@ -190,13 +115,6 @@ impl Services {
         })
     }
 
-    /// The same as `definitions`, the highest priority first.
-    fn line(&self, now: Instant) -> Vec<(&ServiceId, &ServiceRow, Definition<'_>)> {
-        let mut line: Vec<_> = self.definitions(now).collect();
-        line.sort_by_key(|(_, _, definition)| Reverse(definition.spec.level()));
-        line
-    }
-
     /// Services with instances that may be placed now, by what these are to run.
     pub(super) fn definitions(
         &self,
@@ -223,7 +141,7 @@ impl Services {
 }
 
 /// The newest definition of a service, and the one that it replaces.
-fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definition<'_>> {
+pub(super) fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definition<'_>> {
     let goal = &row.goal;
     let former = goal.former.as_ref();
     let former = former.map(|it| (&it.spec, it.version, it.configured));

@@ -336,6 +336,7 @@ fn has_waited(row: &InstanceRow, now: Timestamp) -> bool {
 }
 
 /// Agents on which something is kept for services of that level.
+#[derive(Debug)]
 pub(super) struct Kept(Vec<(AgentId, i16)>);
 
 impl Kept {

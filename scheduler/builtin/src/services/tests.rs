@@ -310,7 +310,7 @@ impl World {
     /// The plan for [`World::offers`], with all tasks built.
     pub(super) fn plan(&self) -> crate::Plan<Claim> {
         let (offers, now) = (self.offers(), self.now.with(&self.agents));
-        let mut plan = place(&self.services, now, &offers);
+        let mut plan = planner::place(&self.services, now, &offers);
         for placement in &mut plan.placements {
             let offer = offers.iter().find(|it| it.id == placement.offer).unwrap();
             build_tasks(&self.services, now, offer.agent, placement);

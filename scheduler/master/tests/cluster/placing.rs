@@ -1,6 +1,7 @@
 //! Placement of services: the commits that it takes, the bytes that it logs, and its share beside a framework.
 
-use shoal_api::service::ServiceKind;
+use shoal_api::service::{ServiceKind, Share};
+use shoal_api::standing::Priority;
 use shoal_api::task::Assignment;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
@@ -12,8 +13,13 @@ use super::*;
 impl Cluster {
     /// Submits a service whose instances take a quarter of an agent.
     fn submit_service(&mut self, instances: u32) {
+        self.submit_with_priority("/web", instances, None);
+    }
+
+    fn submit_with_priority(&mut self, name: &str, instances: u32, priority: Option<Priority>) {
         let mut spec = ServiceSpec {
             instances,
+            priority,
             kind: ServiceKind::Counted,
             ..everywhere::everywhere()
         };
@@ -21,7 +27,7 @@ impl Cluster {
             .environment
             .push(("SETTINGS".into(), "x".repeat(1000).into()));
         let change = ServiceChange {
-            service: ServiceId::new("/web").unwrap(),
+            service: ServiceId::new(name).unwrap(),
             known: None,
             wanted: Wanted::Spec(Box::new(spec)),
         };
@@ -148,4 +154,42 @@ fn the_definition_of_many_instances_is_logged_once() {
     let decoded = LedgerCommand::decode(module, &body);
     assert!(matches!(decoded, Some(LedgerCommand::Placed(it)) if it == placed));
     assert!(LedgerCommand::decode(module, &body.slice(..body.len() - 1)).is_none());
+}
+
+/// Ten agents, and a leader that has begun to plan a service that fills them. A slice holds one agent.
+fn planning() -> Cluster {
+    let tuning = Tuning {
+        slice_tasks: 2,
+        ..Tuning::default()
+    };
+    let mut cluster = Cluster::tuned(3, &tuning);
+    cluster.run(Duration::from_secs(5));
+    for node in 100..110 {
+        cluster.agent(cluster.leader(), node);
+    }
+    cluster.submit_service(40);
+    assert!(cluster.launches().is_empty(), "one step has planned all");
+    cluster
+}
+
+#[test]
+fn a_resumed_plan_sends_each_agent_its_tasks_together() {
+    let mut cluster = planning();
+    cluster.run(Duration::from_millis(100));
+    assert_eq!(cluster.launches().len(), 40);
+    assert_eq!(cluster.launches().chunk_by(|a, b| a.0 == b.0).count(), 10);
+}
+
+#[test]
+fn a_long_round_gives_way_to_a_higher_priority() {
+    let mut cluster = planning();
+    let priority = Priority {
+        level: 10,
+        keep: Share::Count(0),
+    };
+    cluster.submit_with_priority("/urgent", 8, Some(priority));
+    cluster.run(Duration::from_millis(300));
+    let all = cluster.launches();
+    let urgent = all.iter().filter(|(_, it)| &*it.spec.name == "urgent");
+    assert_eq!((urgent.count(), all.len()), (8, 40));
 }

@@ -534,7 +534,7 @@ mod tests {
     use crate::placement::Cause;
     use crate::services::obstacles;
     use crate::services::tests::{World, id, operate, spec};
-    use crate::services::{Scale, ServicesCommand, plan};
+    use crate::services::{Scale, ServicesCommand, planner};
 
     fn database(config: u64) -> ServiceSpec {
         let mut spec = spec(1, config);
@@ -585,7 +585,7 @@ mod tests {
         let offer = all_of(machine);
         let (agent, info) = machine;
         let fleet = vec![(*agent, info.clone())];
-        let plan = plan::place(&world.services, world.now.with(&fleet), [&offer]);
+        let plan = planner::place(&world.services, world.now.with(&fleet), [&offer]);
         let [placement] = &plan.placements[..] else {
             panic!("{plan:?}");
         };
@@ -696,7 +696,7 @@ mod tests {
         let offer = all_of(&other);
         let fleet = vec![other.clone()];
         let now = world.now.with(&fleet);
-        let plan = plan::place(&world.services, now, [&offer]);
+        let plan = planner::place(&world.services, now, [&offer]);
         assert_eq!((plan.placements.len(), plan.unplaced), (0, 1));
         let free = [(other.0, &other.1.resources)];
         let found = obstacles(&world.services, &id("/db"), free, now);
@@ -736,7 +736,7 @@ mod tests {
     fn attempt(world: &World, machine: &(AgentId, AgentInfo)) -> (usize, Option<Cause>) {
         let (offer, fleet) = (all_of(machine), vec![machine.clone()]);
         let now = world.now.with(&fleet);
-        let plan = plan::place(&world.services, now, [&offer]);
+        let plan = planner::place(&world.services, now, [&offer]);
         let free = [(machine.0, &machine.1.resources)];
         let found = obstacles(&world.services, &id("/db"), free, now);
         (plan.placements.len(), found[0])
