@@ -365,7 +365,7 @@ pub async fn watch_firewall(networks: Weak<Networks>) {
     Repair::register();
     let mut failure = None;
     loop {
-        tokio::time::sleep(limits::FIREWALL_CHECK).await;
+        tokio::time::sleep_until(shoal_host::clock::next_tick(limits::FIREWALL_CHECK)).await;
         let Some(networks) = networks.upgrade() else {
             return;
         };

@@ -1,6 +1,7 @@
 //! The clocks of the machines: a monotonic one that counts sleep, and the calendar.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 use shoal_api::{Instant, Timestamp};
@@ -22,9 +23,29 @@ pub fn calendar() -> Timestamp {
     Timestamp::from_nanos(nanos)
 }
 
+/// The next multiple of `period`, which is not zero, on a grid that the whole process shares.
+///
+/// Waking a thread costs more than most periodic checks. Loops that sleep until this instant share one wake-up.
+pub fn next_tick(period: Duration) -> tokio::time::Instant {
+    static ORIGIN: LazyLock<tokio::time::Instant> = LazyLock::new(tokio::time::Instant::now);
+    let (origin, now) = (*ORIGIN, tokio::time::Instant::now());
+    let phase = now.saturating_duration_since(origin).as_nanos() % period.as_nanos();
+    now + period - Duration::from_nanos(phase as u64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn loops_that_start_at_different_times_wake_together() {
+        let second = Duration::from_secs(1);
+        let slow = next_tick(3 * second);
+        tokio::time::advance(Duration::from_millis(2_300)).await;
+        assert_eq!(next_tick(second), slow);
+        tokio::time::sleep_until(slow).await;
+        assert_eq!(next_tick(second), slow + second);
+    }
 
     #[test]
     fn the_clock_does_not_go_back() {

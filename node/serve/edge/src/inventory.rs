@@ -13,11 +13,12 @@ use shoal_client::copy::Snapshot;
 use shoal_client::trash::Reason;
 use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_SETTLE_TICKS, INVENTORY_TICK};
 use shoal_controllers::snapshots::inventory::{HeldSnapshot, Inventory, Notices, Prompt};
+use shoal_host::clock::next_tick;
 use shoal_peer::masters::backoff;
 use shoal_peer::{Identity, dial};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -33,7 +34,7 @@ pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window
     };
     // Most agents of a large cluster never have anything to report.
     while window.info.site().is_none() && reporter.trash.inventory.stamp() == reporter.stamp {
-        sleep(INVENTORY_TICK).await;
+        sleep_until(next_tick(INVENTORY_TICK)).await;
     }
     loop {
         let opened = status.wait_for(|it| it.connected);
@@ -116,7 +117,7 @@ impl Reporter {
     /// Waits until the inventory differs from `known`.
     async fn changed(&mut self, known: &Inventory) -> Inventory {
         loop {
-            sleep(INVENTORY_TICK).await;
+            sleep_until(next_tick(INVENTORY_TICK)).await;
             let stamp = self.trash.inventory.stamp();
             if stamp != self.stamp {
                 (self.stamp, self.quiet_ticks) = (stamp, 0);

@@ -5,6 +5,7 @@ use std::fs;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
+use shoal_host::clock::next_tick;
 use shoal_host::stop::Stop;
 use shoal_site::network::{self, DEFAULT_RANGES};
 use tokio::net::lookup_host;
@@ -51,7 +52,7 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
         });
         let outcome = outcome.await.unwrap_or_else(|error| Err(error.to_string()));
         if is_due {
-            next_check = Instant::now() + limits::ROUTER_CHECK;
+            next_check = next_tick(limits::ROUTER_CHECK);
         }
         let is_idle = outcome == Ok(false);
         let unrepaired = lock(&networks.leases.failure).clone();
@@ -80,7 +81,7 @@ async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
         if lock(silent).is_some() {
             status.mark_changed();
         }
-        sleep(limits::ROUTER_CHECK).await;
+        sleep_until(next_tick(limits::ROUTER_CHECK)).await;
     }
     std::future::pending().await
 }
@@ -91,7 +92,7 @@ async fn probe_peers(networks: &Networks, channels: &Channels) {
     let has_peers =
         |status: &Option<Status>| status.as_ref().is_some_and(|it| !it.peers().is_empty());
     while status.wait_for(has_peers).await.is_ok() {
-        let (next, mut probes) = (Instant::now() + limits::ROUTER_CHECK, JoinSet::new());
+        let (next, mut probes) = (next_tick(limits::ROUTER_CHECK), JoinSet::new());
         for peer in lock(&router.reachability).next_round() {
             let space = router.space.clone();
             probes.spawn(async move { (peer.to_bits(), super::dial::answers(&space, peer).await) });
@@ -102,6 +103,10 @@ async fn probe_peers(networks: &Networks, channels: &Channels) {
             if let Some(has_answered) = answers.get(&tunnel.address) {
                 lock(&router.reachability).record(tunnel, *has_answered);
             }
+        }
+        // A probe times out just after a periodic check.
+        if answers.values().any(|has_answered| !has_answered) {
+            networks.leases.changed.notify_one();
         }
         sleep_until(next).await;
     }

@@ -117,12 +117,19 @@ fn delaying(period: std::time::Duration) -> tokio::time::Interval {
     interval
 }
 
+/// An interval that ticks at once, and then with the other periodic work of the process.
+fn aligned(period: std::time::Duration) -> tokio::time::Interval {
+    let mut interval = tokio::time::interval_at(clock::next_tick(period) - period, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    interval
+}
+
 impl Driver {
     /// Runs until the machine says that it has stopped.
     pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
         let mut stopping = false;
         let mut sweep = tokio::time::interval(self.caretaker.sweep_interval());
-        let (mut logs, mut measure) = (delaying(limits::LOG_LOOK), delaying(limits::MEASURE));
+        let (mut logs, mut measure) = (aligned(limits::LOG_LOOK), delaying(limits::MEASURE));
         self.recover_secrets();
         self.take(Input::Calendar(clock::calendar()));
         let masters = ears.masters.borrow_and_update().clone();
