@@ -69,15 +69,14 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
 
 /// Keeps the problem of a silent tunnel in `silent`. It sleeps while no counter changes.
 async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
-    let (mut status, silence) = (channels.status.clone(), Arc::<Mutex<Silence>>::default());
+    let (mut status, mut silence) = (channels.status.clone(), Silence::default());
     while status.changed().await.is_ok() {
         let tunnels = status
             .borrow_and_update()
             .as_ref()
             .and_then(|it| it.wireguard.clone());
-        let silence = Arc::clone(&silence);
-        let found = tokio::task::spawn_blocking(move || lock(&silence).check(tunnels?)).await;
-        *lock(silent) = found.ok().flatten();
+        let found = silence.check(tunnels).await;
+        *lock(silent) = found;
         if lock(silent).is_some() {
             status.mark_changed();
         }

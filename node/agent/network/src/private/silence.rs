@@ -22,10 +22,12 @@ struct Traffic {
 }
 
 impl Silence {
-    /// Probes the peers that have not replied to traffic, and describes one that is silent. It blocks for up to 3 s.
-    pub fn check(&mut self, mut status: Status) -> Option<String> {
+    /// Probes the peers that have not replied to traffic, and describes one that is silent. It takes up to 3 s.
+    pub async fn check(&mut self, status: Option<Status>) -> Option<String> {
+        let mut status = status?;
         status.peers = Some(self.suspects(status.peers)).filter(|it| !it.is_empty())?;
-        let mut probes = shoal_wireguard::probe(&status).ok()?.into_iter();
+        let probing = tokio::task::spawn_blocking(move || shoal_wireguard::probe(&status).ok());
+        let mut probes = probing.await.ok()??.into_iter();
         let PeerStatus { name, endpoint, .. } = probes.find(|it| it.largest.is_none())?.peer;
         Some(format!(
             "the tunnel to {name} is down: allow UDP to {endpoint}"

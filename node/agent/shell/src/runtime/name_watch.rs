@@ -52,10 +52,20 @@ impl NameWatch {
             && docker::of(&self.around, task).is_none()
     }
 
+    /// Whether [`NameWatch::check`] has nothing to do. Tasks without an image can lose their mounts at any time. It blocks.
+    pub fn is_current(&self, running: &[Running]) -> bool {
+        let is_done = |one: &Running| {
+            one.pid.is_none_or(|pid| {
+                let last = self.checked.get(&(one.container, pid));
+                one.task.spec.image().is_some() && last.is_some_and(Result::is_ok)
+            })
+        };
+        running.iter().all(is_done) && self.host == host_files()
+    }
+
     /// Updates the files of the running tasks that it concerns. The next call retries a failure. It blocks.
     pub fn check(&mut self, running: &[Running]) {
-        let host = [RESOLV_CONF, UPSTREAM_FILE].map(|path| fs::read(path).unwrap_or_default());
-        let host = host.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        let host = host_files();
         let mut before = std::mem::take(&mut self.checked);
         if host != self.host {
             self.host = host;
@@ -106,6 +116,11 @@ impl NameWatch {
         )?;
         Ok(place)
     }
+}
+
+fn host_files() -> [String; 2] {
+    let files = [RESOLV_CONF, UPSTREAM_FILE].map(|path| fs::read(path).unwrap_or_default());
+    files.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Pins the task's copy of a file in `/etc`. The task owns its sandbox, and may have put anything in its place.

@@ -233,25 +233,27 @@ impl Caretaker {
     }
 
     /// Updates the name resolution files of tasks, unless the last update is still in progress.
-    fn follow_names(&self, running: &[Running]) {
+    fn follow_names(&self, running: &[Running], is_current: fn(&NameWatch, &[Running]) -> bool) {
         let Ok(mut names) = Arc::clone(&self.names).try_lock_owned() else {
             return;
         };
         let concerned = running.iter().filter(|one| names.concerns(&one.task));
         let concerned: Vec<Running> = concerned.cloned().collect();
-        if !concerned.is_empty() {
+        if !concerned.is_empty() && !is_current(&names, &concerned) {
             tokio::task::spawn_blocking(move || names.check(&concerned));
         }
     }
 
     /// Looks at what the tasks that run have written, unless it still does.
     pub fn look(&self, running: Vec<Running>) {
-        self.follow_names(&running);
         let Ok(turn) = Arc::clone(&self.looking).try_acquire_owned() else {
+            // A slow disk must not delay name resolution, and this thread must not read files.
+            self.follow_names(&running, |_, _| false);
             return;
         };
         let own = self.clone();
         tokio::task::spawn_blocking(move || {
+            own.follow_names(&running, NameWatch::is_current);
             // Whoever says that a task ends does not wait for this look.
             let ended = std::mem::take(&mut *own.ended());
             let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
