@@ -7,9 +7,13 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
+use prost::Message as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::limits;
 use crate::protocol::{Connection, Report, Request};
 
-/// Makes all data plane processes of an agent exit within a second, and close their connections.
+/// Makes all data plane processes of an agent exit in about a second, and close their connections.
 pub fn dismiss(agent: &Path) {
     let _absent = fs::remove_file(Directory::of(agent).lock_path());
 }
@@ -81,12 +85,33 @@ impl Directory {
         connection.receive()
     }
 
-    /// The path of a socket has at most 107 bytes, so it leads through a descriptor.
+    /// [`Directory::ask`] without a blocking thread. A timeout is `WouldBlock` here too.
+    pub async fn ask_async(&self, request: &Request) -> io::Result<Report> {
+        let exchange = async {
+            let directory = File::open(&self.0)?;
+            let mut stream = tokio::net::UnixStream::connect(socket_in(&directory)).await?;
+            stream
+                .write_all(&request.encode_length_delimited_to_vec())
+                .await?;
+            stream.shutdown().await?;
+            let mut bytes = Vec::with_capacity(limits::DATAPLANE_READ_BYTES);
+            stream
+                .take(limits::DATAPLANE_MESSAGE_BYTES)
+                .read_to_end(&mut bytes)
+                .await?;
+            Report::decode_length_delimited(&bytes[..]).map_err(io::Error::from)
+        };
+        let answer = tokio::time::timeout(limits::DATAPLANE_TIMEOUT, exchange).await;
+        answer.unwrap_or_else(|_| Err(ErrorKind::WouldBlock.into()))
+    }
+
     fn with_socket<T>(&self, open: impl FnOnce(String) -> io::Result<T>) -> io::Result<T> {
         let directory = File::open(&self.0)?;
-        open(format!(
-            "/proc/self/fd/{}/dataplane.sock",
-            directory.as_raw_fd()
-        ))
+        open(socket_in(&directory))
     }
+}
+
+/// The path of a socket has at most 107 bytes, so it leads through a descriptor.
+fn socket_in(directory: &File) -> String {
+    format!("/proc/self/fd/{}/dataplane.sock", directory.as_raw_fd())
 }

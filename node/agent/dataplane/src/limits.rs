@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const DATAPLANE_THREADS: usize = 4;
 /// How often the agent reads the status, and the process retries what has failed.
 pub const DATAPLANE_TICK: Duration = Duration::from_secs(1);
+/// How far the process moves its periodic work to share a wake-up with the agent's request.
+pub(crate) const DATAPLANE_TICK_SLACK: Duration = Duration::from_millis(100);
 /// How long a replaced process serves its open connections. Longer: they are closed.
 pub const DATAPLANE_DRAIN: Duration = Duration::from_secs(300);
 /// How long the process may have nothing to do. Longer: it exits.
@@ -24,6 +26,8 @@ pub const DATAPLANE_RETRY: Duration = Duration::from_millis(5);
 pub const DATAPLANE_SITE_DELAY: Duration = Duration::from_secs(5);
 /// Bytes in one message on the control socket. More: the request fails.
 pub const DATAPLANE_MESSAGE_BYTES: u64 = 128 * 1024 * 1024;
+/// The first buffer for a report. It grows for a larger one.
+pub(crate) const DATAPLANE_READ_BYTES: usize = 4096;
 /// Bytes in the process's log file. More: it is emptied.
 pub const DATAPLANE_LOG_BYTES: u64 = 1024 * 1024;
 

@@ -26,6 +26,9 @@ impl Tail {
 
     /// Logs the complete lines that are new.
     pub fn forward(&mut self) -> io::Result<()> {
+        if fs::metadata(&self.path)?.len() == self.offset {
+            return Ok(());
+        }
         let (mut file, mut bytes) = (File::open(&self.path)?, Vec::new());
         if file.metadata()?.len() < self.offset {
             self.offset = 0;

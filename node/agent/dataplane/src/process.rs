@@ -61,6 +61,7 @@ struct Process {
     directory: Directory,
     /// The lock file as it was at the start. This descriptor holds no lock.
     anchor: File,
+    binary: String,
     slots: Vec<Box<dyn Slot>>,
     /// When the agent last sent a request.
     attended: Instant,
@@ -83,6 +84,7 @@ impl Process {
         Ok(Process {
             anchor: directory.open_lock()?,
             directory,
+            binary: own_binary(),
             slots: components::all(),
             attended: Instant::now(),
             busy: Instant::now(),
@@ -115,7 +117,8 @@ impl Process {
     fn listen(&mut self, listener: UnixListener) -> End {
         let mut next_tick = Instant::now();
         loop {
-            let wait = Timespec::try_from(next_tick.saturating_duration_since(Instant::now()))
+            let latest = next_tick + limits::DATAPLANE_TICK_SLACK;
+            let wait = Timespec::try_from(latest.saturating_duration_since(Instant::now()))
                 .unwrap_or_default();
             if poll(&mut [PollFd::new(&listener, PollFlags::IN)], Some(&wait)) == Ok(1) {
                 match self.answer(&listener) {
@@ -127,7 +130,7 @@ impl Process {
                     }
                 }
             }
-            if Instant::now() < next_tick {
+            if Instant::now() + limits::DATAPLANE_TICK_SLACK < next_tick {
                 continue;
             }
             if self.tick() {
@@ -161,7 +164,7 @@ impl Process {
         }
         let mut report = Report {
             pid: std::process::id(),
-            binary: own_binary(),
+            binary: self.binary.clone(),
             ..Report::default()
         };
         for slot in &mut self.slots {

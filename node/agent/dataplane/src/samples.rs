@@ -28,22 +28,32 @@ impl Samples {
 
 /// The last value of each series of one process.
 #[derive(Debug, Default)]
-pub(crate) struct Mirror(BTreeMap<String, f64>);
+pub(crate) struct Mirror {
+    totals: BTreeMap<String, f64>,
+    /// The values of the last export.
+    exported: Option<BTreeMap<String, f64>>,
+}
 
 impl Mirror {
     /// Starts from totals that a previous agent has exported.
     pub fn after(samples: Samples) -> Mirror {
-        Mirror(samples.values)
+        Mirror {
+            totals: samples.values,
+            exported: None,
+        }
     }
 
     /// Adds the growth of the counters to the registry, and sets the gauges. A gauge that is missing becomes zero.
     pub fn export(&mut self, samples: Samples) {
         registry();
         *traffic::latest() = samples.traffic;
-        for series in samples.values.keys() {
-            self.0.entry(series.clone()).or_default();
+        if self.exported.as_ref() == Some(&samples.values) {
+            return;
         }
-        for (series, last) in &mut self.0 {
+        for series in samples.values.keys() {
+            self.totals.entry(series.clone()).or_default();
+        }
+        for (series, last) in &mut self.totals {
             // A process of another release may have other metrics.
             let Some((metric, labels)) = find(series) else {
                 continue;
@@ -60,6 +70,7 @@ impl Mirror {
                 (Kind::Counter | Kind::Histogram(_) | Kind::Scraped, _) => {}
             }
         }
+        self.exported = Some(samples.values);
     }
 }
 

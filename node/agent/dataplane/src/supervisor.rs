@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use prost::Message;
 use rustix::process::{Signal, kill_process};
+use shoal_host::clock::next_tick;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::process::{Child, Command};
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::component::Component;
 use crate::directory::Directory;
@@ -98,6 +99,7 @@ impl Supervisor {
                 });
             }
         });
+        statuses.mark_changed();
         tokio::spawn(async move {
             while statuses.changed().await.is_ok() {
                 let new = decode::<C>(&statuses.borrow_and_update());
@@ -155,21 +157,23 @@ impl Control {
         loop {
             let configs = wanted.borrow_and_update().clone();
             let is_needed = configs.values().any(|it| !it.is_empty());
-            let mut pause = limits::DATAPLANE_TICK;
+            let mut retry_at = None;
             match self.synchronize(configs).await {
                 Ok(()) => retry = limits::DATAPLANE_RETRY,
                 Err(error) => {
                     self.recover(&error, is_needed);
                     if is_needed {
-                        (pause, retry) = (retry, limits::DATAPLANE_TICK.min(retry * 2));
+                        retry_at = Some(Instant::now() + retry);
+                        retry = limits::DATAPLANE_TICK.min(retry * 2);
                     }
                 }
             }
             let _no_log_yet = log.forward();
+            let next = retry_at.unwrap_or_else(|| next_tick(limits::DATAPLANE_TICK));
             let polls = is_needed || self.serving.is_some() || self.timeouts > 0;
             tokio::select! {
                 Ok(()) = wanted.changed() => {}
-                () = sleep(pause), if polls => {}
+                () = sleep_until(next), if polls => {}
                 status = exit_of(&mut self.child) => {
                     if let Some(status) = status.filter(|it| !it.success()) {
                         self.fail(&status.to_string());
@@ -191,15 +195,15 @@ impl Control {
             is_successor: false,
         };
         let directory = self.directory.clone();
-        let mut asking = spawn_blocking(move || directory.ask(&request));
+        let mut asking = std::pin::pin!(directory.ask_async(&request));
         let report = match timeout(limits::DATAPLANE_STALL, &mut asking).await {
-            Ok(answer) => answer??,
+            Ok(answer) => answer?,
             Err(_) => {
                 // Without statuses, the agent gives up the floating address and reports its ports as failed.
                 if !self.reported.send_replace(ByComponent::new()).is_empty() {
                     tracing::warn!("the data plane process does not answer");
                 }
-                asking.await??
+                asking.await?
             }
         };
         (self.is_failing, self.timeouts) = (false, 0);
@@ -208,7 +212,8 @@ impl Control {
         }
         self.sent.extend(configs);
         self.mirror.export(report.samples);
-        self.reported.send_replace(report.statuses);
+        self.reported
+            .send_if_modified(|old| std::mem::replace(old, report.statuses) != *old);
         Ok(())
     }
 
