@@ -19,7 +19,7 @@ use crate::worker::{Stop, lock};
 /// The largest IP packet with its virtio header. tun-rs coalesces packets up to a buffer's capacity.
 const COALESCED_BYTES: usize = HEADROOM + u16::MAX as usize;
 
-/// The files and the buffers of the thread.
+/// The files and the buffers of the thread. The buffers grow to the largest batch so far.
 pub struct Forwarder {
     tun: Arc<File>,
     transport: Arc<Transport>,
@@ -38,13 +38,9 @@ impl Forwarder {
             transport,
             peers,
             input: vec![0; COALESCED_BYTES],
-            segments: (0..BATCH)
-                .map(|_| vec![0; limits::MTU_MAX as usize])
-                .collect(),
-            encrypted: vec![0; BATCH * BUFFER_BYTES],
-            decrypted: (0..BATCH)
-                .map(|_| Vec::with_capacity(COALESCED_BYTES))
-                .collect(),
+            segments: Vec::new(),
+            encrypted: Vec::new(),
+            decrypted: Vec::new(),
             flows: GROTable::default(),
         }
     }
@@ -88,6 +84,7 @@ impl Forwarder {
                 }
             };
             total += count.max(1);
+            self.encrypted.resize(self.segments.len() * BUFFER_BYTES, 0);
             let packets = self.segments.iter().zip(&sizes[..count]);
             let packets = packets.map(|(packet, size)| &packet[..*size]);
             let batch = lock(&self.peers).encrypt(packets, &mut self.encrypted);
@@ -107,6 +104,9 @@ impl Forwarder {
             total += datagrams.len().max(1);
             let mut peers = lock(&self.peers);
             for datagram in datagrams {
+                if count == self.decrypted.len() && count < BATCH {
+                    self.decrypted.push(Vec::with_capacity(COALESCED_BYTES));
+                }
                 let Some(packet) = self.decrypted.get_mut(count) else {
                     self.transport.count_drop();
                     continue;

@@ -11,6 +11,8 @@ use tun_rs::{
     VirtioNetHdr, checksum, gso_split,
 };
 
+use crate::limits::MTU_MAX;
+
 const NEEDS_CHECKSUM: u8 = 1;
 const GSO_NONE: u8 = 0;
 const UDP_HEADER_BYTES: u16 = 8;
@@ -28,11 +30,11 @@ pub fn open(name: &str) -> io::Result<File> {
     Ok(tun.as_fd().try_clone_to_owned()?.into())
 }
 
-/// Reads one packet, splits it into segments, and returns their number.
+/// Reads one packet, splits it into segments, and returns their number. It adds buffers to `segments` as needed.
 pub fn read(
     mut tun: &File,
     buffer: &mut [u8],
-    segments: &mut [Vec<u8>],
+    segments: &mut Vec<Vec<u8>>,
     sizes: &mut [usize],
 ) -> io::Result<usize> {
     let length = tun.read(buffer)?;
@@ -44,9 +46,16 @@ pub fn read(
 fn split(
     mut header: VirtioNetHdr,
     packet: &mut [u8],
-    segments: &mut [Vec<u8>],
+    segments: &mut Vec<Vec<u8>>,
     sizes: &mut [usize],
 ) -> Option<usize> {
+    let needed = match header.gso_size {
+        0 => 1,
+        size => (packet.len() / usize::from(size) + 1).min(sizes.len()),
+    };
+    if segments.len() < needed {
+        segments.resize(needed, vec![0; MTU_MAX as usize]);
+    }
     let start = usize::from(header.csum_start);
     if header.gso_type != GSO_NONE {
         let transport = match header.gso_type {
@@ -85,4 +94,30 @@ pub fn write(mut tun: &File, flows: &mut GROTable, packets: &mut [Vec<u8>]) -> i
         outcome = outcome.and(tun.write_all(packet));
     }
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffers_grow_with_the_packets() {
+        let (mut segments, mut sizes, mut packet) = (Vec::new(), [0; 8], [0; 2528]);
+        packet[0] = 0x45;
+        let plain = VirtioNetHdr::default();
+        let offloaded = VirtioNetHdr {
+            gso_type: VIRTIO_NET_HDR_GSO_UDP_L4,
+            gso_size: 1000,
+            csum_start: 20,
+            csum_offset: 6,
+            ..plain
+        };
+        for (header, count) in [(plain, 1), (offloaded, 3)] {
+            assert_eq!(
+                split(header, &mut packet, &mut segments, &mut sizes),
+                Some(count)
+            );
+            assert_eq!(segments.len(), count);
+        }
+    }
 }
