@@ -74,7 +74,7 @@ enum End {
 
 fn live(flags: &NodeFlags, given: Layers, log: Log) -> Result<ExitCode, Failure> {
     let lifeline = flags.lifeline.then(hold_lifeline).transpose()?;
-    let runtime = io_runtime::runtime()?;
+    let runtime = io_runtime::with_idle_hook(shoal_keeper::trim_heap)?;
     let end = runtime.block_on(serve(flags, given, log, lifeline));
     runtime.shutdown_background();
     match end? {

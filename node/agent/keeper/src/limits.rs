@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The least time between two trims of one thread's heap. Ours.
+pub const HEAP_TRIM: Duration = Duration::from_secs(15);
+
 /// Tasks that one keeper tracks, including ended ones that the agent has not released. More: the spawn is refused.
 /// Ours.
 pub const TASKS: usize = 32_768;

@@ -7,9 +7,18 @@ use crate::failure::{Exit, Failure};
 /// # Errors
 /// [`Exit::Failed`] if the kernel has no thread left.
 pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    with_idle_hook(|| {})
+}
+
+/// The same runtime. Each worker calls `hook` before it sleeps.
+///
+/// # Errors
+/// As for [`runtime`].
+pub fn with_idle_hook(hook: fn()) -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .thread_name("shoal-io")
+        .on_thread_park(hook)
         .enable_all()
         .build()
         .map_err(|error| Failure::new(Exit::Failed, format!("cannot start threads: {error}"), ""))

@@ -272,6 +272,8 @@ impl Caretaker {
                 own.examine(&running);
             }
             drop(turn);
+            // This job rotates through the blocking threads and keeps them alive. They have no idle hook.
+            shoal_keeper::trim_heap();
         });
     }
 
