@@ -45,19 +45,18 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
             if is_due {
                 own.router.repair(&own)?;
             }
-            if is_needed {
-                check_bridge(&own)?;
-            }
-            Ok(is_needed)
+            is_needed.then(|| check_bridge(&own)).transpose()
         });
         let outcome = outcome.await.unwrap_or_else(|error| Err(error.to_string()));
         if is_due {
             next_check = next_tick(limits::ROUTER_CHECK);
         }
-        let is_idle = outcome == Ok(false);
+        let is_idle = matches!(outcome, Ok(None));
+        let routes = outcome.clone().ok().flatten().or_else(host_routes);
         let unrepaired = lock(&networks.leases.failure).clone();
         let failure = outcome.err().or_else(|| lock(silent).clone());
-        report(channels, unrepaired.into_iter().chain(failure).collect());
+        let problems = unrepaired.into_iter().chain(failure).collect();
+        report(channels, &routes.unwrap_or_default(), problems);
         tokio::select! {
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
@@ -112,18 +111,24 @@ async fn probe_peers(networks: &Networks, channels: &Channels) {
     std::future::pending().await
 }
 
+fn host_routes() -> Option<Vec<Subnet>> {
+    Some(bridge::subnets(
+        &fs::read_to_string(bridge::ROUTES_FILE).ok()?,
+    ))
+}
+
+/// Returns the host's routes.
+///
 /// The host loses its route to the bridge if that is deleted, set down or left without its address.
-fn check_bridge(networks: &Networks) -> Result<(), String> {
+fn check_bridge(networks: &Networks) -> Result<Vec<Subnet>, String> {
     let held = lock(&networks.leases.bridge);
-    match held
-        .as_ref()
-        .zip(fs::read_to_string(bridge::ROUTES_FILE).ok())
-    {
-        Some((own, routes)) if !bridge::subnets(&routes).contains(&own.subnet()) => Err(format!(
+    let routes = host_routes();
+    match held.as_ref().zip(routes.as_ref()) {
+        Some((own, routes)) if !routes.contains(&own.subnet()) => Err(format!(
             "the bridge {} is missing, down or without its address {}/{}, so tasks reach nothing outside their networks",
             own.device, own.gateway, own.prefix
         )),
-        Some(_) | None => Ok(()),
+        Some(_) | None => Ok(routes.unwrap_or_default()),
     }
 }
 
@@ -159,22 +164,21 @@ async fn resolve_hosts(networks: &Networks, channels: &Channels) {
     }
 }
 
-fn report(channels: &Channels, mut problems: Vec<String>) {
+fn report(channels: &Channels, routes: &[Subnet], mut problems: Vec<String>) {
     let range = channels
         .table
         .borrow()
         .as_ref()
         .map(|it| subnet_of(it.range));
-    let routes = bridge::subnets(&fs::read_to_string(bridge::ROUTES_FILE).unwrap_or_default());
     let occupied = match range {
         Some(_) => Vec::new(),
         None => occupied(
-            &routes,
+            routes,
             &fs::read_to_string(DOCKER_CONFIG).unwrap_or_default(),
         ),
     };
     if let Some(range) = range {
-        problems.extend(clash(range, &routes));
+        problems.extend(clash(range, routes));
         if let Some(status) = &*channels.status.borrow() {
             problems.push(status.error.clone());
             problems.extend(status.wireguard.iter().filter_map(tunnel_problem));
