@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::task::Assignment;
-use shoal_api::{Attribute, AttributeValue, HostPort, Resources};
+use shoal_api::{Attribute, AttributeValue, HostPort, Index, Resources};
 use shoal_host::failure::Failure;
 use shoal_peer::Connection;
 use tokio::task::JoinSet;
@@ -26,6 +26,8 @@ pub(super) const ZONES: u32 = 5;
 pub(super) struct Tally {
     /// Tasks whose launch has arrived. A master sends it only after the commit.
     pub placed: u64,
+    /// The accepts that they came in. An entry has at most one for each agent, so its index identifies it.
+    pub accepts: u64,
     /// Tasks whose TASK_RUNNING is committed.
     pub running: u64,
     /// Launches that exceeded their agent's resources.
@@ -52,6 +54,8 @@ struct Agent {
     launches: HashSet<u64>,
     /// Those of them that are not confirmed as running.
     starting: HashSet<u64>,
+    /// The ledger index of the latest launch.
+    index: Option<Index>,
     fleet: Fleet,
 }
 
@@ -77,6 +81,7 @@ impl Fleet {
                 free: Resources::parse(RESOURCES).expect("the text is well formed"),
                 launches: HashSet::new(),
                 starting: HashSet::new(),
+                index: None,
                 fleet: fleet.clone(),
             };
             let (master, tls) = (master.clone(), tls.cloned());
@@ -133,8 +138,8 @@ impl Agent {
     }
 
     fn handle(&mut self, message: MasterMessage) -> Option<AgentMessage> {
-        if let MasterMessage::Launch { assignment, .. } = &message {
-            self.launch(assignment);
+        if let MasterMessage::Launch { assignment, fence } = &message {
+            self.launch(assignment, fence.index);
             return Some(started(&assignment.key));
         } else if let MasterMessage::UpdateDurable {
             task,
@@ -151,7 +156,7 @@ impl Agent {
         matches!(message, MasterMessage::Ping).then_some(AgentMessage::Pong)
     }
 
-    fn launch(&mut self, task: &Assignment) {
+    fn launch(&mut self, task: &Assignment, entry: Index) {
         if !self.launches.insert(task.key.launch.0) {
             return;
         }
@@ -162,6 +167,7 @@ impl Agent {
             .first(shoal_builtin::services::INDEX_VARIABLE);
         let instance = tally.hasher.hash_one((&spec.name, index));
         tally.placed += 1;
+        tally.accepts += u64::from(self.index.replace(entry) != Some(entry));
         tally.duplicates += u64::from(!tally.instances.insert(instance));
         tally.overcommitted += u64::from(self.free.subtract(&spec.resources).is_err());
         tally.misplaced += u64::from(!spec.name.starts_with(&self.zone));

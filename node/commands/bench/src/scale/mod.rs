@@ -34,6 +34,7 @@ struct Run {
     running: f64,
     /// The largest peak RSS of a master, in MiB.
     peak: f64,
+    tasks_per_accept: f64,
     elections: u64,
     /// Requests that were answered with 503.
     unavailable: u32,
@@ -64,6 +65,12 @@ pub(super) async fn run(flags: &ScaleFlags) -> Result<Measured, Failure> {
         ),
         figure("scale.placed", "s", full.placed, tenth.placed),
         figure("scale.running", "s", full.running, tenth.running),
+        figure(
+            "scale.tasks_per_accept",
+            "tasks",
+            full.tasks_per_accept,
+            tenth.tasks_per_accept,
+        ),
         figure("scale.master_peak", "MiB", full.peak, tenth.peak),
         Figure::new(
             "scale.elections",
@@ -122,10 +129,12 @@ async fn measure(cluster: &Cluster, services: u32) -> Result<Run, Failure> {
         .into_iter()
         .max();
     verify(&api, &fleet, tasks).await?;
+    let accepts = fleet.tally().accepts;
     Ok(Run {
         placed,
         running,
         peak: peak.unwrap_or_default() as f64 / f64::from(1 << 20),
+        tasks_per_accept: f64::from(tasks) / accepts as f64,
         elections: cluster.leader().await?.term - term,
         unavailable: api.unavailable.get(),
     })
