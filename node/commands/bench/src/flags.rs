@@ -102,6 +102,9 @@ pub struct ScaleFlags {
     /// The number of services, a multiple of 50. Each has 1,000 instances, and adds 5 agents.
     #[arg(long, default_value = "1000", value_parser = service_count)]
     pub services: u32,
+    /// Use private networks, and agents that follow the feed. Each service then has 5 instances, and adds 1 agent.
+    #[arg(long)]
+    pub feed: bool,
     /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,
@@ -120,7 +123,14 @@ fn service_count(text: &str) -> Result<u32, &'static str> {
 pub struct SitesFlags {
     /// The number of sites, each with 5 agents.
     #[arg(long, default_value = "200", value_parser = clap::value_parser!(u32).range(1..=2000))]
+    #[arg(default_value_if("idle", "true", "80"))]
     pub sites: u32,
+    /// Measure the idle leader's CPU instead, with 80 sites by default. Each has 3 agents and 8 services.
+    #[arg(long)]
+    pub idle: bool,
+    /// How long to measure the idle leader.
+    #[arg(long, default_value = "60", requires = "idle", value_parser = clap::value_parser!(u32).range(1..))]
+    pub seconds: u32,
     /// The cluster to start.
     #[command(flatten)]
     pub cluster: ClusterFlags,

@@ -147,7 +147,8 @@ pub const OPENING: usize = 64;
 /// An agent that is played: it says hello, and runs nothing.
 #[derive(Debug)]
 pub struct Played {
-    identity: Identity,
+    /// What it presents on each connection.
+    pub identity: Identity,
     hellos: u64,
     agent: Option<AgentId>,
     /// Replaces the resources of [`sample::hello`].

@@ -14,15 +14,15 @@ use tokio::task::JoinSet;
 
 use crate::guest::{OPENING, Played, failed, hear, say};
 
-const RESOURCES: &str = "cpus:16;mem:65536;disk:500000;ports:[31000-32000]";
+pub const RESOURCES: &str = "cpus:16;mem:65536;disk:500000;ports:[31000-32000]";
 /// Every tenth agent is in a site.
 const SITE_EVERY: u32 = 10;
 /// The number of agents in each site.
 const SITE_AGENTS: u32 = 5;
 /// The sequence numbers of a task's updates.
-const STARTING: u64 = 1;
+pub const STARTING: u64 = 1;
 pub const STARTED: u64 = 2;
-const KILLED: u64 = 3;
+pub const KILLED: u64 = 3;
 
 /// Connects the agents, and returns a counter of the tasks that the ledger has recorded as running.
 ///
@@ -62,7 +62,8 @@ fn agent(number: u32) -> Result<Played, Failure> {
     Ok(played)
 }
 
-async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<(), Failure> {
+/// Answers a session until it ends, and counts the tasks that the ledger has recorded as running.
+pub async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Result<(), Failure> {
     loop {
         let reply = match hear(&mut connection).await? {
             MasterMessage::Ping => AgentMessage::Pong,
@@ -100,7 +101,8 @@ pub fn started(task: &TaskKey) -> AgentMessage {
     ])
 }
 
-fn update(task: TaskKey, sequence: u64, state: TaskState) -> StatusUpdate {
+/// A status update from the executor.
+pub fn update(task: TaskKey, sequence: u64, state: TaskState) -> StatusUpdate {
     let pid = 1_000 + (task.launch.0 % 30_000) as u32;
     StatusUpdate {
         id: UpdateId((u128::from(task.launch.0) << 64) | u128::from(sequence)),

@@ -1,6 +1,8 @@
 //! The scheduling plane at scale: services submitted over HTTPS, and placed on simulated agents. No process is started.
 
 mod agents;
+mod feed;
+mod followers;
 
 use std::time::{Duration, Instant};
 
@@ -43,6 +45,9 @@ struct Run {
 /// Runs the measurement.
 pub(super) async fn run(flags: &ScaleFlags) -> Result<Measured, Failure> {
     shoal_host::descriptors::raise();
+    if flags.feed {
+        return Box::pin(feed::run(flags)).await;
+    }
     let at = async |services| {
         let measure = async |cluster: &Cluster| measure(cluster, services).await;
         Plan::masters(3)

@@ -1,5 +1,7 @@
 //! All agents of many sites reconnect at the same moment, over TLS, as after an outage at the masters' end.
 
+mod idle;
+
 use std::time::{Duration, Instant};
 
 use shoal_api::{Attribute, AttributeValue, HostPort, site};
@@ -23,6 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Runs the measurement.
 pub(super) async fn run(flags: &SitesFlags) -> Result<Measured, Failure> {
     shoal_host::descriptors::raise();
+    if flags.idle {
+        return Box::pin(idle::run(flags)).await;
+    }
     let measure = async |cluster: &Cluster| measure(cluster, flags.sites).await;
     Ok(Measured {
         figures: Plan::masters(3)
@@ -41,22 +46,7 @@ async fn measure(cluster: &Cluster, sites: u32) -> Result<Vec<Figure>, Failure> 
     cluster.whole().await?;
     let mut agents = Vec::new();
     for number in 0..sites * SITE_AGENTS {
-        let mut agent = Played::new(number)?
-            .certified(cluster.tls().cloned())
-            .await?;
-        let text = |text: String| AttributeValue::Text(text.into());
-        let site = (
-            site::ATTRIBUTE,
-            text(format!("site-{}", number / SITE_AGENTS)),
-        );
-        let attributes = [site, (site::CONFINED, text("true".to_owned()))];
-        agent.attributes = attributes
-            .map(|(name, value)| Attribute {
-                name: name.into(),
-                value,
-            })
-            .into();
-        agents.push(agent);
+        agents.push(member(cluster, number, number / SITE_AGENTS).await?);
     }
     let (agents, sessions) = connect(agents, &cluster.peers()).await?;
     let term = cluster.leader().await?.term;
@@ -70,6 +60,23 @@ async fn measure(cluster: &Cluster, sites: u32) -> Result<Vec<Figure>, Failure> 
         Figure::new("sites.reconnected", took, "s"),
         Figure::new("sites.elections", elections as f64, "elections"),
     ])
+}
+
+/// An agent of a remote site.
+async fn member(cluster: &Cluster, number: u32, site: u32) -> Result<Played, Failure> {
+    let mut agent = Played::new(number)?
+        .certified(cluster.tls().cloned())
+        .await?;
+    let text = |text: String| AttributeValue::Text(text.into());
+    let site = (site::ATTRIBUTE, text(format!("site-{site}")));
+    let attributes = [site, (site::CONFINED, text("true".to_owned()))];
+    agent.attributes = attributes
+        .map(|(name, value)| Attribute {
+            name: name.into(),
+            value,
+        })
+        .into();
+    Ok(agent)
 }
 
 /// Opens all sessions at once. They stay open as long as the returned tasks exist.
