@@ -101,9 +101,8 @@ impl Master {
         self.watch_masters();
         let Some(lead) = &mut self.lead else { return };
         lead.leases.look = false;
-        let total = self.state.offers.agents().count();
         let away = lead.leases.watches.len();
-        let many = away >= VANISH_LEAST && away * VANISH_PART > total;
+        let many = away >= VANISH_LEAST && away * VANISH_PART > self.state.offers.agents().count();
         match (many, lead.leases.paused_since) {
             (true, None) => lead.leases.paused_since = Some(self.now),
             (false, Some(_)) => lead.leases.paused_since = None,

@@ -86,6 +86,8 @@ struct Follower {
 struct Setups {
     /// What the tables were derived from.
     inventory: Option<Arc<Inventory>>,
+    /// The agents that they were derived for. `None` while a follower is new.
+    agents: Option<shoal_ledger::StateHash>,
     /// By audience, and whether it gets keys. `None` stands for the agents that run no ingress.
     publishers: BTreeMap<(Option<Audience>, bool), Arc<Publisher>>,
 }
@@ -131,6 +133,7 @@ pub async fn run(mut master: Master, mut connections: mpsc::Receiver<Connection>
             continue;
         };
         for connection in arrivals {
+            setups.agents = None;
             let (publisher, receiver) = watch::channel(None);
             followers.push(Follower {
                 node: connection.peer.node,
@@ -148,9 +151,13 @@ pub async fn run(mut master: Master, mut connections: mpsc::Receiver<Connection>
 impl Setups {
     /// Passes each follower its table, if that has changed.
     fn offer(&mut self, state: &State, inventory: Option<Arc<Inventory>>, followers: &[Follower]) {
-        let selects = inventory.as_ref().map(|it| it.settings.filter(state));
         let is_current =
             self.inventory.as_ref().map(Arc::as_ptr) == inventory.as_ref().map(Arc::as_ptr);
+        let agents = state.offers.agents_hash();
+        if self.agents.replace(agents) == Some(agents) && is_current {
+            return;
+        }
+        let selects = inventory.as_ref().map(|it| it.settings.filter(state));
         let mut previous = std::mem::take(&mut self.publishers);
         for follower in followers {
             // An agent that has not registered yet keeps what it has.
