@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use shoal_api::{AgentId, FormatLevel, InstanceId, Origin, Timestamp};
-use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Snapshot, SnapshotError, Sorted, StateHash, Table, Writer};
 
 use super::outcomes::OutcomeRow;
 use super::partial::RangeRow;
@@ -94,6 +94,8 @@ pub(super) struct HomeIndexRow {
 #[derive(Clone, Debug)]
 pub(super) struct IndexTables {
     pub(super) identities: Table<InstanceId, Proto<IdentityRow>>,
+    /// Includes every identity with a destination. It is derived, and neither hashed nor stored.
+    pub(super) moving: Sorted<InstanceId, ()>,
     /// Keyed by service number and index.
     pub(super) active: Table<(u64, u32), Proto<IndexRow>>,
     pub(super) homes: Table<InstanceId, Proto<HomeIndexRow>>,
@@ -107,6 +109,7 @@ impl Default for IndexTables {
     fn default() -> IndexTables {
         IndexTables {
             identities: Table::new(section(14)),
+            moving: Sorted::new(),
             active: Table::new(section(15)),
             homes: Table::new(section(16)),
             ranges: Table::new(section(17)),
@@ -132,8 +135,14 @@ impl IndexTables {
     }
 
     pub(super) fn read(snapshot: &mut Snapshot) -> Result<IndexTables, SnapshotError> {
+        let identities: Table<InstanceId, Proto<IdentityRow>> =
+            Table::read_or_empty(section(14), VERSION, snapshot)?;
+        let moving = identities
+            .iter()
+            .filter(|(_, row)| row.0.destination.is_some());
         Ok(IndexTables {
-            identities: Table::read_or_empty(section(14), VERSION, snapshot)?,
+            moving: moving.map(|(id, _)| (*id, ())).collect(),
+            identities,
             active: Table::read_or_empty(section(15), VERSION, snapshot)?,
             homes: Table::read_or_empty(section(16), VERSION, snapshot)?,
             ranges: Table::read_or_empty(section(17), VERSION, snapshot)?,

@@ -52,6 +52,10 @@ impl Services {
             row.0.is_migrating = is_migrating;
             row.0.destination = to.map(Into::into);
         });
+        match updated.and(to) {
+            Some(_) => self.indexes.moving.insert(id, ()),
+            None => self.indexes.moving.remove(&id),
+        };
         updated.is_some()
     }
 
@@ -75,8 +79,8 @@ impl Services {
 
     /// The migrations that name an agent, as long as the old instance is not stopping.
     pub fn moves(&self) -> impl Iterator<Item = Move> {
-        self.indexes.identities.iter().filter_map(|(id, row)| {
-            let (instance, to) = (*id, row.0.destination?.into());
+        self.indexes.moving.iter().filter_map(|(id, ())| {
+            let (instance, to) = (*id, self.migration_target(*id)?);
             let placed = self.instance(instance)?.placed()?;
             (placed.fate == Fate::Stays).then_some(Move { instance, to })
         })

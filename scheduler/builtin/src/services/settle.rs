@@ -300,6 +300,7 @@ impl Services {
         self.instances.remove(&id);
         self.health.remove(&id);
         self.indexes.identities.remove(&id);
+        self.indexes.moving.remove(&id);
     }
 
     /// Drops pending instances whose definition is no longer wanted.
