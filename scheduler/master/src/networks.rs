@@ -132,10 +132,17 @@ impl State {
         workloads: impl IntoIterator<Item = &'a str>,
     ) -> Option<Table> {
         let pool: Pool = self.records.get(scope)?;
+        let mut lingering = BTreeMap::<_, Vec<_>>::new();
+        for (id, spec) in self.services.lingering() {
+            lingering
+                .entry(id.as_str())
+                .or_default()
+                .extend(spec.private_networks());
+        }
         let services = pool.addresses.iter().map(|(id, address)| Service {
             id: id.clone(),
             address: *address,
-            networks: self.private_names(id),
+            networks: self.private_names(id, &lingering),
         });
         let mut table = Table {
             range: pool.range,
@@ -145,10 +152,9 @@ impl State {
         for lease in pool.leases.into_iter().filter(|it| !it.is_released) {
             self.add_peer(lease, &mut table);
         }
-        if workloads
-            .into_iter()
-            .any(|id| !pool.addresses.contains_key(id) && !self.private_names(id).is_empty())
-        {
+        if workloads.into_iter().any(|id| {
+            !pool.addresses.contains_key(id) && !self.private_names(id, &lingering).is_empty()
+        }) {
             table.launched = 0;
         }
         (!table.peers.is_empty() || !table.services.is_empty()).then_some(table)
@@ -162,21 +168,21 @@ impl State {
         )
     }
 
-    fn private_names(&self, id: &str) -> Vec<Names> {
+    fn private_names(
+        &self,
+        id: &str,
+        lingering: &BTreeMap<&str, Vec<&PrivateNetworks>>,
+    ) -> Vec<Names> {
         let service = ServiceId::new(id)
             .ok()
             .and_then(|id| self.services.service(&id));
         let job = JobName::new(id).ok().and_then(|name| self.jobs.job(&name));
         let job = job.and_then(|row| PrivateNetworks::among(self.jobs.demands_of(row.number)));
-        let lingering = self
-            .services
-            .lingering()
-            .filter(|(it, _)| it.as_str() == id);
         let all = service
             .into_iter()
             .flat_map(definitions)
             .chain(job)
-            .chain(lingering.filter_map(|(_, it)| it.private_networks()))
+            .chain(lingering.get(id).into_iter().flatten().copied())
             .flat_map(|it| &it.networks);
         let mut seen = BTreeSet::new();
         let names = all.filter(|it| seen.insert(&it.name)).map(|it| Names {
