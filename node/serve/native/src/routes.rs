@@ -15,6 +15,7 @@ use shoal_proxy::setup::Settings;
 use shoal_proxy::table::{self, Deriver};
 use shoal_serve_core::state::Api;
 use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 /// Starts to serve routes until `stop` is set. Returns the queue for agents' connections.
@@ -32,7 +33,7 @@ pub fn start(api: &Arc<Api>, stop: &Stop) -> mpsc::Sender<Connection> {
     sender
 }
 
-async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
+async fn run(api: &Arc<Api>, mut connections: mpsc::Receiver<Connection>) {
     let mut records = api.board.watch_records();
     let mut definitions = api.board.watch_definitions();
     let (mut has_leader, mut disk_full) =
@@ -70,7 +71,11 @@ async fn run(api: &Api, mut connections: mpsc::Receiver<Connection>) {
         };
         let began = Instant::now();
         if offered.replace(inputs(&view.state)) != offered {
-            is_in_use = offer(api, &view.state, &mut deriver);
+            // Large tables take too long for the threads that serve sessions.
+            let (api, state) = (Arc::clone(api), Arc::clone(&view.state));
+            let work = spawn_blocking(move || (offer(&api, &state, &mut deriver), deriver));
+            let Ok(done) = work.await else { return };
+            (is_in_use, deriver) = done;
         }
         applied = is_in_use.then_some(later);
         drop(view);
