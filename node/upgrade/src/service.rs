@@ -9,11 +9,12 @@ use std::sync::Arc;
 use prost::Message as _;
 use shoal_api::NodeId;
 use shoal_controllers::upgrades::fleet::Node;
-use shoal_controllers::upgrades::record::{NodeRecord, Order, Report};
+use shoal_controllers::upgrades::record::{NodeRecord, Order, Report, Upgrade};
 use shoal_controllers::upgrades::{Effect, LEVEL, Upgrades};
 use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_ledger::records::Records;
 use shoal_master::{Answer, Request};
 use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -92,6 +93,11 @@ async fn run(
     }
 }
 
+/// Everything that can change the order of a node that has no turn and is not a master.
+fn order_records(records: &Records, node: NodeId) -> ((usize, u64), Option<NodeRecord>) {
+    (records.version::<Upgrade>(), records.get(&node.to_string()))
+}
+
 impl Service {
     async fn serve(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
         let call: Call = expect(&mut connection).await?;
@@ -136,6 +142,7 @@ impl Service {
         loop {
             let order = self.exchange(node, report.take(), &mut pending).await?;
             connection.send(&order).await?;
+            let mut checked = None;
             loop {
                 tokio::select! {
                     call = connection.receive::<Call>() => {
@@ -149,12 +156,21 @@ impl Service {
                 }
                 // Every node's report wakes every connection, so changes are coalesced.
                 tokio::time::sleep(UPGRADE_RETRY_MIN).await;
-                let answer = self.master.ask(Request::ReadStale).await;
-                if !matches!(answer, Answer::State(it) if Order::of(&it.state, node, clock::calendar()) == order
-                    && (pending.is_none() || it.state.level() < Report::PACKAGE_LEVEL))
+                let current = order_records(&records.borrow_and_update().records, node);
+                if checked == Some(current) {
+                    continue;
+                }
+                let Answer::State(view) = self.master.ask(Request::ReadStale).await else {
+                    break;
+                };
+                if Order::of(&view.state, node, clock::calendar()) != order
+                    || (pending.is_some() && view.state.level() >= Report::PACKAGE_LEVEL)
                 {
                     break;
                 }
+                let is_settled =
+                    order.turn.is_none() && pending.is_none() && !connection.peer.roles.master;
+                checked = is_settled.then(|| order_records(&view.state.records, node));
             }
         }
     }
