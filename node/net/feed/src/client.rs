@@ -6,20 +6,22 @@ use bytes::Bytes;
 use shoal_api::{Dice, HostPort, Instant};
 
 use crate::backoff::Backoff;
-use crate::limits::{REDIAL_MAX, REDIAL_MIN};
+use crate::limits::{REDIAL_MAX, REDIAL_MIN, REPORT_LINGER};
 use crate::table::{Table, Version};
 use crate::wire::{FeedRequest, FeedResponse};
 
 /// The client of one connection purpose.
 ///
 /// - It has at most one link to each master, and at most one link carries tables.
-/// - Any other link exists only while the report is not empty.
+/// - Any other link exists only while the report is not empty, and for [`REPORT_LINGER`] afterwards.
 /// - Tables arrive only on a link that was dialled after the previous such link had closed.
 #[derive(Debug)]
 pub struct Client {
     tables: Vec<Table>,
     report: Bytes,
     number: u64,
+    /// When the links that carry an empty report close.
+    linger_until: Option<Instant>,
     masters: Vec<Master>,
     /// Paces the links that carry tables.
     retry: Retry,
@@ -115,6 +117,7 @@ impl Client {
             tables,
             report: Bytes::new(),
             number: 0,
+            linger_until: None,
             masters: Vec::new(),
             retry: Retry::new(&mut dice),
             last_link: 0,
@@ -127,7 +130,7 @@ impl Client {
     pub fn step(&mut self, now: Instant, input: Input) {
         match input {
             Input::Masters(addresses) => self.set_masters(now, addresses),
-            Input::Report(report) => self.set_report(report),
+            Input::Report(report) => self.set_report(now, report),
             Input::Received(link, response) => self.receive(now, link, &response),
             Input::Closed(link) => {
                 if let Some(master) = self.master_of(link) {
@@ -140,6 +143,13 @@ impl Client {
                 }
             }
             Input::Wake => {}
+        }
+        if self.linger_until.take_if(|at| *at <= now).is_some() {
+            for master in 0..self.masters.len() {
+                if !self.masters[master].is_followed() {
+                    self.close(master);
+                }
+            }
         }
         if let Some(master) = self.next_source().filter(|_| self.retry.at <= now) {
             // A master confirms that it is current only for a new connection.
@@ -167,6 +177,7 @@ impl Client {
         let reports = (0..self.masters.len()).filter_map(|it| self.report_due(it));
         reports
             .chain(self.next_source().map(|_| self.retry.at))
+            .chain(self.linger_until)
             .min()
     }
 
@@ -211,12 +222,11 @@ impl Client {
         }
     }
 
-    fn set_report(&mut self, report: Bytes) {
+    fn set_report(&mut self, now: Instant, report: Bytes) {
+        self.linger_until = report.is_empty().then(|| now + REPORT_LINGER);
         (self.report, self.number) = (report, self.number + 1);
         for master in 0..self.masters.len() {
-            if self.report.is_empty() && !self.masters[master].is_followed() {
-                self.close(master);
-            } else if let Some(link) = &self.masters[master].link {
+            if let Some(link) = &self.masters[master].link {
                 self.outputs
                     .push_back(Output::Send(link.id, self.request(link)));
             }

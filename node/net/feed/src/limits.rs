@@ -16,3 +16,5 @@ pub const TABLES: usize = 16;
 pub const REDIAL_MIN: Duration = Duration::from_millis(100);
 /// The longest such pause. A connection that lasts longer resets the pause.
 pub const REDIAL_MAX: Duration = Duration::from_secs(2);
+/// How long a connection stays open after its report has become empty. A fault that returns by then needs no handshake.
+pub const REPORT_LINGER: Duration = Duration::from_secs(45);

@@ -4,7 +4,7 @@ use prost::Message;
 use shoal_api::{Dice, Generation, HostPort, Instant, NodeId};
 
 use crate::client::{Client, Input, LinkId, Output};
-use crate::limits::{HISTORY, REDIAL_MIN};
+use crate::limits::{HISTORY, REDIAL_MIN, REPORT_LINGER};
 use crate::patch::Patch;
 use crate::{Gap, Inbox, Publisher, Stamp, Table};
 
@@ -93,13 +93,26 @@ fn reports_use_the_open_links_and_a_failover_waits() {
         (Input::Masters(masters), "dial a:1 for 1"),
         (Input::Report("x".into()), "send 1 on 1, dial b:1 for 0"),
         (Input::Report("y".into()), "send 2 on 1, send 2 on 2"),
-        (Input::Report("".into()), "send 3 on 1, close 2"),
+        (Input::Report("".into()), "send 3 on 1, send 3 on 2"),
         (Input::Closed(LinkId(1)), "close 1"),
     ] {
         assert_eq!(step(Instant::ZERO, input), expected);
     }
     assert_eq!(
         step(Instant::ZERO + REDIAL_MIN, Input::Wake),
-        "dial b:1 for 1"
+        "close 2, dial b:1 for 1"
     );
+    let at = |lingers: u32| Instant::ZERO + REPORT_LINGER * lingers;
+    for (now, input, expected) in [
+        (
+            at(1),
+            Input::Report("x".into()),
+            "send 4 on 3, dial a:1 for 0",
+        ),
+        (at(2), Input::Wake, ""),
+        (at(2), Input::Report("".into()), "send 5 on 4, send 5 on 3"),
+        (at(3), Input::Wake, "close 4"),
+    ] {
+        assert_eq!(step(now, input), expected);
+    }
 }
