@@ -67,6 +67,7 @@ impl Patch {
             }
         }
         splices.push(open);
+        widen(&mut splices, old);
         Patch { splices }
     }
 
@@ -82,6 +83,28 @@ impl Patch {
             new.extend_from_slice(&splice.inserted);
         }
         Some(new)
+    }
+}
+
+/// Extends the ranges on both sides of each insertion over the bytes that a changed row shares with the old one.
+fn widen(splices: &mut [Splice], old: &[u8]) {
+    let mut rest = splices;
+    while let Some((splice, later)) = rest.split_first_mut() {
+        let pairs = splice.inserted.iter().zip(&old[splice.end as usize..]);
+        let shared = pairs.take_while(|(new, old)| new == old).count();
+        splice.inserted.drain(..shared);
+        splice.end += shared as u32;
+        if let Some(next) = later.first_mut() {
+            let pairs = splice
+                .inserted
+                .iter()
+                .rev()
+                .zip(old[..next.start as usize].iter().rev());
+            let shared = pairs.take_while(|(new, old)| new == old).count();
+            splice.inserted.truncate(splice.inserted.len() - shared);
+            next.start -= shared as u32;
+        }
+        rest = later;
     }
 }
 

@@ -43,6 +43,17 @@ fn a_lost_or_damaged_update_leaves_the_table_unchanged() {
 }
 
 #[test]
+fn a_changed_row_costs_only_its_changed_bytes() {
+    let [old, new] = [1, 2].map(|it| {
+        let rows = ["first".to_owned(), format!("{it:-^200}"), "last".to_owned()];
+        rows.map(|row| row.encode_to_vec()).concat()
+    });
+    let patch = Patch::between(&old, &new);
+    assert!(patch.encoded_len() < 20, "{patch:?}");
+    assert_eq!(patch.apply(&old), Some(new));
+}
+
+#[test]
 fn a_patch_rebuilds_bytes_that_are_not_protobuf() {
     let mut dice = Dice::new(1);
     let mut bytes = || {
