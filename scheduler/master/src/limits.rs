@@ -75,6 +75,8 @@ pub const UPDATE_BYTES_PER_COMMAND: usize = 1 << 20;
 pub const SITE_MEMBERS: usize = 32;
 /// How often a master looks for changes to the plans of sites.
 pub const SITE_PLAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the removal of an ended task from a plan waits for another change.
+pub const SITE_PLAN_DEFERRAL: Duration = Duration::from_secs(10);
 /// How long the services of a site stay paused after half of its agents have reconnected, unless all of them have.
 pub const SITE_RECOVERY: Duration = Duration::from_secs(30);
 /// How long a dark site must keep a connected agent before that gets temporary standbys. In a cut, the sessions of a

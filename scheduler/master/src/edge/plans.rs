@@ -16,7 +16,7 @@ use shoal_site::plan::{FEED_LEVEL, Job, Listener, Member, Plan, Published, Selec
 
 use super::Site;
 use crate::input::Conn;
-use crate::limits::{SITE_MEMBERS, SITE_PLAN_INTERVAL};
+use crate::limits::{SITE_MEMBERS, SITE_PLAN_DEFERRAL, SITE_PLAN_INTERVAL};
 use crate::master::Master;
 use crate::routes::protected_hosts;
 use crate::state::State;
@@ -35,6 +35,8 @@ pub(crate) struct SentPlans {
     /// The [`crate::transfers::progress`] at that index.
     transfers: (usize, u64),
     next: Instant,
+    /// When deferred plans are published.
+    flush_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +44,27 @@ struct SiteFeed {
     /// The [`State::scheduling_hash`] from which the plan was derived.
     inputs: Option<StateHash>,
     publisher: Publisher,
+    /// A newer plan that only lacks the rows of ended tasks.
+    deferred: Option<Table>,
+}
+
+impl SiteFeed {
+    /// The row of an ended task has no effect, so its removal can travel with the row of its successor.
+    fn publish(&mut self, plan: &Plan) {
+        let (new, old) = (Table::of(plan), self.publisher.table());
+        let only_ends_tasks = new.bytes().len() < old.bytes().len()
+            && Plan::parse(old.bytes()).is_some_and(|it| plan.only_moves_tasks_of(&it));
+        self.deferred = Some(new);
+        if !only_ends_tasks {
+            self.flush();
+        }
+    }
+
+    fn flush(&mut self) {
+        if let Some(table) = self.deferred.take() {
+            self.publisher.publish(table);
+        }
+    }
 }
 
 impl SentPlans {
@@ -96,7 +119,7 @@ impl State {
             drained: self.drained_nodes(site.members.iter().copied()),
             images: self.plan_images(site),
             volumes: self.plan_volumes(site),
-            network: self.site_network(name, site),
+            network: self.plan_network(name, site),
             settings: crate::site_settings::stored(&self.records, name),
             masters: self
                 .charter
@@ -104,6 +127,18 @@ impl State {
                 .map(|it| it.peer.to_string())
                 .collect(),
         }
+    }
+
+    /// Omits the addresses and the readiness of the services' tasks, which members take from their notes.
+    fn plan_network(&self, name: &str, site: &Site<'_>) -> Option<shoal_site::network::Table> {
+        let mut table = self.site_network(name, site)?;
+        let services = BTreeSet::from_iter(site.services.iter().map(|(id, _)| id.as_str()));
+        for task in &mut table.tasks {
+            if services.contains(task.service.as_str()) {
+                (task.address, task.is_ready, task.is_stopping) = (0, false, false);
+            }
+        }
+        Some(table)
     }
 
     /// Of a site that is too large, the agents that have its work come first.
@@ -223,7 +258,11 @@ impl Master {
         let is_urgent = std::mem::replace(&mut plans.transfers, transfers) != transfers;
         let is_due = (is_urgent || plans.next <= self.now)
             && (plans.index != index || !plans.asked.is_empty());
-        if !is_due || self.state.level() == FormatLevel::FIRST {
+        let flushes = plans.flush_at.take_if(|at| *at <= self.now).is_some();
+        if flushes {
+            plans.sites.values_mut().for_each(SiteFeed::flush);
+        }
+        if !(is_due || flushes) || self.state.level() == FormatLevel::FIRST {
             return;
         }
         (plans.next, plans.index) = (self.now + SITE_PLAN_INTERVAL, index);
@@ -257,8 +296,12 @@ impl Master {
             let feed = self.plans.sites.entry(Arc::clone(name)).or_default();
             if feed.inputs.replace(inputs) != Some(inputs) {
                 self.stats.scans += 1;
-                feed.publisher
-                    .publish(Table::of(&state.site_plan(name, &sites[name])));
+                feed.publish(&state.site_plan(name, &sites[name]));
+                if feed.deferred.is_some() {
+                    self.plans
+                        .flush_at
+                        .get_or_insert(self.now + SITE_PLAN_DEFERRAL);
+                }
             }
         }
         if self.stats.scans != before {

@@ -141,7 +141,7 @@ fn an_idle_leader_scans_no_service() {
 }
 
 #[test]
-fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan_per_new_task() {
+fn a_restart_costs_each_box_one_small_update_per_new_task() {
     for (size, standby) in SIZES.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let (mut shop, mut tables) = (shop_of(size, standby), <[Table; 3]>::default());
         for (at, table) in tables.iter_mut().enumerate() {
@@ -151,20 +151,19 @@ fn a_restart_costs_each_box_at_most_4_kb_and_one_stored_plan_per_new_task() {
         let before = shop.plan();
         shop.report(TaskState::Failed);
         shop.report(TaskState::Running);
-        // A replacement that lands beside its standby makes the standby move.
-        let [old, mut new] = [before.clone(), shop.plan()].map(|it| it.network.unwrap().tasks);
+        shop.run(10);
+        // A replacement that lands beside its standby makes the standby move. The old standby ends last, which is one
+        // more update.
+        let [old, mut new] = [before, shop.plan()].map(|it| it.network.unwrap().tasks);
         new.retain(|task| old.iter().all(|it| it.id != task.id));
         assert!((1..=1 + standby as usize).contains(&new.len()));
         for (at, table) in tables.iter_mut().enumerate() {
-            let (bytes, mut plans) = shop.receive(at, table);
+            let (bytes, plans) = shop.receive(at, table);
             assert!(
-                plans.len() >= 3 && bytes <= 4_000,
+                plans.len() < 2 * new.len() && bytes <= 350 * new.len(),
                 "{bytes} bytes in {}",
                 plans.len()
             );
-            plans.insert(0, before.clone());
-            plans.dedup_by(|new, stored| new.only_moves_tasks_of(stored));
-            assert_eq!(plans.len() - 1, new.len());
         }
     }
 }
