@@ -169,6 +169,18 @@ impl Table {
         self.peers.iter().find(|it| it.node == node.into())
     }
 
+    /// The only instance of a service, if it is on exactly the service's networks. Its successor inherits its names.
+    pub fn sole_instance(&self, service: &str) -> Option<&Task> {
+        let mut instances = self
+            .tasks
+            .iter()
+            .filter(|it| it.service == service && InstanceId::parse(&it.id).is_some());
+        let only = instances.next().filter(|_| instances.next().is_none())?;
+        let service = self.services.iter().find(|it| it.id == service)?;
+        let networks = service.networks.iter().map(|it| &it.network);
+        networks.eq(&only.networks).then_some(only)
+    }
+
     /// Whether the agent's tunnel is registered, and the table is at least as new as the task's launch.
     pub fn admits(&self, me: NodeId, task: &TaskKey) -> bool {
         let is_current = task.launch.0 <= self.launched || task.launch.0 >= OWN_LAUNCH;

@@ -134,6 +134,25 @@ impl Plan {
         new == old && names.iter().all(|(id, it)| known_names.get(id) == Some(it))
     }
 
+    /// As [`Plan::only_moves_tasks_of`], but the single instance of a service may have a successor with the same names.
+    pub fn only_restarts_tasks_of(&self, earlier: &Plan) -> bool {
+        let mut renamed = self.clone();
+        let (Some(table), Some(known)) = (&mut renamed.network, &earlier.network) else {
+            return false;
+        };
+        for service in self.services.iter().filter(|it| it.instances == 1) {
+            let successor = table.sole_instance(&service.id).map(|it| it.id.clone());
+            if let Some((id, old)) = successor.zip(known.sole_instance(&service.id))
+                && id != old.id
+                && let Some(task) = table.tasks.iter_mut().find(|it| it.id == id)
+            {
+                task.id.clone_from(&old.id);
+                table.launched = known.launched;
+            }
+        }
+        renamed.only_moves_tasks_of(earlier)
+    }
+
     /// Orders plans: a greater version is newer.
     pub fn version(&self) -> (u64, u64) {
         (self.incarnation, self.index)

@@ -15,7 +15,7 @@ use crate::machine::{Agent, Keeper};
 use crate::port::Output;
 use crate::process::Stage;
 use crate::record::Record;
-use crate::site_plan::own_plan;
+use crate::site_plan::stored_plan;
 use crate::timer::Timer;
 
 /// The agent's tasks that belong to a site.
@@ -60,8 +60,7 @@ pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
     };
     let mut site = Site::new(own, book.site_marks.clone());
     site.recover_volumes(book.generations.as_deref().unwrap_or_default());
-    let plan = book.site_plan.as_ref();
-    if let Some(plan) = plan.and_then(|bytes| own_plan(config, bytes)) {
+    if let Some(plan) = stored_plan(config, book) {
         site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
     }
     for known in book.overrides.values().cloned() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use shoal_api::session::AgentMessage;
-use shoal_api::{Fence, FormatLevel};
+use shoal_api::{Fence, FormatLevel, TaskState};
 use shoal_feed::{Table, Update, Version};
 use shoal_site::Plan;
 use shoal_site::plan::FEED_LEVEL;
@@ -45,9 +45,28 @@ impl PlanFeed {
 }
 
 /// Decodes a plan, unless it is that of another site.
-pub(crate) fn own_plan(config: &Config, bytes: &[u8]) -> Option<Arc<Plan>> {
+fn own_plan(config: &Config, bytes: &[u8]) -> Option<Arc<Plan>> {
     let plan = Plan::parse(bytes)?;
     (*config.info.site()? == *plan.site).then(|| Arc::new(plan))
+}
+
+/// The plan on disk. A task starts after the plan with its names, and a plan with new names is always stored. This one
+/// therefore admits every task that has run, even if it lists a predecessor.
+pub(crate) fn stored_plan(config: &Config, book: &Book) -> Option<Arc<Plan>> {
+    let mut plan = own_plan(config, book.site_plan.as_deref()?)?;
+    if let Some(table) = &mut Arc::make_mut(&mut plan).network {
+        let started = book.tasks.iter().filter(|(key, task)| {
+            let spec = &task.assignment.spec;
+            task.state() == TaskState::Running
+                && !key.is_interim()
+                && spec.site_task().is_some()
+                && spec.private_networks().is_some()
+        });
+        table.launched = started
+            .map(|(key, _)| key.launch.0)
+            .fold(table.launched, u64::max);
+    }
+    Some(plan)
 }
 
 impl Agent {
@@ -93,7 +112,7 @@ impl Agent {
             return;
         };
         let stored = self.plan_feed.stored.as_ref();
-        if stored.is_some_and(|it| plan.only_moves_tasks_of(it)) {
+        if stored.is_some_and(|it| plan.only_restarts_tasks_of(it)) {
             // The session's epoch is on disk. The index only orders commands within this session, which a crash ends.
             self.book.raise(fence);
         } else {

@@ -1,7 +1,7 @@
 //! Corrects a table with what the members of a site hear from each other, which needs no master.
 
 use shoal_site::network::{Table, Task};
-use shoal_site::{ProcessView, State, View};
+use shoal_site::{ProcessView, ServiceView, State, View};
 
 /// Takes the members' addresses and boot ids, and the tasks of the site's services, from the view.
 pub(super) fn overlay(table: &mut Table, view: &View) {
@@ -21,39 +21,45 @@ pub(super) fn overlay(table: &mut Table, view: &View) {
     let processes = view
         .services
         .iter()
-        .flat_map(|service| service.processes.iter().map(|it| (&service.id, it)));
+        .flat_map(|service| service.processes.iter().map(move |it| (service, it)));
     let mut processes = Vec::from_iter(
         processes.filter(|(_, it)| it.state.is_active() || it.state == State::Stopping),
     );
     // A task without a process reports its last address, which a running task may have by now.
     processes.sort_by_key(|(_, it)| matches!(it.state, State::Healthy | State::Unhealthy));
-    for (service, process) in processes {
-        if let Some(new) = task(table, service, process) {
-            table.tasks.retain(|it| it.id != new.id);
-            table
-                .tasks
-                .iter_mut()
-                .filter(|it| it.address == new.address)
-                .for_each(|it| it.address = 0);
-            table.tasks.push(new);
-        }
+    let heard = Vec::from_iter(
+        processes
+            .into_iter()
+            .filter_map(|(service, process)| task(table, service, process)),
+    );
+    for new in heard {
+        table.tasks.retain(|it| it.id != new.id);
+        table
+            .tasks
+            .iter_mut()
+            .filter(|it| it.address == new.address)
+            .for_each(|it| it.address = 0);
+        table.tasks.push(new);
     }
 }
 
-fn task(table: &Table, service: &str, process: &ProcessView) -> Option<Task> {
+fn task(table: &Table, service: &ServiceView, process: &ProcessView) -> Option<Task> {
     let (address, subnet) = (
         process.private.as_ref()?.address,
         table.peer(process.node)?.subnet,
     );
     let planned = table.tasks.iter().find(|it| it.id == process.task);
+    // A stored plan may still list the predecessor.
+    let inherits = service.wanted == 1 && !process.is_standby;
+    let planned = planned.or_else(|| table.sole_instance(&service.id).filter(|_| inherits));
     let networks = table
         .services
         .iter()
-        .filter(|it| it.id == service)
+        .filter(|it| it.id == service.id)
         .flat_map(|it| &it.networks);
     subnet.contains(address).then(|| Task {
         id: process.task.clone(),
-        service: service.to_owned(),
+        service: service.id.clone(),
         index: planned.and_then(|it| it.index),
         address,
         networks: planned.map_or_else(
@@ -74,7 +80,7 @@ mod tests {
     use shoal_site::network::{Names, Peer, Service, Subnet, Tunnel};
     use shoal_site::note::Private;
     use shoal_site::plan::Member;
-    use shoal_site::{MemberState, MemberView, Plan, ServiceView};
+    use shoal_site::{MemberState, MemberView, Plan};
 
     use super::*;
 
@@ -128,6 +134,39 @@ mod tests {
             takeovers: 0,
             restore: None,
             volumes: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn only_a_single_instance_inherits_the_names_of_its_predecessor() {
+        let id = shoal_api::InstanceId {
+            service: 1,
+            number: 1,
+        };
+        let stored = Table {
+            peers: vec![Peer {
+                node: NODE.into(),
+                ..Peer::default()
+            }],
+            services: vec![Service {
+                id: "/db".into(),
+                ..Service::default()
+            }],
+            tasks: vec![Task {
+                id: id.name(&shoal_api::ServiceId::new("/db").unwrap()),
+                service: "/db".into(),
+                index: Some(0),
+                ..Task::default()
+            }],
+            ..Table::default()
+        };
+        for (wanted, is_standby, index) in [(1, false, Some(0)), (2, false, None), (1, true, None)]
+        {
+            let (mut table, mut view) = (stored.clone(), view(&[(State::Healthy, 515)]));
+            view.services[0].wanted = wanted;
+            view.services[0].processes[0].is_standby = is_standby;
+            overlay(&mut table, &view);
+            assert_eq!((table.tasks[1].address, table.tasks[1].index), (515, index));
         }
     }
 

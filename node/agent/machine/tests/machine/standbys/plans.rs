@@ -91,6 +91,25 @@ fn a_restart_elsewhere_costs_one_record_which_names_the_new_task() {
 }
 
 #[test]
+fn the_successor_of_a_single_instance_is_stored_only_if_its_names_differ() {
+    let (mut world, mut feed) = Feed::start(1);
+    let till = shoal_api::ServiceId::new("/till").unwrap();
+    for (number, hostname, records) in [(1, "a", 1), (2, "a", 0), (3, "a", 0), (4, "b", 1)] {
+        let before = world.disk.len();
+        world.command(feed.change(|it| {
+            it.services = vec![network::Service {
+                id: "/till".into(),
+                ..Default::default()
+            }];
+            it.tasks[0].id = shoal_api::InstanceId { service: 1, number }.name(&till);
+            it.tasks[0].hostnames = vec![hostname.into()];
+            it.launched += 1;
+        }));
+        assert_eq!(world.disk.len() - before, records);
+    }
+}
+
+#[test]
 fn what_neighbours_cannot_report_is_stored_at_once() {
     let (mut world, mut feed) = Feed::start(5);
     let edits: [fn(&mut network::Table); 6] = [
