@@ -2,10 +2,11 @@
 //!
 //! The table's file is replaced durably when its [`Stored::durable_part`] changes. Any other version goes to
 //! `NAME.recent` without a sync, so it survives a restart of the agent and reaches the disk with the kernel's
-//! writeback. That file starts with a checksum of both files. A reader ignores it if it is torn or outdated.
+//! writeback. That file starts with a checksum of both files and its length. A reader ignores it if it is torn or outdated.
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use prost::Message;
@@ -57,12 +58,19 @@ pub(crate) struct Store<T> {
     file: PathBuf,
     /// The durable part and the checksum of the synced file, if its content is known.
     synced: Option<(T, u32)>,
+    /// Whether the unsynced file is overwritten in place. That writes far fewer blocks than a rename, but a power cut
+    /// loses more of it. It suits a table whose tasks the notes of a site restore.
+    pub overwrites: bool,
 }
 
 impl<T: Stored> Store<T> {
     /// Returns the newest intact version, or an empty table.
     pub fn open(file: PathBuf) -> (Store<T>, T) {
-        let mut store = Store { file, synced: None };
+        let mut store = Store {
+            file,
+            synced: None,
+            overwrites: false,
+        };
         let table = store.read().unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(file = %store.file.display(), %error, "cannot read the saved table; waiting for a master");
@@ -95,11 +103,13 @@ impl<T: Stored> Store<T> {
         let base = checksum(0, &bytes);
         self.synced = Some((synced.clone().durable_part(), base));
         let recent = fs::read(self.recent()).unwrap_or_default();
-        let intact = recent
-            .split_first_chunk()
-            .filter(|(sum, body)| u32::from_le_bytes(**sum) == checksum(base, body));
+        let intact = recent.split_first_chunk().and_then(|(sum, rest)| {
+            let (length, rest) = rest.split_first_chunk()?;
+            let body = rest.get(..u32::from_le_bytes(*length) as usize)?;
+            (u32::from_le_bytes(*sum) == checksum(base, body)).then_some(body)
+        });
         Ok(intact
-            .and_then(|(_, body)| T::decode(body).ok())
+            .and_then(|body| T::decode(body).ok())
             .unwrap_or(synced))
     }
 
@@ -109,8 +119,18 @@ impl<T: Stored> Store<T> {
             && *synced == durable
             && level >= LEVEL
         {
+            let header = [checksum(*base, &bytes), bytes.len() as u32].map(u32::to_le_bytes);
+            let content = [header.as_flattened(), &bytes[..]].concat();
+            if self.overwrites {
+                let mut file = fs::OpenOptions::new()
+                    .write(true)
+                    .create(true)
+                    .truncate(false)
+                    .mode(0o600)
+                    .open(self.recent())?;
+                return file.write_all(&content);
+            }
             let temporary = self.file.with_extension("tmp");
-            let content = [&checksum(*base, &bytes).to_le_bytes()[..], &bytes].concat();
             shoal_disk::create_private(&temporary)?.write_all(&content)?;
             return fs::rename(temporary, self.recent());
         }

@@ -78,7 +78,8 @@ impl Client {
     }
 
     /// Runs until `stop` is set.
-    pub async fn run(self, sources: Sources, mut stop: Stop) {
+    pub async fn run(mut self, sources: Sources, mut stop: Stop) {
+        self.store.overwrites = sources.is_remote;
         let of_masters = self.feed.networks.subscribe();
         tokio::select! {
             () = self.store.clone().keep(self.whole.subscribe()) => {}

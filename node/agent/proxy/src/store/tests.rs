@@ -76,6 +76,20 @@ fn a_torn_or_outdated_recent_file_is_ignored() {
 }
 
 #[test]
+fn a_shorter_table_overwrites_a_longer_one_in_the_same_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("table");
+    let (mut store, _) = Store::open(file.clone());
+    store.overwrites = true;
+    let lengths = [1, 50, 2].map(|tasks| {
+        store.save(networks(tasks, Some(5000), 1), LEVEL).unwrap();
+        assert_eq!(load::<Networks>(&file), networks(tasks, Some(5000), 1));
+        fs::metadata(store.recent()).map_or(0, |it| it.len())
+    });
+    assert_eq!(lengths[1], lengths[2]);
+}
+
+#[test]
 fn an_unconfirmed_binary_keeps_the_file_of_its_predecessor_current() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("routes");
