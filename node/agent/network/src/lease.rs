@@ -199,3 +199,25 @@ impl Lease {
         joined.collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{Leases, lock};
+
+    #[test]
+    fn a_torn_lease_is_removed_and_one_of_an_unknown_format_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("lease.json");
+        for (text, stays) in [
+            ("", false),
+            ("\0\0", false),
+            ("{\"tasks\":[", false),
+            ("{}", true),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            let leases = Leases::read(directory.path()).unwrap();
+            assert!(lock(&leases.all).is_empty());
+            assert_eq!(file.exists(), stays);
+        }
+    }
+}

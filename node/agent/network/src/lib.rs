@@ -4,6 +4,8 @@
 //! is a *lease* on disk, written before it is made, so that all of it is found again by whoever has to remove it: a
 //! later life of the agent, or that of a machine that was switched off. Tasks of one executor share a lease.
 //!
+//! A reboot removes namespaces, links and rules, so a lease is synced only if a plugin or a restart needs it afterwards.
+//!
 //! What deliberately does not live here: who may have which ports, which is the ledger's to say.
 
 // `eprintln!` panics when standard error is closed.
@@ -29,6 +31,7 @@ mod space;
 mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
@@ -36,9 +39,10 @@ use std::{fs, io};
 
 use rustix::thread::{CapabilitySet, capabilities};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use shoal_api::network::{Joined, Network, PortMapping, Transport};
+use shoal_api::standing::Offline;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId, TaskKey};
 use shoal_disk::atomic_write;
@@ -129,7 +133,7 @@ impl Networks {
             if lease.is_whole && space::path(&lease.space).exists() {
                 if !lease.tasks.contains(&task.key) {
                     lease.tasks.push(task.key.clone());
-                    self.leases.keep(&lease)?;
+                    self.leases.keep_for(&lease, task)?;
                 }
                 return Ok(Some(lease.place(self.leases.forwarder())));
             }
@@ -179,7 +183,7 @@ impl Networks {
             }
         }
         lease.is_whole = true;
-        self.leases.keep(lease)
+        self.leases.keep_for(lease, task)
     }
 
     fn join_bridge(
@@ -304,7 +308,7 @@ impl Networks {
             lease.tasks.retain(|other| other != task);
             let done = match lease.tasks.is_empty() {
                 true => self.leases.remove(&lease),
-                false => self.leases.keep(&lease),
+                false => self.leases.save(&lease, atomic_write),
             };
             if let Err(why) = done {
                 tracing::warn!(%task, why, "cannot fully remove a network; will retry");
@@ -448,6 +452,10 @@ impl Leases {
             }
             match Lease::read(&path) {
                 Ok(lease) => drop(all.insert(lease.container, lease)),
+                Err(_) if is_torn(&path) => {
+                    tracing::info!(file = %path.display(), "removing an incomplete record of a network");
+                    let _retried_at_next_start = fs::remove_file(&path);
+                }
                 Err(error) => {
                     tracing::error!(%error, "cannot read the record of a network, so it cannot be cleaned up")
                 }
@@ -489,22 +497,44 @@ impl Leases {
         left.map(|lease| lease.container).collect()
     }
 
-    /// Writes a lease down, and knows it from then on.
+    /// Writes a lease down, and knows it from then on. A plugin may hold an address beyond a reboot.
     fn keep(&self, lease: &Lease) -> Result<(), String> {
+        match lease
+            .parts
+            .iter()
+            .any(|it| matches!(it, Part::Plugins { .. }))
+        {
+            true => self.save(lease, atomic_write),
+            false => self.save(lease, replace_unsynced),
+        }
+    }
+
+    /// Also syncs a private address that the task must get again after a power cut. Only a site can announce another
+    /// without a master.
+    fn keep_for(&self, lease: &Lease, task: &Assignment) -> Result<(), String> {
+        let policy = task.spec.restart_policy();
+        let restarts = policy.is_some_and(|it| it.restarts.offline == Offline::Restart);
+        match restarts && lease.member().is_some() && task.spec.site_task().is_none() {
+            true => self.save(lease, atomic_write),
+            false => self.keep(lease),
+        }
+    }
+
+    fn save(&self, lease: &Lease, replace: Replace) -> Result<(), String> {
         let file = self.folder.join(format!("{}.json", lease.container));
-        self.write(&file, &lease.stored())?;
+        self.write(&file, &lease.stored(), replace)?;
         lock(&self.all).insert(lease.container, lease.clone());
         Ok(())
     }
 
     fn note(&self, bridge: &Bridge) -> Result<(), String> {
-        self.write(&self.folder.join(BRIDGE), bridge)
+        self.write(&self.folder.join(BRIDGE), bridge, atomic_write)
     }
 
-    fn write(&self, file: &Path, what: &impl Serialize) -> Result<(), String> {
+    fn write(&self, file: &Path, what: &impl Serialize, replace: Replace) -> Result<(), String> {
         let text = serde_json::to_vec(what).map_err(|error| error.to_string())?;
         fs::create_dir_all(&self.folder)
-            .and_then(|()| atomic_write(file, &text))
+            .and_then(|()| replace(file, &text))
             .map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 
@@ -697,6 +727,20 @@ impl Leases {
             tracing::warn!(why, "cannot forward host ports to tasks");
         }
     }
+}
+
+/// Replaces the content of a file.
+type Replace = fn(&Path, &[u8]) -> io::Result<()>;
+
+/// Atomic if the agent crashes, but not in a power cut.
+fn replace_unsynced(file: &Path, text: &[u8]) -> io::Result<()> {
+    let temporary = file.with_extension("tmp");
+    shoal_disk::create_private(&temporary)?.write_all(text)?;
+    fs::rename(temporary, file)
+}
+
+fn is_torn(file: &Path) -> bool {
+    fs::read(file).is_ok_and(|text| serde_json::from_slice::<IgnoredAny>(&text).is_err())
 }
 
 fn parse<T: DeserializeOwned>(file: &Path) -> io::Result<T> {
