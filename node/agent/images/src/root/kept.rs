@@ -92,11 +92,16 @@ fn read(directory: PathBuf) -> Option<KeptRoot> {
 }
 
 fn write(directory: &Path, label: &Label) -> io::Result<()> {
+    // The root, `roots`, `images` and the agent's directory. A labelled root may only have been renamed within `roots`.
+    let unsynced = if is_kept(directory) { 2 } else { 4 };
     let new = directory.join(KEPT_ROOT).with_extension("new");
     fs::write(&new, serde_json::to_vec(label)?)?;
     File::open(&new)?.sync_all()?;
     fs::rename(new, directory.join(KEPT_ROOT))?;
-    shoal_durable::sync_path(directory)
+    directory
+        .ancestors()
+        .take(unsynced)
+        .try_for_each(shoal_durable::sync_folder)
 }
 
 impl Label {

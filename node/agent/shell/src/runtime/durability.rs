@@ -30,6 +30,18 @@ pub fn sync(sandbox: &Path) -> Result<(), String> {
     synced.map_err(|error| format!("cannot sync the sandbox to disk: {error}"))
 }
 
+/// Syncs the sandbox of a first start, unless it is that of a container without downloads. A restart rebuilds all of that.
+///
+/// # Errors
+/// As of [`sync`].
+pub fn sync_first(spec: &TaskSpec, sandbox: &Path) -> Result<(), String> {
+    if spec.image().is_none() || !spec.uris().is_empty() {
+        return sync(sandbox);
+    }
+    let _only_saves_a_sync = link(sandbox);
+    Ok(())
+}
+
 /// Syncs the files and the image of a running task, if an older release has started it.
 pub fn adopt(sandbox: &Path) {
     if marker(sandbox).is_symlink() {
@@ -74,10 +86,15 @@ fn marker(sandbox: &Path) -> PathBuf {
     sandbox.with_extension("synced")
 }
 
-/// The sweep of sandboxes removes the link once it dangles.
 fn mark(sandbox: &Path) -> io::Result<()> {
+    link(sandbox)?;
+    shoal_disk::sync_path(sandbox.parent().unwrap_or(sandbox))
+}
+
+/// The sweep of sandboxes removes the link once it dangles.
+fn link(sandbox: &Path) -> io::Result<()> {
     match symlink(sandbox.file_name().unwrap_or_default(), marker(sandbox)) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        Ok(()) | Err(_) => shoal_disk::sync_path(sandbox.parent().unwrap_or(sandbox)),
+        Ok(()) | Err(_) => Ok(()),
     }
 }

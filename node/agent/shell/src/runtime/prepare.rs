@@ -488,7 +488,7 @@ impl Workshop {
         let request = self.furnish(spawn, is_first, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
         if is_first && durability::restarts_at_boot(&assignment.spec) {
-            durability::sync(&sandbox)?;
+            durability::sync_first(&assignment.spec, &sandbox)?;
         }
         self.around.log_handles.open(spawn.container, &sandbox);
         if let Some(observer) = &self.around.output_observer {
