@@ -68,6 +68,11 @@ pub(crate) struct Executors {
 }
 
 impl Executors {
+    /// Whether the acknowledgement of an update waits for the disk.
+    pub fn has_receipts(&self) -> bool {
+        !self.receipts.is_empty()
+    }
+
     /// Those of a book.
     pub fn recovered(book: &Book) -> Executors {
         let mut executors = Executors::default();

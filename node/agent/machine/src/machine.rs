@@ -472,6 +472,15 @@ impl Agent {
         self.acknowledge_executors();
     }
 
+    /// Whether something may wait for all records so far, including those that are not urgent.
+    pub fn awaits_all_records(&self) -> bool {
+        self.is_stopping()
+            || self.is_shutting_down()
+            || self.gone.is_some()
+            || !self.unanswered.is_empty()
+            || self.executors.has_receipts()
+    }
+
     /// The newest record.
     pub(crate) fn last_ticket(&self) -> Ticket {
         self.last

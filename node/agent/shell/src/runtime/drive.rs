@@ -88,6 +88,8 @@ pub struct Unwritten {
     last: Ticket,
     /// Somebody waits for one of them.
     urgent: bool,
+    /// False if they only confirm services' updates. Those wait for the next record: a master repeats a lost confirmation.
+    has_news: bool,
     /// When they are written though nobody does.
     by: Option<tokio::time::Instant>,
 }
@@ -97,6 +99,9 @@ impl Unwritten {
         self.frames.push(record);
         self.last = ticket;
         self.urgent |= record.is_urgent();
+        let services = shoal_api::framework::SERVICES_FRAMEWORK;
+        self.has_news |=
+            !matches!(record, Record::Durable { task, .. } if task.framework.as_str() == services);
         if self.frames.len() > limits::UNWRITTEN_BYTES {
             self.frames = Frames::default();
             self.dropped = true;
@@ -474,12 +479,19 @@ impl Driver {
         if !spawns.is_empty() {
             self.spawn(spawns);
         }
+        self.schedule_write();
+        Ok(round)
+    }
+
+    fn schedule_write(&mut self) {
         if self.unwritten.urgent || self.unwritten.dropped || self.unwritten.frames.is_long() {
             self.write();
-        } else if !self.unwritten.frames.is_empty() && self.unwritten.by.is_none() {
+        } else if !self.unwritten.frames.is_empty()
+            && self.unwritten.by.is_none()
+            && (self.unwritten.has_news || self.agent.awaits_all_records())
+        {
             self.unwritten.by = Some(tokio::time::Instant::now() + limits::WRITE_LATE);
         }
-        Ok(round)
     }
 
     fn checkpoint(&mut self, ticket: Ticket, record: &Record) {
