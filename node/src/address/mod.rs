@@ -10,8 +10,6 @@ pub mod restart;
 use std::io;
 use std::net::IpAddr;
 
-use rustix::net::netlink::SocketAddrNetlink;
-use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use shoal_config::Loaded;
 use shoal_config::bind::Bind;
 use shoal_config::node::NodeConfig;
@@ -106,13 +104,9 @@ pub async fn check_start(flags: NodeFlags) -> Result<(), Failure> {
         .expect("reading a file does not panic")
 }
 
-/// Opens a socket that becomes readable when any address changes. Source: rtnetlink(7).
+/// Opens a socket that becomes readable when any address changes.
 fn subscribe() -> io::Result<UdpSocket> {
-    /// `RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR`.
-    const GROUPS: u32 = 0x10 | 0x100;
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
-    rustix::net::bind(&socket, &SocketAddrNetlink::new(0, GROUPS))?;
+    let socket = shoal_netlink::route::address_changes()?;
     // Receiving works the same on any datagram socket.
     UdpSocket::from_std(socket.into())
 }

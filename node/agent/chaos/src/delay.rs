@@ -11,6 +11,8 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::time::Duration;
 
+use shoal_netlink::route::Netlink;
+
 use crate::firewall::run;
 use crate::plan::Plan;
 
@@ -25,12 +27,11 @@ const FAMILIES: [(&str, &str); 2] = [("ip", "ip"), ("ipv6", "ip6")];
 
 /// The interfaces that lead to these addresses.
 pub(crate) fn devices(peers: &BTreeSet<IpAddr>) -> Result<BTreeSet<String>, String> {
-    let queries: String = peers.iter().map(|ip| format!("route get {ip}\n")).collect();
-    let routes = run("ip", &["-batch", "-"], &queries)?;
-    let devices = routes
-        .lines()
-        .filter_map(|line| line.split_once(" dev ")?.1.split(' ').next());
-    Ok(devices.map(str::to_owned).collect())
+    let device = |ip: &IpAddr| match Netlink::open().and_then(|it| it.link_towards(*ip)) {
+        Ok(link) => Ok(link.name),
+        Err(error) => Err(format!("cannot find the route to {ip}: {error}")),
+    };
+    peers.iter().map(device).collect()
 }
 
 pub(crate) fn check(plan: &Plan, latency: Duration) -> Result<(), String> {

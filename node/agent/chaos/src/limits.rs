@@ -18,7 +18,7 @@ pub const GUARD_REPORT: Duration = Duration::from_secs(2);
 pub const HALT_WAIT: Duration = Duration::from_secs(2);
 /// How often a node with active faults looks for a guard that has died, to revert its fault. Ours.
 pub const GUARD_SWEEP: Duration = Duration::from_millis(500);
-/// How long `nft`, `tc` or `ip` may run. Longer: it is killed. Ours.
+/// How long `nft` or `tc` may run. Longer: it is killed. Ours.
 pub const NETWORK_TOOL: Duration = Duration::from_secs(5);
 /// Passes over a task's processes to signal those that were forked meanwhile. Ours.
 pub const SIGNAL_PASSES: usize = 20;

@@ -13,7 +13,7 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::LinkAddr;
 use rustix::thread::{CapabilitySet, capabilities};
 use shoal_host::address::FLOATING_LABEL;
-use shoal_wireguard::netlink::{Netlink, attribute, string};
+use shoal_netlink::route::{Address, Netlink};
 
 /// An Ethernet interface that is up, and whose subnet contains the floating address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,48 +78,24 @@ impl Interface {
 
     /// Adds or renews the address. The kernel removes it after `lifetime`.
     pub fn assign(&self, lifetime: Duration) -> io::Result<()> {
-        let seconds = lifetime.as_secs() as u32;
-        let times = attribute(
-            libc::IFA_CACHEINFO,
-            &[seconds, seconds, 0, 0].map(u32::to_ne_bytes).concat(),
-        );
-        self.request(
-            libc::RTM_NEWADDR,
-            libc::NLM_F_CREATE | libc::NLM_F_REPLACE,
-            times,
-        )
+        Netlink::open()?.add_address(&Address {
+            lifetime_seconds: Some(lifetime.as_secs() as u32),
+            ..self.address()
+        })
     }
 
     /// Removes the address, if it has Shoal's label.
     pub fn remove(&self) -> io::Result<()> {
-        match self.request(libc::RTM_DELADDR, 0, Vec::new()) {
-            Err(error)
-                if matches!(
-                    error.raw_os_error(),
-                    Some(libc::EADDRNOTAVAIL | libc::ENODEV)
-                ) =>
-            {
-                Ok(())
-            }
-            removed => removed,
-        }
+        Netlink::open()?.delete_address(&self.address())
     }
 
-    fn request(&self, kind: u16, flags: libc::c_int, more: Vec<u8>) -> io::Result<()> {
+    fn address(&self) -> Address {
         let room = libc::IFNAMSIZ - 1 - FLOATING_LABEL.len();
-        let body = [
-            vec![libc::AF_INET as u8, 32, 0, libc::RT_SCOPE_HOST],
-            (self.link.ifindex() as u32).to_ne_bytes().to_vec(),
-            attribute(libc::IFA_LOCAL, &self.floating.octets()),
-            string(
-                libc::IFA_LABEL,
-                &format!("{:.room$}{FLOATING_LABEL}", self.name),
-            ),
-            more,
-        ];
-        Netlink::route()?
-            .request(kind, flags, &body.concat())
-            .map(drop)
+        Address {
+            scope: libc::RT_SCOPE_HOST,
+            label: Some(format!("{:.room$}{FLOATING_LABEL}", self.name)),
+            ..Address::new(self.link.ifindex() as u32, self.floating, 32)
+        }
     }
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
+use shoal_netlink::route::Netlink;
+
 use crate::backend::{Backend, Descriptors};
 use crate::config::{Desired, Peer};
 use crate::kernel::Kernel;
@@ -11,7 +13,6 @@ use crate::key::Key;
 use crate::limits;
 use crate::link::{Kind, Link, mtu_towards};
 use crate::namespace::Namespace;
-use crate::netlink::Netlink;
 use crate::probe::{self, PROBE_PORT};
 use crate::status::{PeerStatus, Status};
 use crate::userspace::Userspace;
@@ -108,7 +109,7 @@ impl Device {
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         });
         let namespace = namespace.map_err(explain)?;
-        let netlink = Netlink::open(&namespace, None).map_err(explain)?;
+        let netlink = namespace.enter(Netlink::open).map_err(explain)?;
         let index = Link::find(&netlink, name)
             .map_err(explain)?
             .map(|it| it.index);

@@ -14,7 +14,6 @@ mod key;
 pub mod limits;
 mod link;
 mod namespace;
-pub mod netlink;
 mod probe;
 mod status;
 mod supervisor;

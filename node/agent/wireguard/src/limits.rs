@@ -39,8 +39,6 @@ pub const HANDSHAKES_PER_SECOND: u64 = 1000;
 pub const SOCKET_BYTES: usize = 4 << 20;
 /// Packets that one read or write of the TUN device handles.
 pub const BATCH: usize = 128;
-/// The wait for a netlink response.
-pub const NETLINK: Duration = Duration::from_secs(10);
 /// Attempts to probe a peer.
 pub const PROBE_ROUNDS: u32 = 4;
 /// The wait for the replies to one round of probes.

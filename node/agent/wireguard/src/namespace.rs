@@ -2,12 +2,8 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
-use std::thread;
-
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// An open network namespace. The default is that of the calling thread.
 #[derive(Clone, Default)]
@@ -31,23 +27,15 @@ impl Namespace {
         })
     }
 
-    pub fn descriptor(&self) -> Option<RawFd> {
-        self.file.as_ref().map(|it| it.as_raw_fd())
+    pub fn file(&self) -> Option<&File> {
+        self.file.as_deref()
     }
 
     /// Runs `open` in the namespace. A socket or a device that it opens stays there.
-    pub fn enter<T: Send>(&self, open: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        let Some(file) = &self.file else {
-            return open();
-        };
-        thread::scope(|scope| {
-            let thread = thread::Builder::new().spawn_scoped(scope, || {
-                move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-                open()
-            });
-            thread?
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+    pub fn enter<T>(&self, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match self.file() {
+            Some(file) => shoal_netlink::namespace::visit(file, open),
+            None => open(),
+        }
     }
 }
