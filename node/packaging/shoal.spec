@@ -15,7 +15,8 @@ License: Apache-2.0
 Group: System/Daemons
 Packager: %{shoal_packager}
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd
-Recommends: ca-certificates, catatonit, iproute, nftables, xz
+Recommends: ca-certificates, catatonit, nftables, xz
+Suggests: iproute-tc
 
 %description
 %{shoal_description}

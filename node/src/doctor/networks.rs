@@ -12,7 +12,7 @@ pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     }
     let missing = network::missing();
     findings.push(match missing.is_empty() {
-        true => ok("networks of tasks", "ip and nft are installed"),
+        true => ok("networks of tasks", "nft is installed"),
         false => {
             let packages: Vec<&str> = missing.iter().map(|(_, package)| *package).collect();
             let programs: Vec<&str> = missing.iter().map(|(program, _)| *program).collect();

@@ -14,13 +14,14 @@ use std::path::Path;
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use shoal_api::network::{PortMapping, Transport};
+use shoal_netlink::route::{Address, Link, Netlink, Route};
 
 use super::forwarder::Forwarder;
 use super::iptables;
 use super::resolver::ResolvConf;
 use super::tools::run;
-use crate::limits;
 use crate::settings::Subnet;
+use crate::{limits, space};
 
 /// One bridge, as it is known on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,12 +41,13 @@ pub struct Bridge {
     pub forwards_dns: bool,
     /// The place of the address that was given last: one that was free a moment ago may still be spoken to.
     last: u32,
+    /// The state of iptables in which its rules were last found in place.
+    #[serde(skip)]
+    verified: Option<iptables::Stamp>,
 }
 
 /// The routes of the calling thread's namespace.
 pub const ROUTES_FILE: &str = "/proc/thread-self/net/route";
-/// Where the kernel shows devices.
-const DEVICES: &str = "/sys/class/net";
 /// Whoever holds it looks for room for a bridge. Nobody but root can open it, and so lock it.
 const TURN: &str = "/run/shoal-bridges.lock";
 
@@ -91,6 +93,7 @@ impl Bridge {
             opens: false,
             forwards_dns: false,
             last: 1,
+            verified: None,
         };
         note(&bridge)?;
         bridge.set_up(&routes).inspect_err(|_| bridge.remove())?;
@@ -98,28 +101,33 @@ impl Bridge {
     }
 
     fn set_up(&self, routes: &str) -> Result<(), String> {
-        let Bridge {
-            device,
-            hardware,
-            gateway,
-            prefix,
-            ..
-        } = self;
-        let size = way_out(routes).and_then(|way| size_of(&way));
-        let size = size.map_or_else(String::new, |size| format!("mtu {size} "));
-        let orders = format!(
-            "link add name {device} {size}address {hardware} type bridge\n\
-             address add {gateway}/{prefix} dev {device}\n\
-             link set {device} up\n"
-        );
-        run("ip", &["-batch", "-"], &orders)?;
+        let mtu = way_out(routes).and_then(|it| link(&it)).map(|it| it.mtu);
+        self.configure(|netlink| {
+            netlink.add_bridge(&self.device, &self.hardware_bytes(), mtu)?;
+            self.bring_up(netlink, &netlink.link(&self.device)?)
+        })?;
         self.route_loopback().map(drop)
+    }
+
+    fn bring_up(&self, netlink: &Netlink, own: &Link) -> io::Result<()> {
+        netlink.add_address(&Address::new(own.index, self.gateway, self.prefix))?;
+        netlink.set_up(own.index, None)
+    }
+
+    fn configure<T>(&self, work: impl FnOnce(&Netlink) -> io::Result<T>) -> Result<T, String> {
+        let done = Netlink::open().and_then(|it| work(&it));
+        done.map_err(|error| format!("cannot configure the bridge {}: {error}", self.device))
+    }
+
+    fn hardware_bytes(&self) -> Vec<u8> {
+        let bytes = self.hardware.split(':');
+        Vec::from_iter(bytes.filter_map(|it| u8::from_str_radix(it, 16).ok()))
     }
 
     /// Restores the device, its address and route, and the ports of these addresses. Returns whether any was missing.
     ///
     /// # Errors
-    /// `ip` failed, or another program has taken the bridge's name or subnet.
+    /// The kernel refuses, or another program has taken the bridge's name or subnet.
     pub fn restore_links(&self, addresses: &[Ipv4Addr]) -> Result<bool, String> {
         let (device, subnet) = (&self.device, self.subnet());
         let routes = fs::read_to_string(ROUTES_FILE)
@@ -136,31 +144,29 @@ impl Bridge {
                 "another program has taken {device} or {subnet}: remove its device or route"
             ));
         }
-        let mut orders = Vec::new();
         if !is_device(device) {
             self.set_up(&routes)?;
-        } else if !is_routed {
-            orders.push(format!(
-                "address replace {}/{} dev {device}\n",
-                self.gateway, self.prefix
-            ));
-            orders.push(format!(
-                "link set {device} up\nroute replace {subnet} dev {device}\n"
-            ));
         }
-        let attached = run(
-            "ip",
-            &["-brief", "link", "show", "up", "master", device],
-            "",
-        )?;
-        let attached = BTreeSet::from_iter(attached.lines().filter_map(|it| it.split('@').next()));
-        let ports = addresses.iter().map(|it| self.port_of(*it));
-        let detached = ports.filter(|it| !attached.contains(it.as_str()) && is_device(it));
-        orders.extend(detached.map(|it| self.attachment(&it)));
-        if !orders.is_empty() {
-            run("ip", &["-batch", "-"], &orders.concat())?;
-        }
-        Ok(!is_routed || !orders.is_empty())
+        self.configure(|netlink| {
+            let (own, mut has_changed) = (netlink.link(device)?, !is_routed);
+            if !is_routed {
+                self.bring_up(netlink, &own)?;
+                let is_subnet =
+                    |it: &Route| (it.destination, it.prefix) == (subnet.first, self.prefix);
+                if !netlink.routes(own.index)?.iter().any(is_subnet) {
+                    netlink.add_route(&Route::new(own.index, subnet.first, self.prefix))?;
+                }
+            }
+            for address in addresses {
+                if let Ok(port) = netlink.link(&self.port_of(*address))
+                    && (!port.is_up || port.master != Some(own.index))
+                {
+                    netlink.attach(port.index, &own)?;
+                    has_changed = true;
+                }
+            }
+            Ok(has_changed)
+        })
     }
 
     /// The host's end of the link to an address.
@@ -169,16 +175,6 @@ impl Bridge {
             "{}-{}",
             self.device,
             address.to_bits() & !Subnet::mask(self.prefix)
-        )
-    }
-
-    /// The commands of `ip` that attach a port.
-    fn attachment(&self, port: &str) -> String {
-        format!(
-            "link set {port} master {}\n\
-             link set {port} type bridge_slave hairpin on\n\
-             link set {port} up\n",
-            self.device
         )
     }
 
@@ -218,7 +214,7 @@ impl Bridge {
     /// # Errors
     /// `note` or `iptables` failed.
     pub fn open(&mut self, note: impl Fn(&Bridge) -> Result<(), String>) -> Result<bool, String> {
-        let changes = iptables::changes(&self.device, self.forwards_dns);
+        let changes = iptables::changes(&self.device, self.forwards_dns, &mut self.verified);
         if !changes.is_empty() && !self.opens {
             self.opens = true;
             note(self).inspect_err(|_| self.opens = false)?;
@@ -229,9 +225,7 @@ impl Bridge {
 
     /// Whether it is there, and not one of somebody else.
     pub fn is_there(&self) -> bool {
-        // The network namespace that sysfs shows may have another bridge with this name.
-        let is_own = |address: Option<String>| address.as_ref() == Some(&self.hardware);
-        is_own(from_sysfs(&self.device, "address")) || is_own(from_ip(&self.device, "address"))
+        link(&self.device).is_some_and(|it| it.hardware == self.hardware_bytes())
     }
 
     /// Removes it with all that leads to it, as far as it is there.
@@ -246,7 +240,7 @@ impl Bridge {
             done.extend(iptables::remove(device));
         }
         if is_there {
-            done.push(run("ip", &["link", "delete", device], "").map(drop));
+            done.push(self.configure(|it| it.delete_link(device)));
         }
         for why in done.into_iter().filter_map(Result::err) {
             tracing::warn!(why, "cannot fully remove the task bridge");
@@ -281,31 +275,22 @@ impl Bridge {
         address: Ipv4Addr,
         is_way_out: bool,
     ) -> Result<(), String> {
-        let Bridge {
-            device,
-            gateway,
-            prefix,
-            ..
-        } = self;
         let port = self.port_of(address);
-        if is_device(&port) {
-            // Somebody had this address who is about to be gone.
-            let _gone = run("ip", &["link", "delete", &port], "");
-        }
-        let size = size_of(device).map_or_else(String::new, |size| format!("mtu {size} "));
-        let orders = format!(
-            "link add name {port} {size}type veth peer name {interface} {size}netns {space}\n{}",
-            self.attachment(&port)
-        );
-        run("ip", &["-batch", "-"], &orders)?;
-        let mut orders = format!(
-            "address add {address}/{prefix} dev {interface}\n\
-             link set {interface} up\n"
-        );
-        if is_way_out {
-            let _infallible = writeln!(orders, "route add default via {gateway}");
-        }
-        run("ip", &["-n", space, "-batch", "-"], &orders).map(drop)
+        self.configure(|outer| {
+            let (own, space) = (outer.link(&self.device)?, File::open(space::path(space))?);
+            // The kernel may not have deleted the namespace that last had this address.
+            outer.delete_link(&port)?;
+            outer.add_veth(&port, own.mtu, interface, &space)?;
+            outer.attach(outer.link(&port)?.index, &own)?;
+            let inner = space::visit(&space, Netlink::open)?;
+            let end = inner.link(interface)?.index;
+            inner.add_address(&Address::new(end, address, self.prefix))?;
+            inner.set_up(end, None)?;
+            if is_way_out {
+                inner.add_route(&Route::via(end, self.gateway))?;
+            }
+            Ok(())
+        })
     }
 
     /// All that the firewall has to do, in one piece: whatever it had of this before is gone with it.
@@ -401,23 +386,8 @@ fn is_device(name: &str) -> bool {
     Path::new("/proc/sys/net/ipv4/conf").join(name).exists()
 }
 
-/// A device's attribute. Under `unshare --net`, sysfs shows the devices of another network namespace.
-fn from_sysfs(device: &str, key: &str) -> Option<String> {
-    let text = fs::read_to_string(Path::new(DEVICES).join(device).join(key)).ok()?;
-    Some(text.trim().to_owned())
-}
-
-/// A device's attribute in this network namespace, at the cost of a process.
-fn from_ip(device: &str, key: &str) -> Option<String> {
-    let links = run("ip", &["-json", "link", "show", "dev", device], "").ok()?;
-    let links: serde_json::Value = serde_json::from_str(&links).ok()?;
-    Some(links[0].get(key)?.to_string().replace('"', ""))
-}
-
-/// The bytes of the largest packet of a device.
-fn size_of(device: &str) -> Option<u32> {
-    let mtu = from_sysfs(device, "mtu").or_else(|| from_ip(device, "mtu"));
-    mtu?.parse().ok()
+fn link(name: &str) -> Option<Link> {
+    Netlink::open().ok()?.link(name).ok()
 }
 
 /// The columns of a route: its device, its destination and its mask. Source: `/proc/net/route`, whose numbers are in
@@ -481,6 +451,7 @@ mod tests {
             opens: false,
             forwards_dns: false,
             last: 1,
+            verified: None,
         }
     }
 

@@ -12,6 +12,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter};
 use super::bridge::Bridge;
 use super::conntrack::{self, Flow};
 use super::forwarder::Forwarder;
+use super::listing::Listing;
 use super::resolver::DNS_PORT;
 use super::tools::run;
 use crate::settings::Subnet;
@@ -27,7 +28,7 @@ pub struct Firewall {
 struct Installed {
     rules: String,
     /// The table as `nft` listed it after the installation.
-    listing: Option<String>,
+    listing: Option<Listing>,
     udp: UdpRoutes,
 }
 
@@ -96,8 +97,9 @@ impl Firewall {
             self.forwarder = Some(started);
         }
         let rules = bridge.rules(ports, self.forwarder.as_ref());
-        let intact = self.installed.as_ref();
-        let intact = intact.filter(|old| old.listing.is_some() && old.listing == listing(bridge));
+        let listed = self.installed.as_mut().and_then(|old| old.listing.as_mut());
+        let is_intact = listed.is_some_and(Listing::is_current);
+        let intact = self.installed.as_ref().filter(|_| is_intact);
         if intact.is_some_and(|old| old.rules == rules) {
             return Ok(());
         }
@@ -126,9 +128,9 @@ impl Firewall {
 }
 
 /// The bridge's table; `None` if it is absent or was flushed.
-fn listing(bridge: &Bridge) -> Option<String> {
-    let listing = run("nft", &["list", "table", "ip", &bridge.device], "");
-    listing.ok().filter(|text| text.contains("masquerade"))
+fn listing(bridge: &Bridge) -> Option<Listing> {
+    let listing = Listing::of(&bridge.device).ok();
+    listing.filter(|it| it.text.contains("masquerade"))
 }
 
 impl UdpRoutes {
@@ -186,7 +188,8 @@ impl UdpRoutes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::conntrack::Tuple;
+    use shoal_netlink::conntrack::Tuple;
+
     use super::*;
 
     #[test]

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::firewall::Repair;
+use super::listing::Listing;
 use super::tools::run;
 
 const TABLE: &str = "shoal_forwarding";
@@ -29,7 +30,7 @@ pub(crate) struct Forwarding {
     /// Whether the agent runs CNI plugins, whose interfaces and routes it does not know.
     pub has_plugins: bool,
     /// The rules, and the table as `nft` listed it afterwards.
-    installed: Option<(String, String)>,
+    installed: Option<(String, Listing)>,
 }
 
 impl Forwarding {
@@ -61,18 +62,19 @@ impl Forwarding {
                     .filter_map(|it| it.file_name().into_string().ok())
                     .collect(),
             );
-        let listing = || run("nft", &["list", "table", "ip", TABLE], "");
-        match &self.installed {
+        match &mut self.installed {
             None => tracing::info!(
                 table = TABLE,
                 "restricting forwarding to containers and virtual machines"
             ),
             Some((old, _)) if *old != rules => {}
-            Some((_, old)) if listing().as_ref() == Ok(old) => return Ok(()),
-            Some(_) => Repair::Nftables.report(TABLE),
+            Some((_, old)) => match old.is_current() {
+                true => return Ok(()),
+                false => Repair::Nftables.report(TABLE),
+            },
         }
         run("nft", &["-f", "-"], &rules)?;
-        self.installed = Some((rules, listing()?));
+        self.installed = Some((rules, Listing::of(TABLE)?));
         Ok(())
     }
 }

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::hash::{DefaultHasher, Hasher as _};
+
+use shoal_netlink::nftables::Generation;
 
 use super::tools::{is_installed, run};
 
@@ -114,45 +117,85 @@ fn may_deny(rule: &str) -> bool {
     !rule.ends_with("-j LOG") && harmless.iter().all(|it| !rule.contains(it))
 }
 
+/// All that [`changes`] depends on for one bridge. Reading it starts no program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    programs: Vec<&'static str>,
+    generation: Generation,
+    legacy_hash: u64,
+    forwards_dns: bool,
+}
+
+impl Stamp {
+    fn read(forwards_dns: bool) -> Option<Stamp> {
+        let mut legacy = DefaultHasher::new();
+        if has_legacy_table() {
+            legacy.write(&shoal_keeper::legacy_filter_table().ok()?);
+        }
+        Some(Stamp {
+            programs: back_ends(),
+            generation: Generation::current().ok()?,
+            legacy_hash: legacy.finish(),
+            forwards_dns,
+        })
+    }
+}
+
 /// What puts the rules of a bridge in place, in order. `forwards_dns` adds those for the DNS forwarder.
-pub fn changes(device: &str, forwards_dns: bool) -> Vec<Change> {
-    plan(device, forwards_dns, |table, chain, own| {
+/// `verified` remembers a state that needs no change.
+pub fn changes(device: &str, forwards_dns: bool, verified: &mut Option<Stamp>) -> Vec<Change> {
+    let stamp = Stamp::read(forwards_dns);
+    if stamp.is_some() && stamp == *verified {
+        return Vec::new();
+    }
+    let (changes, is_complete) = plan(device, forwards_dns, |table, chain, own| {
         table.changes(chain, own)
-    })
+    });
+    // A legacy table can return to an earlier state, so the stamp must hold both before and after the listing.
+    let is_settled = is_complete && changes.is_empty() && stamp == Stamp::read(forwards_dns);
+    *verified = stamp.filter(|_| is_settled);
+    changes
 }
 
 /// Whether a back end drops forwarded packets by default.
 pub fn drops_by_default() -> bool {
-    !changes("shoal-unused", false).is_empty()
+    !changes("shoal-unused", false, &mut None).is_empty()
 }
 
 /// Deletes the rules of a bridge, and returns the result of each deletion.
 pub fn remove(device: &str) -> Vec<Result<(), String>> {
-    let all = plan(device, true, |table, chain, own| {
+    let (all, _) = plan(device, true, |table, chain, own| {
         deletions(chain, table.rules(chain), own)
     });
     all.iter().map(Change::apply).collect()
 }
 
-/// Collects the changes for each chain in which a bridge has rules, in each back end.
+/// Collects the changes for each chain in which a bridge has rules, in each back end. The flag is false if a listing
+/// failed that may succeed later.
 fn plan(
     device: &str,
     forwards_dns: bool,
     decide: impl Fn(&Table<'_>, &str, &[String]) -> Vec<String>,
-) -> Vec<Change> {
+) -> (Vec<Change>, bool) {
     let forward = ["-i", "-o"].map(|way| format!("{way} {device} -j ACCEPT"));
     let dns = format!("-i {device} -m conntrack --ctstate DNAT --ctorigdstport 53 -j ACCEPT");
     let chains = [
         ("FORWARD", forward.to_vec()),
         ("INPUT", Vec::from_iter(forwards_dns.then_some(dns))),
     ];
-    let mut changes = Vec::new();
+    let (mut changes, mut is_complete) = (Vec::new(), true);
     for program in back_ends() {
         // The whole table can exceed the limit on a program's output.
         let listing = run(program, &["-w", "-S"], "").unwrap_or_else(|_| {
-            chains
+            let parts = chains
                 .iter()
-                .filter_map(|it| run(program, &["-w", "-S", it.0], "").ok())
+                .map(|it| run(program, &["-w", "-S", it.0], ""));
+            // iptables-nft cannot print some rules that `nft` wrote.
+            parts
+                .filter_map(|it| {
+                    it.inspect_err(|why| is_complete &= why.contains("incompatible"))
+                        .ok()
+                })
                 .collect()
         });
         let table = Table::parse(&listing);
@@ -161,26 +204,54 @@ fn plan(
             .flat_map(|(chain, own)| decide(&table, chain, own));
         changes.extend(all.map(|arguments| Change { program, arguments }));
     }
-    changes
+    (changes, is_complete)
+}
+
+/// Running the legacy program, or reading its table, would create the table.
+fn has_legacy_table() -> bool {
+    let tables = fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
+    tables.lines().any(|table| table == "filter")
 }
 
 /// The programs of the back ends that may hold rules. Both filter packets, whichever one `iptables` points to.
 fn back_ends() -> Vec<&'static str> {
-    // Running the legacy program would create its tables.
-    let tables = fs::read_to_string("/proc/net/ip_tables_names").unwrap_or_default();
-    let has_legacy = tables.lines().any(|table| table == "filter");
     let mut programs = vec!["iptables-nft", "iptables-legacy"];
     programs.retain(|program| is_installed(program));
     if programs.is_empty() && is_installed("iptables") {
         return vec!["iptables"];
     }
-    programs.retain(|program| has_legacy || *program != "iptables-legacy");
+    programs.retain(|program| *program != "iptables-legacy" || has_legacy_table());
     programs
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tools::{STARTED, in_new_namespace};
+
+    #[test]
+    fn traffic_starts_no_program_and_a_new_policy_is_noticed() {
+        for program in ["iptables-nft", "iptables-legacy"] {
+            in_new_namespace(program, || {
+                let policy = |target| run(program, &["-w", "-P", "FORWARD", target], "");
+                if policy("ACCEPT").is_err() {
+                    return shoal_testkit::skip("needs both back ends of iptables in the kernel");
+                }
+                let netlink = shoal_netlink::route::Netlink::open().unwrap();
+                netlink
+                    .set_up(shoal_netlink::route::LOOPBACK, None)
+                    .unwrap();
+                let mut verified = None;
+                assert!(changes("shoal0", false, &mut verified).is_empty());
+                STARTED.set(0);
+                std::net::TcpStream::connect("127.0.0.1:9").unwrap_err();
+                assert!(changes("shoal0", false, &mut verified).is_empty());
+                assert_eq!(STARTED.get(), 0);
+                policy("DROP").unwrap();
+                assert_eq!(changes("shoal0", false, &mut verified).len(), 2);
+            });
+        }
+    }
 
     #[test]
     fn rules_stand_between_the_denials_and_the_default() {

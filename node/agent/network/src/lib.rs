@@ -19,14 +19,13 @@ pub mod forwarding;
 mod iptables;
 mod lease;
 pub mod limits;
+mod listing;
 mod names;
-mod netlink;
 mod plugins;
 pub mod private;
 mod resolver;
 pub mod settings;
 mod silent_servers;
-mod sockets;
 mod space;
 mod tools;
 

@@ -1,7 +1,4 @@
-//! Programs of the machine that make networks: `ip`, `nft`, and plugins; and how any program is run to its end.
-//!
-//! Links and addresses could be had from the kernel without `ip`, but what leads ports to tasks could not without a
-//! second protocol of its own: as long as that takes a program, another one costs nothing more.
+//! Runs `nft`, `iptables` and CNI plugins to completion.
 
 use std::io::{self, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -19,7 +16,7 @@ use crate::limits;
 const FOLDERS: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
 /// Where each comes from that is not a plugin.
-const PACKAGES: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
+const PACKAGES: [(&str, &str); 1] = [("nft", "nftables")];
 
 /// The programs that are missing, each with the package that has it.
 pub fn missing() -> Vec<(&'static str, &'static str)> {
@@ -45,6 +42,8 @@ pub fn path() -> String {
 /// # Errors
 /// For people: it is not there, or what it complained about.
 pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+    #[cfg(test)]
+    STARTED.set(STARTED.get() + 1);
     let mut command = Command::new(program);
     let output = finish(command.args(arguments), input.as_bytes()).map_err(|error| {
         let known = PACKAGES.iter().find(|(name, _)| *name == program);
@@ -134,6 +133,26 @@ fn wait(child: &Child, time: Duration, cancel: &Cancel) -> io::Result<()> {
             Ok(0) | Err(rustix::io::Errno::INTR) => {}
             done => return done.map(drop).map_err(io::Error::from),
         }
+    }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The programs that this thread has run.
+    pub static STARTED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// Runs a test that needs `program` in an empty network namespace.
+#[cfg(test)]
+pub fn in_new_namespace(program: &str, test: impl FnOnce()) {
+    let visited = shoal_netlink::namespace::visit_by(shoal_keeper::unshare_network, || {
+        if shoal_testkit::require_tool(program) {
+            test();
+        }
+        Ok(())
+    });
+    if visited.is_err() {
+        shoal_testkit::skip("needs root");
     }
 }
 

@@ -6,11 +6,12 @@ use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use shoal_api::network::Transport;
+use shoal_netlink::sockets;
 
 use super::plan::{Plan, gateway};
 use crate::conntrack::Flow;
 use crate::settings::Subnet;
-use crate::{Leases, limits, sockets, space};
+use crate::{Leases, limits, space};
 
 /// The task addresses that have left the plan, and when. They get a grace period, because a table can lack a live
 /// task for a moment.

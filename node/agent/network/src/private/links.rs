@@ -1,28 +1,53 @@
 //! The router's links, routes and kernel settings.
 
-use std::fs;
-use std::net::Ipv4Addr;
+use std::fs::{self, File};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
-use super::plan::gateway;
+use shoal_netlink::nftables::{Generation, Redirect};
+use shoal_netlink::route::{Address, LOOPBACK, Netlink, Route};
+
+use super::plan::{gateway, resolver_alias};
 use super::rules::TASK;
+use crate::resolver::DNS_PORT;
 use crate::settings::Subnet;
 use crate::tools::run;
 use crate::{bridge, limits, space};
 
-/// Runs `nft` in a namespace.
-pub fn nft(space: &str, arguments: &[&str], input: &str) -> Result<String, String> {
-    space::within(space, || Ok(run("nft", arguments, input)))
-        .map_err(|error| format!("cannot enter the network namespace {space}: {error}"))?
+/// The task's end of its link.
+const INTERFACE: &str = "eth0";
+
+/// The generation of the router's rules.
+pub fn generation(router: &str) -> Result<Generation, String> {
+    space::within(router, Generation::current)
+        .map_err(|error| format!("cannot query nftables in {router}: {error}"))
+}
+
+/// Runs a script of `nft`. Returns the generation that results if no other program changes the rules.
+pub fn nft(router: &str, script: &str) -> Result<Generation, String> {
+    let before = generation(router)?;
+    space::within(router, || Ok(run("nft", &["-f", "-"], script)))
+        .map_err(|error| format!("cannot enter the network namespace {router}: {error}"))??;
+    Ok(before.next())
+}
+
+/// Makes the DNS server answer at 127.0.0.11, which configurations written for Docker name. The translation is
+/// stateless, so the task's namespace needs no connection tracking, and the task can bind port 53 itself.
+pub fn redirect_dns(space: &str, subnet: Subnet, address: Ipv4Addr) -> Result<(), String> {
+    let redirect = Redirect {
+        loopback: SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), DNS_PORT),
+        client: address,
+        server: resolver_alias(subnet),
+    };
+    space::within(space, || redirect.install(c"shoal"))
+        .map_err(|error| format!("cannot install the nftables rules of {space}: {error}"))
 }
 
 /// Turns a namespace into a router. Its rules must be installed first: they load connection tracking.
 pub fn enable_routing(router: &str, subnet: Subnet) -> Result<(), String> {
-    let address = format!("{}/32", gateway(subnet));
-    run(
-        "ip",
-        &["-n", router, "address", "replace", &address, "dev", "lo"],
-        "",
-    )?;
+    let address = Address::new(LOOPBACK, gateway(subnet), 32);
+    space::within(router, || Netlink::open()?.add_address(&address))
+        .map_err(|error| format!("cannot set the address of {router}: {error}"))?;
     let (idle, half_closed) = (
         limits::FLOW_IDLE.as_secs(),
         limits::FLOW_HALF_CLOSED.as_secs(),
@@ -64,22 +89,24 @@ pub fn connect(
 ) -> Result<(), String> {
     let gateway = gateway(subnet);
     let link = format!("{TASK}{}", address.to_bits() - subnet.first.to_bits());
-    let outer = format!(
-        "link add name {link} up mtu {mtu} type veth peer name eth0 mtu {mtu} netns {space}\n\
-         address add {gateway} peer {address} dev {link}\n"
-    );
-    let add = || run("ip", &["-n", router, "-batch", "-"], &outer);
-    if add().is_err() {
-        let _absent = run("ip", &["-n", router, "link", "delete", &link], "");
-        let _absent = run("ip", &["-n", space, "link", "delete", "eth0"], "");
-        add()?;
-    }
-    let inner = format!(
-        "address add {address}/32 dev eth0\n\
-         link set eth0 up\n\
-         route add default via {gateway} dev eth0 onlink\n"
-    );
-    run("ip", &["-n", space, "-batch", "-"], &inner).map(drop)
+    let connect = || -> io::Result<()> {
+        let space = File::open(space::path(space))?;
+        let outer = space::within(router, Netlink::open)?;
+        let inner = space::visit(&space, Netlink::open)?;
+        outer.delete_link(&link)?;
+        inner.delete_link(INTERFACE)?;
+        outer.add_veth(&link, mtu, INTERFACE, &space)?;
+        let (near, far) = (outer.link(&link)?.index, inner.link(INTERFACE)?.index);
+        outer.set_up(near, None)?;
+        outer.add_address(&Address {
+            peer: address,
+            ..Address::new(near, gateway, 32)
+        })?;
+        inner.add_address(&Address::new(far, address, 32))?;
+        inner.set_up(far, None)?;
+        inner.add_route(&Route::via(far, gateway))
+    };
+    connect().map_err(|error| format!("cannot link {space} to {router}: {error}"))
 }
 
 /// The destinations of the router's routes.

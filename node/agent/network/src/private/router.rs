@@ -13,6 +13,7 @@ use shoal_api::network::{Network, Transport};
 use shoal_api::private_network::{NUMBER, PrivateNetworks};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId};
+use shoal_netlink::nftables::{self, Generation};
 use shoal_site::network::{Report, Table};
 use tokio::sync::watch;
 
@@ -58,8 +59,8 @@ pub struct Router {
 struct State {
     addresses: Addresses,
     departures: Departures,
-    /// The plan in effect, and how `nft` listed its fixed rules.
-    installed: Option<(Plan, String)>,
+    /// The plan in effect, and the generation of its rules. Any other generation means an external change.
+    installed: Option<(Plan, Generation)>,
     identity: Option<Identity>,
     /// The last table in which this agent has a subnet.
     table: Option<Arc<Table>>,
@@ -120,7 +121,7 @@ impl Router {
         self.converge(networks, &mut state)?;
         links::connect(&self.space, &lease.space, subnet, address, self.mtu(&state))?;
         drop(state);
-        links::nft(&lease.space, &["-f", "-"], &rules::of_task(subnet, address))?;
+        links::redirect_dns(&lease.space, subnet, address)?;
         if has_ports {
             networks.leases.lead()?;
         }
@@ -153,11 +154,11 @@ impl Router {
     /// Restores the rules and links that another program has changed.
     pub(super) fn repair(&self, networks: &Networks) -> Result<(), String> {
         let mut state = lock(&self.state);
-        let Some((plan, listing)) = &state.installed else {
+        let Some((plan, generation)) = &state.installed else {
             return Ok(());
         };
         let subnet = plan.subnet;
-        if self.fixed_rules(plan).as_ref() != Some(listing) {
+        if links::generation(&self.space) != Ok(*generation) {
             state.installed = None;
             self.converge(networks, &mut state)?;
             Repair::Nftables.report(&self.space);
@@ -250,32 +251,31 @@ impl Router {
         networks.leases.keep(&lease)
     }
 
-    /// Changes the rules as little as possible, and returns the listing of the fixed ones.
+    /// Changes the rules as little as possible, and returns their generation.
     fn update_rules(
         &self,
-        installed: Option<&(Plan, String)>,
+        installed: Option<&(Plan, Generation)>,
         plan: &Plan,
-    ) -> Result<String, String> {
+    ) -> Result<Generation, String> {
         let new = rules::of_router(plan);
-        let run = |script: &str| links::nft(&self.space, &["-f", "-"], script);
-        if let Some((old, listing)) = installed
+        if let Some((old, generation)) = installed
             && let Some(changes) = new.changes_since(&rules::of_router(old))
         {
-            if changes.is_empty() || run(&changes).is_ok() {
-                return Ok(listing.clone());
+            let apply = || nftables::apply(c"shoal", *generation, &changes);
+            if let Ok(next) = space::within(&self.space, apply) {
+                return Ok(next);
             }
             Repair::Nftables.report(&self.space);
         }
-        run(&new.replacement())?;
-        Ok(self.fixed_rules(plan).unwrap_or_default())
+        links::nft(&self.space, &new.replacement())
     }
 
     /// Updates the rules if the plan has changed, and deletes the flows that it no longer allows.
     fn install(&self, leases: &Leases, state: &mut State, plan: Plan) -> Result<(), String> {
         let old = state.installed.as_ref().map(|(plan, _)| plan);
-        let listing =
+        let generation =
             (old != Some(&plan)).then(|| self.update_rules(state.installed.as_ref(), &plan));
-        let listing = listing.transpose()?;
+        let generation = generation.transpose()?;
         if old.is_none() {
             links::enable_routing(&self.space, plan.subnet)?;
         }
@@ -295,8 +295,8 @@ impl Router {
             }
             abort_sockets(leases, &broken);
         }
-        if let Some(listing) = listing {
-            state.installed = Some((plan, listing));
+        if let Some(generation) = generation {
+            state.installed = Some((plan, generation));
         }
         Ok(())
     }
@@ -311,12 +311,6 @@ impl Router {
         publish(channels, Config::default(), None);
         let lease = networks.leases.get(ContainerId(self.node.0));
         lease.map_or(Ok(()), |lease| networks.leases.remove(&lease))
-    }
-
-    /// How `nft` lists the fixed rules. `None` if the table is missing, or has other addresses than `plan`.
-    fn fixed_rules(&self, plan: &Plan) -> Option<String> {
-        let listing = links::nft(&self.space, &["list", "table", "ip", "shoal"], "").ok()?;
-        rules::of_router(plan).fixed_lines(&listing)
     }
 
     fn mtu(&self, state: &State) -> u32 {

@@ -1,10 +1,7 @@
-//! The nftables rules of the router, and those in a task's namespace.
-
-use std::net::Ipv4Addr;
+//! The nftables rules of the router.
 
 use super::plan::{Plan, gateway, resolver_alias};
-use super::ruleset::{Ruleset, with_set};
-use crate::settings::Subnet;
+use super::ruleset::{HAIRPIN, Ruleset};
 
 /// The router's WireGuard device.
 pub const TUNNEL: &str = "tunnel";
@@ -20,11 +17,16 @@ pub fn of_router(plan: &Plan) -> Ruleset {
     let services = plan.services.values().enumerate();
     let balancers =
         services.map(|(at, all)| (format!("service{at}"), all.iter().copied().collect()));
+    let own = plan.members.iter().map(|it| it.address);
+    let open = plan.members.iter().filter(|it| !it.is_internal);
+    let sets = [
+        ("tasks".to_owned(), plan.tasks.clone()),
+        ("outbound".to_owned(), open.map(|it| it.address).collect()),
+        (HAIRPIN.to_owned(), own.collect()),
+    ];
     Ruleset {
         fixed: fixed_chains(plan),
-        sets: networks
-            .chain([("tasks".to_owned(), plan.tasks.clone())])
-            .collect(),
+        sets: networks.chain(sets).collect(),
         balancers: balancers.collect(),
     }
 }
@@ -33,13 +35,6 @@ pub fn of_router(plan: &Plan) -> Ruleset {
 fn fixed_chains(plan: &Plan) -> String {
     let Plan { range, subnet, .. } = plan;
     let (gateway, alias) = (gateway(*subnet), resolver_alias(*subnet));
-    let pairs = plan
-        .members
-        .iter()
-        .map(|it| format!("{0} . {0}", it.address));
-    let hairpin = with_set(pairs, |set| {
-        format!("ip saddr . ip daddr {set} snat to {gateway}")
-    });
     let forward = forward_chain(plan);
     let translations = translations(plan).join("\n");
     format!(
@@ -78,7 +73,7 @@ fn fixed_chains(plan: &Plan) -> String {
   chain senders {{
     type nat hook postrouting priority srcnat; policy accept;
     oifname "{UPLINK}" masquerade
-    {hairpin}
+    ip saddr . ip daddr @{HAIRPIN} snat to {gateway}
   }}
 }}
 "#
@@ -89,14 +84,6 @@ fn fixed_chains(plan: &Plan) -> String {
 /// checks again if it knows the sender.
 fn forward_chain(plan: &Plan) -> String {
     let range = plan.range;
-    let open = plan
-        .members
-        .iter()
-        .filter(|it| !it.is_internal)
-        .map(|it| it.address);
-    let outbound = with_set(open, |set| {
-        format!("ip daddr != {range} ip saddr {set} accept")
-    });
     let neighbours = (0..plan.networks.len())
         .map(|at| format!("ip saddr @network{at} ip daddr @network{at} accept"));
     let neighbours = neighbours.collect::<Vec<_>>().join("\n");
@@ -110,7 +97,7 @@ fn forward_chain(plan: &Plan) -> String {
     iifname "{UPLINK}" ct status dnat accept
     iifname "{UPLINK}" drop
     {neighbours}
-    {outbound}
+    ip daddr != {range} ip saddr @outbound accept
     ip saddr @tasks goto refuse
     iifname "{TUNNEL}" oifname "{TASK}*" accept
     goto refuse
@@ -136,23 +123,4 @@ fn translations(plan: &Plan) -> Vec<String> {
         }));
     }
     rules
-}
-
-/// Makes the DNS server answer at 127.0.0.11, which configurations written for Docker name. The translation is
-/// stateless, so the task's namespace needs no connection tracking, and the task can bind port 53 itself.
-pub fn of_task(subnet: Subnet, address: Ipv4Addr) -> String {
-    let alias = resolver_alias(subnet);
-    format!(
-        "table ip shoal {{
-  chain queries {{
-    type route hook output priority raw;
-    ip daddr 127.0.0.11 meta l4proto {{ tcp, udp }} th dport 53 ip saddr set {address} ip daddr set {alias}
-  }}
-  chain responses {{
-    type filter hook input priority raw;
-    ip saddr {alias} ip saddr set 127.0.0.11 ip daddr set 127.0.0.1
-  }}
-}}
-"
-    )
 }

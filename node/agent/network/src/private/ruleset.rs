@@ -4,6 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 
+use shoal_netlink::nftables::{self, Change};
+
+/// The set that pairs each of its addresses with itself.
+pub const HAIRPIN: &str = "hairpin";
+
 /// Addresses by the name of their set or chain.
 type Groups = BTreeMap<String, BTreeSet<Ipv4Addr>>;
 
@@ -13,7 +18,7 @@ type Groups = BTreeMap<String, BTreeSet<Ipv4Addr>>;
 /// their drop policies stay in place.
 #[derive(Debug)]
 pub struct Ruleset {
-    /// The chains that a task on another agent does not change.
+    /// The chains that change only with the networks, the services and the host ports.
     pub fixed: String,
     /// Named sets.
     pub sets: Groups,
@@ -26,10 +31,13 @@ impl Ruleset {
     pub fn replacement(&self) -> String {
         let mut script = "add table ip shoal\nflush table ip shoal\n".to_owned();
         for (name, addresses) in &self.sets {
-            script += &format!(
-                "add set ip shoal {name} {{ type ipv4_addr; }}\nflush set ip shoal {name}\n"
-            );
-            script += &elements("add", name, addresses);
+            let kind = key(name, "ipv4_addr").join(" . ");
+            script +=
+                &format!("add set ip shoal {name} {{ type {kind}; }}\nflush set ip shoal {name}\n");
+            let keys = addresses
+                .iter()
+                .map(|it| key(name, it.to_string()).join(" . "));
+            script += &with_set(keys, |set| format!("add element ip shoal {name} {set}\n"));
         }
         for (name, backends) in &self.balancers {
             script += &format!("add chain ip shoal {name}\n{}", balance(name, backends));
@@ -37,49 +45,29 @@ impl Ruleset {
         script + &self.fixed
     }
 
-    /// The script that turns `old` into this table, which may be empty. `None` if more than addresses differ.
-    pub fn changes_since(&self, old: &Ruleset) -> Option<String> {
-        let mut script = (self.fixed == old.fixed).then(String::new)?;
+    /// What turns `old` into this table. `None` if more than addresses differ, or too many for one transaction.
+    pub fn changes_since(&self, old: &Ruleset) -> Option<Vec<Change>> {
+        let mut changes = (self.fixed == old.fixed).then(Vec::new)?;
         for (name, new) in &self.sets {
             let old = old.sets.get(name)?;
-            script += &elements("delete", name, &(old - new));
-            script += &elements("add", name, &(new - old));
+            let keys = |all: BTreeSet<Ipv4Addr>| {
+                (!all.is_empty()).then(|| all.iter().map(|it| key(name, *it)).collect())
+            };
+            changes.extend(keys(old - new).map(|it| Change::Delete(name.clone(), it)));
+            changes.extend(keys(new - old).map(|it| Change::Add(name.clone(), it)));
         }
         for (name, new) in &self.balancers {
             if old.balancers.get(name)? != new {
-                script += &format!("flush chain ip shoal {name}\n{}", balance(name, new));
+                changes.push(Change::Balance(name.clone(), new.iter().copied().collect()));
             }
         }
-        Some(script)
-    }
-
-    /// The lines of a listing that [`Ruleset::changes_since`] never changes. `None` if the others have wrong addresses.
-    pub fn fixed_lines(&self, listing: &str) -> Option<String> {
-        let wanted = || self.sets.iter().chain(&self.balancers);
-        let mut found =
-            Groups::from_iter(wanted().map(|(name, _)| (name.clone(), BTreeSet::new())));
-        let (mut fixed, mut block) = (String::new(), "");
-        for line in listing.split_inclusive('\n') {
-            if let ["set" | "chain", name, "{"] = Vec::from_iter(line.split_whitespace())[..] {
-                block = name;
-            }
-            let words = line.split([' ', '\t', '\n', ',']);
-            let addresses = Vec::from_iter(words.filter_map(|it| it.parse::<Ipv4Addr>().ok()));
-            match found.get_mut(block).filter(|_| !addresses.is_empty()) {
-                Some(group) => group.extend(addresses),
-                None => fixed += line,
-            }
-        }
-        wanted()
-            .all(|(name, it)| found[name] == *it)
-            .then_some(fixed)
+        nftables::fits(&changes).then_some(changes)
     }
 }
 
-fn elements(verb: &str, name: &str, addresses: &BTreeSet<Ipv4Addr>) -> String {
-    with_set(addresses, |set| {
-        format!("{verb} element ip shoal {name} {set}\n")
-    })
+/// The parts of a set's key.
+fn key<T: Clone>(set: &str, address: T) -> Vec<T> {
+    vec![address; if set == HAIRPIN { 2 } else { 1 }]
 }
 
 fn balance(chain: &str, backends: &BTreeSet<Ipv4Addr>) -> String {
@@ -94,7 +82,7 @@ fn balance(chain: &str, backends: &BTreeSet<Ipv4Addr>) -> String {
 }
 
 /// A rule with an anonymous set; nothing if the set is empty, which `nft` refuses.
-pub fn with_set(
+fn with_set(
     elements: impl IntoIterator<Item = impl Display>,
     rule: impl FnOnce(String) -> String,
 ) -> String {

@@ -1,4 +1,4 @@
-//! Tests of the decisions that need no kernel.
+//! Tests of the router's decisions and rules.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -7,6 +7,8 @@ use std::time::Instant;
 use hickory_proto::op::{Message, ResponseCode};
 use shoal_api::ContainerId;
 use shoal_api::network::Transport::{self, Tcp, Udp};
+use shoal_netlink::conntrack::Tuple;
+use shoal_netlink::nftables::{self, Change, Generation};
 use shoal_site::network::{Names, Service, Table, Task};
 
 use super::addresses::Addresses;
@@ -14,7 +16,7 @@ use super::dns;
 use super::flows::Departures;
 use super::plan::Plan;
 use super::tunnel::Identity;
-use crate::conntrack::{Flow, Tuple};
+use crate::conntrack::Flow;
 use crate::forwarder::Verdict;
 use crate::lease::{Member, Resolution};
 use crate::limits;
@@ -234,27 +236,33 @@ fn a_task_elsewhere_changes_only_its_sets_and_its_balancer() {
     let old = ruleset(&[ip(2, 3), ip(3, 3)]);
     assert_eq!(
         ruleset(&[ip(3, 3), ip(2, 3)]).changes_since(&old).unwrap(),
-        ""
+        []
     );
     assert_eq!(
         ruleset(&[ip(3, 3)]).changes_since(&old).unwrap(),
-        "delete element ip shoal network1 { 10.213.2.3 }\n\
-         delete element ip shoal tasks { 10.213.2.3 }\n\
-         flush chain ip shoal service0\n\
-         add rule ip shoal service0 dnat to numgen inc mod 1 map { 0 : 10.213.3.3 }\n"
+        [
+            Change::Delete("network1".into(), vec![vec![ip(2, 3)]]),
+            Change::Delete("tasks".into(), vec![vec![ip(2, 3)]]),
+            Change::Balance("service0".into(), vec![ip(3, 3)])
+        ]
     );
 }
 
 #[test]
-fn a_listing_shows_foreign_addresses_and_rules() {
-    let mut rules = ruleset(&[]);
-    rules.sets.retain(|name, _| name == "tasks");
-    let fixed = |last: Ipv4Addr, rule: &str| {
-        let set = format!("\tset tasks {{\n\t\telements = {{ {WEB},\n\t\t\t{last} }}\n\t}}\n");
-        rules.fixed_lines(&format!("{set}\tchain service0 {{\n{rule}\t}}\n"))
-    };
-    assert!(fixed(OTHER, "").is_some());
-    assert_ne!(fixed(OTHER, "drop\n"), fixed(OTHER, ""));
-    assert_eq!(fixed(OTHER, "dnat to 10.213.9.9\n"), None);
-    assert_eq!(fixed(DB, ""), None);
+fn a_local_start_over_netlink_equals_a_replacement() {
+    crate::tools::in_new_namespace("nft", || {
+        let nft = |script: &str| crate::tools::run("nft", &["-f", "-"], script).unwrap();
+        let mut before = plan(&table(&[]), &[]);
+        before.members.clear();
+        let (old, new) = (
+            super::rules::of_router(&before),
+            ruleset(&[ip(2, 3), ip(3, 3)]),
+        );
+        let base = Generation::current().unwrap().next();
+        nft(&old.replacement());
+        nftables::apply(c"shoal", base, &new.changes_since(&old).unwrap()).unwrap();
+        let changed = nft("list ruleset\n");
+        nft(&new.replacement());
+        assert_eq!(changed, nft("list ruleset\n"));
+    });
 }
