@@ -162,6 +162,8 @@ pub const IMAGE_DELIVERIES: usize = 32;
 pub const IMAGE_TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed delivery of an image.
 pub const IMAGE_RETRY: Duration = Duration::from_secs(5);
+/// How long an agent is presumed to have an image that it ran. Longer: the next task's image is verified again. Ours.
+pub const IMAGE_PRESUMED: Duration = Duration::from_secs(120);
 /// How often agents delete the blobs of loaded images that they no longer need.
 pub const IMAGE_SWEEP: Duration = Duration::from_secs(3600);
 /// How long a baseline outlives its volume, which may return from the trash. Longer: it is removed.

@@ -18,7 +18,9 @@ use self::collector::Collector;
 use self::record::{ImageRecord, Need, id_in, ids_of};
 pub use self::usage::{Users, candidates, users};
 use crate::grace::Grace;
-use crate::limits::{IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_HOLDER_GRACE, IMAGE_RETRY, IMAGE_TICK};
+use crate::limits::{
+    IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_HOLDER_GRACE, IMAGE_PRESUMED, IMAGE_RETRY, IMAGE_TICK,
+};
 use crate::{Controller, Inputs, Round};
 
 /// The first level with loaded images.
@@ -57,6 +59,8 @@ pub struct Images<P> {
     /// The time between sweeps.
     period: Duration,
     deliveries: BTreeMap<Need, Delivery>,
+    /// The images that have run lately, each with the time until which its delivery outlasts its tasks.
+    presumed: BTreeMap<Need, Instant>,
     /// The holders without a session.
     absent: Grace<AgentId>,
     sweep: Sweep,
@@ -105,17 +109,22 @@ impl<P: Pulls> Controller for Images<P> {
             Transaction::new(&state.records),
         );
         let dead = self.dead_holders(round, &images);
-        let mut wanted = BTreeSet::new();
+        let (mut wanted, mut running) = (BTreeSet::new(), BTreeSet::new());
         if !images.is_empty() {
             let pulls = self.pulls.running().into_iter();
             wanted
                 .extend(pulls.filter_map(|(agent, name)| Some((agent, id_in(&name)?.to_owned()))));
-            wanted.extend(usage::needs(&state));
+            for (need, runs) in usage::needs(&state) {
+                running.extend(runs.then(|| need.clone()));
+                wanted.insert(need);
+            }
             wanted.extend(self.replicate(&state, &images, &dead, &mut writes));
             self.sweep.empty.clear();
         }
-        self.deliveries
-            .retain(|need, it| *it == Delivery::Running || wanted.contains(need));
+        if let Some(end) = self.presume(round.now, running, |it| state.has_session(it)) {
+            round.wake.at(end);
+        }
+        self.forget_deliveries(&wanted);
         self.deliver(round, &images, &wanted);
         let is_due = self.next_sweep.take_if(|at| *at <= round.now).is_some();
         round
@@ -160,7 +169,7 @@ impl<P: Pulls> Controller for Images<P> {
     }
 
     fn reset(&mut self) -> Vec<Effect> {
-        (self.deliveries, self.absent, self.sweep) = Default::default();
+        (self.deliveries, self.presumed, self.absent, self.sweep) = Default::default();
         Vec::new()
     }
 }
@@ -172,10 +181,44 @@ impl<P: Pulls> Images<P> {
             pulls,
             period,
             deliveries: BTreeMap::new(),
+            presumed: BTreeMap::new(),
             absent: Grace::default(),
             sweep: Sweep::default(),
             next_sweep: None,
         }
+    }
+
+    /// A completed delivery outlasts a restart, because verifying it again takes two TLS handshakes. It is forgotten
+    /// if the image does not run again in time or its agent disconnects, even if a task waits for it.
+    /// Returns when the next one expires.
+    fn presume(
+        &mut self,
+        now: Instant,
+        running: BTreeSet<Need>,
+        has_session: impl Fn(AgentId) -> bool,
+    ) -> Option<Instant> {
+        self.presumed.retain(|need, until| {
+            if running.contains(need) {
+                return false;
+            }
+            let holds = now < *until && has_session(need.0);
+            if !holds && self.deliveries.get(need) == Some(&Delivery::Done) {
+                self.deliveries.remove(need);
+            }
+            holds
+        });
+        let next = self.presumed.values().min().copied();
+        self.presumed
+            .extend(running.into_iter().map(|it| (it, now + IMAGE_PRESUMED)));
+        next
+    }
+
+    fn forget_deliveries(&mut self, wanted: &BTreeSet<Need>) {
+        self.deliveries.retain(|need, it| match it {
+            Delivery::Running => true,
+            Delivery::Done => wanted.contains(need) || self.presumed.contains_key(need),
+            Delivery::Failed(_) => wanted.contains(need),
+        });
     }
 
     /// The holders that have had no session for [`IMAGE_HOLDER_GRACE`].
@@ -312,6 +355,43 @@ impl<P: Pulls> Images<P> {
                 .cloned()
                 .chain(used);
             round.effects.push(Effect::Retain(agent, ids.collect()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug)]
+    struct NoPulls;
+
+    impl Pulls for NoPulls {
+        fn running(&self) -> Vec<(AgentId, String)> {
+            Vec::new()
+        }
+    }
+
+    #[test]
+    fn a_delivery_outlasts_only_a_prompt_restart_on_a_connected_agent() {
+        let agent = "d57482ac-1e1d-44cb-912a-2e916fc1add9-S1".parse().unwrap();
+        let need: Need = (agent, "image".to_owned());
+        let set = |has: bool| BTreeSet::from_iter(has.then(|| need.clone()));
+        let (start, end) = (Instant::ZERO, Instant::ZERO + IMAGE_PRESUMED);
+        for (case, now, runs, has_session, is_kept) in [
+            ("starts in time", start, false, true, true),
+            ("runs again", end, true, true, true),
+            ("still waits", end, false, true, false),
+            ("disconnected", start, false, false, false),
+        ] {
+            let mut images = Images::new(NoPulls, crate::limits::IMAGE_SWEEP);
+            images.reported(Report::Delivered(need.clone()));
+            assert_eq!(images.presume(start, set(true), |_| true), None);
+            assert_eq!(images.presume(start, set(false), |_| true), Some(end));
+            images.forget_deliveries(&set(false));
+            images.presume(now, set(runs), |_| has_session);
+            images.forget_deliveries(&set(true));
+            assert_eq!(images.deliveries.contains_key(&need), is_kept, "{case}");
         }
     }
 }

@@ -15,7 +15,7 @@ pub type Users = BTreeMap<String, String>;
 
 /// The tasks and the definitions that refer to loaded images.
 pub fn users(state: &State) -> Users {
-    let mut users = Users::from_iter(needs(state).map(|(_, id)| (id, "a task".to_owned())));
+    let mut users = Users::from_iter(needs(state).map(|((_, id), _)| (id, "a task".to_owned())));
     let services = state.services.services().flat_map(|(id, row)| {
         let specs = row.goal.former.iter().map(|it| &it.spec).chain([&row.spec]);
         specs.map(move |it| (id.as_str(), &it.definition[..]))
@@ -42,14 +42,15 @@ pub fn users(state: &State) -> Users {
     users
 }
 
-/// The loaded images of all live tasks.
-pub(super) fn needs(state: &State) -> impl Iterator<Item = Need> {
-    let tasks = state
-        .offers
-        .tasks()
-        .filter(|it| it.row.holds())
-        .map(|it| &it.row.assignment);
-    tasks.flat_map(|it| ids_of(&it.spec).map(|id| (it.agent, id)))
+/// The loaded images of all live tasks, each with whether its task runs.
+pub(super) fn needs(state: &State) -> impl Iterator<Item = (Need, bool)> {
+    let tasks = state.offers.tasks().filter(|it| it.row.holds()).map(|it| {
+        (
+            &it.row.assignment,
+            it.row.reported == shoal_api::TaskState::Running,
+        )
+    });
+    tasks.flat_map(|(it, runs)| ids_of(&it.spec).map(move |id| ((it.agent, id), runs)))
 }
 
 /// The connected agents that can store images: first those outside sites, then those with the largest disks.

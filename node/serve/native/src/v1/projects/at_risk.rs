@@ -2,7 +2,7 @@
 //!
 //! Every master asks the agents for the images that they already have, so no registry is contacted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::container::Settings;
 use shoal_api::image::{DaemonOptions, Rules};
@@ -75,8 +75,12 @@ pub async fn watch(api: &Api, copier: &Copier) {
             all.map(|(agent, it)| ((agent, it.image.name.to_string()), (it, vec![agent]))),
         );
         {
+            // What a digest contains stays true while its service restarts.
+            let services = view.state.services.services();
+            let images = services.filter_map(|(_, row)| Some(&*row.spec.task.image.as_ref()?.name));
+            let pinned = BTreeSet::from_iter(images.filter(|it| it.contains('@')));
             let known = &mut api.image_findings().running;
-            known.retain(|key, _| all.contains_key(key));
+            known.retain(|key, _| all.contains_key(key) || pinned.contains(key.1.as_str()));
             all.retain(|key, _| !known.contains_key(key) && can_inspect(&view.state, key.0));
         }
         drop(view);
