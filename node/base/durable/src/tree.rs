@@ -40,16 +40,22 @@ pub fn sync_tree(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// The files and directories of a tree, parents first. `None` if it is large or cannot be listed.
+/// The files and directories of a tree, parents first and files last. Synced in reverse, a journal commits the
+/// directories with the first file. `None` if it is large or cannot be listed.
 fn list_small(root: &Path) -> Option<Vec<PathBuf>> {
     let (mut found, mut pending) = (vec![root.to_owned()], vec![root.to_owned()]);
+    let mut files = Vec::new();
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory).ok()? {
-            let entry = entry.ok().filter(|_| found.len() < SYNCED_ENTRIES)?;
+            let entry = entry
+                .ok()
+                .filter(|_| found.len() + files.len() < SYNCED_ENTRIES)?;
             let kind = entry.file_type().ok()?;
             pending.extend(kind.is_dir().then(|| entry.path()));
-            found.extend((kind.is_dir() || kind.is_file()).then(|| entry.path()));
+            found.extend(kind.is_dir().then(|| entry.path()));
+            files.extend(kind.is_file().then(|| entry.path()));
         }
     }
+    found.append(&mut files);
     Some(found)
 }

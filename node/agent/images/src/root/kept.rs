@@ -21,6 +21,11 @@ use super::{Root, WORK, about, hand_on, make_folder, set_aside};
 use crate::layers::names;
 use crate::{Images, limits, remove_tree};
 
+/// The directories that a labelled root's new name changes: the root and `roots`.
+const RENAMED_LEVELS: usize = 2;
+/// A first label also needs `images` and the agent's directory. The agent syncs the path above those when it starts.
+const NEW_LEVELS: usize = 4;
+
 /// Identifies the container that a kept root belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
@@ -78,9 +83,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether a root has a label.
+/// Whether a root has a label. A power cut can leave the first one empty, before any process has used the root.
 pub fn is_kept(directory: &Path) -> bool {
-    directory.join(KEPT_ROOT).exists()
+    fs::metadata(directory.join(KEPT_ROOT)).is_ok_and(|it| it.len() > 0)
 }
 
 fn read(directory: PathBuf) -> Option<KeptRoot> {
@@ -92,15 +97,26 @@ fn read(directory: PathBuf) -> Option<KeptRoot> {
 }
 
 fn write(directory: &Path, label: &Label) -> io::Result<()> {
-    // The root, `roots`, `images` and the agent's directory. A labelled root may only have been renamed within `roots`.
-    let unsynced = if is_kept(directory) { 2 } else { 4 };
+    let levels = if is_kept(directory) {
+        RENAMED_LEVELS
+    } else {
+        NEW_LEVELS
+    };
     let new = directory.join(KEPT_ROOT).with_extension("new");
-    fs::write(&new, serde_json::to_vec(label)?)?;
-    File::open(&new)?.sync_all()?;
+    write_synced(&new, label)?;
     fs::rename(new, directory.join(KEPT_ROOT))?;
+    sync_upwards(directory, levels)
+}
+
+fn write_synced(file: &Path, label: &Label) -> io::Result<()> {
+    fs::write(file, serde_json::to_vec(label)?)?;
+    File::open(file)?.sync_all()
+}
+
+fn sync_upwards(directory: &Path, levels: usize) -> io::Result<()> {
     directory
         .ancestors()
-        .take(unsynced)
+        .take(levels)
         .try_for_each(shoal_durable::sync_folder)
 }
 
@@ -197,8 +213,10 @@ impl Images {
     /// # Errors
     /// The disk's.
     pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
-        shoal_durable::sync_tree(&self.folder(container))?;
-        write(&self.folder(container), label)
+        let directory = self.folder(container);
+        shoal_durable::sync_tree(&directory)?;
+        write_synced(&directory.join(KEPT_ROOT), label)?;
+        sync_upwards(&directory, NEW_LEVELS)
     }
 
     /// Keeps the root of a running container.
