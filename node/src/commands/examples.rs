@@ -655,6 +655,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     ),
     (&["bench", "idle"], &["shoal bench idle --duration 300"]),
     (
+        &["bench", "footprint"],
+        &["shoal bench footprint --duration 40"],
+    ),
+    (
         &["bench", "jobs"],
         &[
             "shoal bench jobs",

@@ -366,7 +366,7 @@ impl Cluster {
 /// Makes a folder for the one of a cluster. What is in it lies far from all else on the disk, if the file system can do
 /// that: ext4 without a journal makes no file before it has looked at those near it that were deleted in the last
 /// minutes, and so would have the measurement before measured, too.
-fn make_around() -> io::Result<PathBuf> {
+pub(crate) fn make_around() -> io::Result<PathBuf> {
     let name = format!("shoal-bench-{}", std::process::id());
     let folder = std::env::temp_dir().join(name);
     fs::create_dir_all(&folder)?;

@@ -44,6 +44,8 @@ pub enum BenchCommand {
     Elections(ElectionsFlags),
     /// Memory, CPU and disk writes of an idle cluster.
     Idle(IdleFlags),
+    /// CPU, memory, disk writes and uplink traffic of a small site, idle and with a crashing container.
+    Footprint(FootprintFlags),
     /// Start delay of due jobs among many, and the load on the leader.
     Jobs(JobsFlags),
     /// A full allocator cycle, also with a tenth and five times the agents, and after one change.
@@ -353,6 +355,20 @@ pub struct IdleFlags {
     /// Its clusters, one after the other.
     #[command(flatten)]
     pub cluster: ClusterFlags,
+}
+
+/// `shoal bench footprint`.
+#[derive(Args, Clone, Debug)]
+pub struct FootprintFlags {
+    /// The duration of the idle phase and of the crashing phase, at least 20.
+    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = clap::value_parser!(u32).range(20..))]
+    pub duration: u32,
+    /// The build of Shoal to measure; this one by default.
+    #[arg(long, value_name = "PATH")]
+    pub binary: Option<PathBuf>,
+    /// A statically linked BusyBox, which the containers run.
+    #[arg(long, value_name = "PATH", default_value = "/bin/busybox")]
+    pub busybox: PathBuf,
 }
 
 /// `shoal bench jobs`.

@@ -20,6 +20,7 @@ mod failover;
 mod figure;
 pub mod flags;
 mod floor;
+mod footprint;
 mod framework;
 mod guest;
 mod history;
@@ -111,6 +112,7 @@ fn measure(command: &BenchCommand, form: OutputForm) -> Result<(), Failure> {
         BenchCommand::Failover(flags) => ("failover", runtime.block_on(failover::run(flags))),
         BenchCommand::Elections(flags) => ("elections", runtime.block_on(elections::run(flags))),
         BenchCommand::Idle(flags) => ("idle", runtime.block_on(idle::run(flags))),
+        BenchCommand::Footprint(flags) => ("footprint", runtime.block_on(footprint::run(flags))),
         BenchCommand::Jobs(flags) => ("jobs", runtime.block_on(jobs::run(flags))),
         BenchCommand::Allocator(flags) => ("allocator", allocator::run(flags)),
         BenchCommand::Memory(flags) => ("memory", memory::run(flags)),

@@ -277,10 +277,12 @@ impl Files {
 }
 
 /// The files of an image with one layer.
-fn image(layer: Vec<u8>) -> [(String, Vec<u8>); 3] {
+pub(crate) fn image(layer: Vec<u8>) -> [(String, Vec<u8>); 3] {
     let sum = digest(&SHA256, &layer);
     let sum: String = sum.as_ref().iter().map(|b| format!("{b:02x}")).collect();
     let config = json!({
+        "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+        "os": "linux",
         "config": { "Env": ["PATH=/bin"] },
         "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{sum}")] },
     });
@@ -295,7 +297,8 @@ fn image(layer: Vec<u8>) -> [(String, Vec<u8>); 3] {
     ]
 }
 
-fn archive(files: &[(String, Vec<u8>)]) -> std::io::Result<Vec<u8>> {
+/// A tar archive of executable files.
+pub(crate) fn archive(files: &[(String, Vec<u8>)]) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for (path, bytes) in files {
         let mut header = tar::Header::new_gnu();
