@@ -1,12 +1,13 @@
 """Compares Shoal with Nomad, Docker Swarm, etcd and Serf. `run` provides the namespaces and the programs.
 
-Usage: compare.py SHOAL_BINARY [nomad|swarm|etcd|serf]...
+Usage: compare.py SHOAL_BINARY [nomad|swarm|footprint|etcd|serf]...
 """
 
 import base64
 import contextlib
 import http.client
 import json
+import os
 import shutil
 import statistics
 import subprocess
@@ -18,12 +19,13 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from hosts import run
-from testbed import request, spawn, until
+from hosts import LAN_ADDRESS, Host, Lan, run
+from testbed import check, request, spawn, until
 
 SHOAL = sys.argv[1]
 ROUNDS = 5
 HOSTS = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
+FOOTPRINT = Path(__file__).parents[2] / "node/commands/bench/src/footprint/compose.yaml"
 Process = subprocess.Popen[bytes]
 
 # Nothing may dial out: no update check, no cloud metadata, no Consul, no Vault and no Docker.
@@ -190,20 +192,20 @@ def nomad(host: Machine) -> None:
         report(f"request to {count} running", "ms", "Nomad", own, other)
 
 
-def start_swarm(host: Machine) -> list[str]:
-    """Starts a swarm of one manager, and returns the command of its client."""
-    data = host.directory / "docker"
+def start_docker(host: Machine, box: Host | None = None) -> list[str]:
+    """Starts an engine, here or on a box, and returns the command of its client."""
+    data = host.directory / (box.name if box else "docker")
     data.mkdir()
     (data / "daemon.json").write_text(json.dumps({"deprecated-key-path": str(data / "key.json")}))
     socket = f"--host=unix://{data}/socket"
     # Without the variable, the engine asks a registry for the image before each task.
     host.start(
+        *(box.command() if box else ()),
         *("env", "DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1", "dockerd", socket, f"--config-file={data}/daemon.json"),
         *(f"--data-root={data}/data", f"--exec-root={data}/run", f"--pidfile={data}/pid", "--cgroup-parent=/swarm-peer"),
     )
     docker: list[str] = ["docker", f"--config={data}", socket]
     until("Docker", lambda: run(*docker, "version"))
-    run(*docker, "swarm", "init", "--advertise-addr", HOSTS[0])
     return docker
 
 
@@ -218,7 +220,8 @@ def time_answer(file: Path, port: int, *deploy: str | Path) -> float:
 
 def swarm(host: Machine) -> None:
     """One node each, as manager and worker. Each deployment is a new project with its own network and a loaded image."""
-    docker, work = start_swarm(host), host.directory
+    docker, work = start_docker(host), host.directory
+    run(*docker, "swarm", "init", "--advertise-addr", HOSTS[0])
     (work / "answer").write_text("true")
     with tarfile.open(work / "root.tar", "w", dereference=True) as root:
         root.add(shutil.which("busybox") or "busybox", "busybox")
@@ -245,6 +248,52 @@ def swarm(host: Machine) -> None:
         other.append(time_answer(file, 31200 + number, *docker, *deploy))
     report("Compose file to first answer", "ms", "Swarm", own, other)
     report_memory(f"node with {ROUNDS} projects, PSS")
+
+
+def engine_cpu(box: Host) -> float:
+    """The milliseconds of Docker's processes on a box, and of their children that have exited."""
+    lines = box.run("sh", "-c", "cat /proc/[0-9]*/stat || true").splitlines()
+    rows = [line.rpartition(")")[2].split() for line in lines if "(docker" in line or "(containerd" in line]
+    return sum(int(ticks) for row in rows for ticks in row[11:15]) * 1e3 / os.sysconf("SC_CLK_TCK")
+
+
+def deploy_footprint(host: Machine, boxes: Sequence[Host]) -> Callable[[], list[str]]:
+    """Runs the benchmark's Compose file with the boxes as workers. The result lists the healthy containers."""
+    manager, work = start_docker(host), host.directory
+    run(*manager, "swarm", "init", "--advertise-addr", LAN_ADDRESS)
+    token = run(*manager, "swarm", "join-token", "--quiet", "worker").strip()
+    with tarfile.open(work / "root.tar", "w", dereference=True) as root:
+        for name in ("busybox", "true"):
+            root.add("/bin/busybox", f"workload/{name}")
+    workers = [start_docker(host, box) for box in boxes]
+    for worker in workers:
+        run(*worker, "import", work / "root.tar", "bench:1")
+        run(*worker, "swarm", "join", "--token", token, LAN_ADDRESS)
+    # Virtual addresses need IPVS.
+    (work / "compose.yaml").write_text(FOOTPRINT.read_text().replace("deploy: {", "deploy: { endpoint_mode: dnsrr,"))
+    run(*manager, "stack", "deploy", "--resolve-image=never", "--compose-file", work / "compose.yaml", "shop")
+    return lambda: sorted(it for worker in workers for it in run(*worker, "ps", "-qf", "health=healthy").split())
+
+
+def footprint(host: Machine) -> None:
+    """Three workers each, with two checked containers on every one. Neither the master nor the manager is counted."""
+    lan = Lan(names="box")
+    lan.create()
+    boxes = [Host(Path(SHOAL), host.directory, number, os.environ, lan) for number in (1, 2, 3)]
+    try:
+        healthy = deploy_footprint(host, boxes)
+        until("Swarm's containers are healthy", lambda: len(healthy()) == 6, pause=1)
+        time.sleep(30)
+        containers, before, began = healthy(), sum(map(engine_cpu, boxes)), time.monotonic()
+        figures = json.loads(subprocess.check_output([SHOAL, "bench", "footprint", "-o", "json"]))["figures"]
+        theirs = (sum(map(engine_cpu, boxes)) - before) / len(boxes) / (time.monotonic() - began)
+        check(healthy() == containers, "Swarm replaced a container")
+    finally:
+        for box in boxes:
+            box.power_off()
+        lan.ip("link delete lan")
+    ours = [it["value"] for it in figures if it["name"] == "footprint.idle_cpu"]
+    report("idle box, CPU per second", "ms", "Swarm", ours, [theirs])
 
 
 class Store:
@@ -326,7 +375,7 @@ def serf(host: Machine) -> None:
 
 
 def main() -> None:
-    comparisons = {it.__name__: it for it in (nomad, swarm, etcd, serf)}
+    comparisons = {it.__name__: it for it in (nomad, swarm, footprint, etcd, serf)}
     for name in sys.argv[2:] or comparisons:
         with machine() as host:
             comparisons[name](host)
