@@ -19,7 +19,9 @@ use crate::tls::failed;
 use site::{Disk, Site};
 use trace::{Activity, Trace};
 
-const BOXES: usize = 3;
+const SITE_BOXES: usize = 3;
+/// The last box belongs to no site.
+const BOXES: usize = SITE_BOXES + 1;
 const CONTAINER_PROGRAM: &str = "/workload/busybox";
 const CHECK_PROGRAM: &str = "/workload/true";
 const COMPOSE: &str = include_str!("compose.yaml");
@@ -57,7 +59,7 @@ pub async fn run(flags: &FootprintFlags) -> Result<Measured, Failure> {
         figures: figures?,
         setup: vec![
             format!(
-                "{} on a secure site of {BOXES} boxes, each with its own ext4",
+                "{} on a secure site of {SITE_BOXES} boxes, each with its own ext4",
                 binary.display()
             ),
             format!(
@@ -96,42 +98,65 @@ async fn measure(site: &mut Site, image: &[u8], duration: Duration) -> io::Resul
         "{CONTAINER_PROGRAM} sleep {}; exit 1",
         CRASH_INTERVAL.as_secs()
     );
-    meter
-        .start(&extra_service(&format!("sh, -c, '{script}'"), 1))
-        .await?;
+    let crashing = Service {
+        index: 0,
+        arguments: format!("sh, -c, '{script}'"),
+        replicas: 1,
+    };
+    meter.start(&crashing).await?;
     meter.wait(CRASH_INTERVAL / 2).await?;
     figures.extend(crash_figures(&meter.window(duration, None).await?));
 
-    let steady = |replicas: u64| extra_service("sleep, '1000000'", replicas);
-    meter.start(&steady(1)).await?;
-    meter.wait(CRASH_INTERVAL).await?;
-    let mut starts = Vec::new();
-    for round in 0..(duration.as_secs() / CRASH_INTERVAL.as_secs()).min(5) {
-        starts.push(
-            meter
-                .window(CHECK_INTERVAL, Some(&steady(round + 2)))
-                .await?,
-        );
-    }
-    figures.extend(start_figures(&starts, &idle));
+    let rounds = (duration.as_secs() / CRASH_INTERVAL.as_secs()).min(5);
+    let in_site = meter.starts(0, rounds).await?;
+    let outside = meter.starts(SITE_BOXES, rounds).await?;
+    figures.extend([
+        Figure::new("footprint.start_cpu", outside.cpu_ms, "ms"),
+        Figure::new("footprint.start_syncs", outside.syncs, "syncs"),
+        Figure::new("footprint.start_flushes", outside.flushes, "flushes"),
+        Figure::new("footprint.site_start_cpu", in_site.cpu_ms, "ms"),
+        Figure::new("footprint.site_start_syncs", in_site.syncs, "syncs"),
+        Figure::new("footprint.site_start_flushes", in_site.flushes, "flushes"),
+    ]);
     Ok(figures)
 }
 
-/// A service without a check on the first box, to append to [`COMPOSE`].
-fn extra_service(arguments: &str, replicas: u64) -> String {
-    format!(
-        "  extra:
+/// A further service without a check.
+struct Service {
+    /// The box that runs it.
+    index: usize,
+    /// Of BusyBox, as the items of a YAML list.
+    arguments: String,
+    replicas: u64,
+}
+
+impl Service {
+    /// The whole Compose file of its project.
+    fn project(&self) -> String {
+        let (name, others) = match self.index < SITE_BOXES {
+            true => ("shop", COMPOSE),
+            false => ("office", "services:"),
+        };
+        let (number, arguments, replicas) = (self.index + 1, &self.arguments, self.replicas);
+        format!(
+            "name: {name}
+{others}
+  extra:
     image: bench:1
     command: [{CONTAINER_PROGRAM}, {arguments}]
     restart: always
     stop_grace_period: 1s
-    deploy: {{ replicas: {replicas}, placement: {{ constraints: [node.hostname == box1] }} }}
+    deploy: {{ replicas: {replicas}, placement: {{ constraints: [node.hostname == box{number}] }} }}
 "
-    )
+        )
+    }
 }
 
 fn idle_figures(idle: &Window, memory: f64) -> Vec<Figure> {
-    let written = (0..BOXES).map(|index| idle.written(index)).sum::<f64>() / BOXES as f64;
+    let written = (0..SITE_BOXES)
+        .map(|index| idle.written(index))
+        .sum::<f64>()
+        / SITE_BOXES as f64;
     let daily = |count: fn(&Activity) -> f64| idle.daily(idle.mean(count));
     vec![
         Figure::new(
@@ -183,25 +208,11 @@ fn crash_figures(crash: &Window) -> Vec<Figure> {
     ]
 }
 
-fn start_figures(starts: &[Window], idle: &Window) -> Vec<Figure> {
-    let beyond_idle = |count: fn(&Activity) -> f64| {
-        let rate = idle.on(0, count) / idle.seconds();
-        let each = starts
-            .iter()
-            .map(|it| it.on(0, count) - rate * it.seconds());
-        median(&each.collect::<Vec<f64>>())
-    };
-    let flushes: Vec<f64> = starts.iter().map(|it| it.flushes(0)).collect();
-    vec![
-        Figure::new("footprint.start_cpu", beyond_idle(|it| it.cpu_ms), "ms"),
-        Figure::new(
-            "footprint.start_programs",
-            beyond_idle(|it| it.programs),
-            "programs",
-        ),
-        Figure::new("footprint.start_syncs", beyond_idle(|it| it.syncs), "syncs"),
-        Figure::new("footprint.start_flushes", median(&flushes), "flushes"),
-    ]
+/// The median cost of a container's start.
+struct StartCost {
+    cpu_ms: f64,
+    syncs: f64,
+    flushes: f64,
 }
 
 struct Meter<'a> {
@@ -220,14 +231,41 @@ impl Meter<'_> {
         Ok(())
     }
 
-    /// Applies the project with this service, and waits for a new container on the first box.
-    async fn start(&mut self, service: &str) -> io::Result<()> {
-        let (before, began) = (self.trace.totals()?[0].containers, Instant::now());
-        let file = format!("{COMPOSE}{service}");
+    /// Adds one replica in each round to a service on this box.
+    async fn starts(&mut self, index: usize, rounds: u64) -> io::Result<StartCost> {
+        // The step from one replica to two would also replace the first.
+        let mut service = Service {
+            index,
+            arguments: "sleep, '1000000'".to_owned(),
+            replicas: 2,
+        };
+        self.start(&service).await?;
+        self.wait(CHECK_INTERVAL * 2).await?;
+        let idle = self.window(CHECK_INTERVAL * 2, None).await?;
+        let idle_rate = idle.on(index, |it| it.cpu_ms) / idle.seconds();
+        let (mut cpu_ms, mut syncs, mut flushes) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            service.replicas += 1;
+            let window = self.window(CHECK_INTERVAL, Some(&service)).await?;
+            cpu_ms.push(window.on(index, |it| it.cpu_ms) - idle_rate * window.seconds());
+            syncs.push(window.on(index, |it| it.syncs));
+            flushes.push(window.flushes(index));
+        }
+        Ok(StartCost {
+            cpu_ms: median(&cpu_ms),
+            syncs: median(&syncs),
+            flushes: median(&flushes),
+        })
+    }
+
+    /// Applies the service, and waits for a new container on its box.
+    async fn start(&mut self, service: &Service) -> io::Result<()> {
+        let before = self.trace.totals()?[service.index].containers;
+        let (file, began) = (service.project(), Instant::now());
         self.site
-            .run("apply -p shop --force", "compose.yaml", file.as_bytes())
+            .run("apply --force", "compose.yaml", file.as_bytes())
             .await?;
-        while self.trace.totals()?[0].containers == before {
+        while self.trace.totals()?[service.index].containers == before {
             if began.elapsed() > START_TIMEOUT {
                 return Err(io::Error::other("a container did not start in time"));
             }
@@ -237,7 +275,11 @@ impl Meter<'_> {
     }
 
     /// Measures for `duration`, and starts a container of `service` at the beginning.
-    async fn window(&mut self, duration: Duration, service: Option<&str>) -> io::Result<Window> {
+    async fn window(
+        &mut self,
+        duration: Duration,
+        service: Option<&Service>,
+    ) -> io::Result<Window> {
         self.site.write_back()?;
         let first = self.sample()?;
         if let Some(service) = service {
@@ -291,7 +333,10 @@ impl Window {
     }
 
     fn mean(&self, count: fn(&Activity) -> f64) -> f64 {
-        (0..BOXES).map(|index| self.on(index, count)).sum::<f64>() / BOXES as f64
+        (0..SITE_BOXES)
+            .map(|index| self.on(index, count))
+            .sum::<f64>()
+            / SITE_BOXES as f64
     }
 
     fn written(&self, index: usize) -> f64 {

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::{BOXES, CHECK_PROGRAM, CONTAINER_PROGRAM};
+use super::{BOXES, CHECK_PROGRAM, CONTAINER_PROGRAM, SITE_BOXES};
 
 /// The totals of a box's block device, including the file system's journal.
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,10 +114,12 @@ impl Site {
     /// The site has stopped.
     pub fn uplink(&self) -> io::Result<f64> {
         let links = fs::read_to_string(self.router.join("net/dev"))?;
-        Ok(column(&links, "to-master:", 0)? + column(&links, "to-master:", 8)?)
+        // A bridge counts the packets that it receives without their Ethernet headers.
+        let headers = column(&links, "wan:", 1)? * 14.0;
+        Ok(column(&links, "wan:", 0)? + headers + column(&links, "wan:", 8)?)
     }
 
-    /// The anonymous memory of Shoal's processes on the average box, in MiB. A page that they share counts once.
+    /// The anonymous memory of Shoal's processes on the site's average box, in MiB. A page that they share counts once.
     ///
     /// # Errors
     /// The site has stopped.
@@ -125,7 +127,7 @@ impl Site {
         // The first two are the box's init.
         let others = ["bash", "sleep", CHECK_PROGRAM, CONTAINER_PROGRAM];
         let mut kibibytes = 0.0;
-        for number in 1..=BOXES {
+        for number in 1..=SITE_BOXES {
             for entry in fs::read_dir(self.path(&format!("box{number}/proc")))? {
                 let process = entry?.path();
                 let read = |name: &str| fs::read_to_string(process.join(name)).unwrap_or_default();
@@ -135,7 +137,7 @@ impl Site {
                 }
             }
         }
-        Ok(kibibytes / 1024.0 / BOXES as f64)
+        Ok(kibibytes / 1024.0 / SITE_BOXES as f64)
     }
 
     /// Waits until the machines are gone.

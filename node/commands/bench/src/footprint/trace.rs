@@ -182,9 +182,7 @@ mod tests {
             containers: 0.0,
             syncs: 1.0,
         };
-        assert_eq!(
-            accounts.totals,
-            [Activity::default(), second, Activity::default()]
-        );
+        let none = Activity::default();
+        assert_eq!(accounts.totals, [none, second, none, none]);
     }
 }
