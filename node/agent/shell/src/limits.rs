@@ -21,6 +21,8 @@ pub const ORDERS: usize = 64 * 1024;
 pub const ORDERS_AT_ONCE: usize = 16;
 /// The checkpoint log is compacted when it exceeds both this size and four times its compacted size. Ours.
 pub const LOG_BYTES: u64 = 8 * 1024 * 1024;
+/// The zeros written ahead of the checkpoint log's end, enough for some dozen launches. Ours.
+pub const LOG_PADDING_BYTES: usize = 32 * 1024;
 /// Bytes in one chunk of a file. Source: Mesos, 16 pages.
 pub const PIECE_BYTES: usize = 64 * 1024;
 /// Entries in a directory listing. More: refused. Ours.

@@ -186,7 +186,8 @@ fn rot_is_refused_and_never_read() {
         let io = Arc::new(Faulty::new(dice.child("life"), Supply::GOOD));
         live(&path, Arc::clone(&io), &mut model, &mut moves, seed);
         let mut bytes = std::fs::read(&path).unwrap();
-        let at = moves.below(bytes.len() as u64) as usize;
+        let (_, used) = shoal_agent::frames::read(&bytes, 0).unwrap();
+        let at = moves.below(used as u64) as usize;
         for byte in bytes.iter_mut().skip(at).take(1 + moves.below(9) as usize) {
             *byte ^= 1 + moves.below(255) as u8;
         }

@@ -3,6 +3,9 @@
 //!
 //! Beside the log lies a mark, how long it was when it was last synced: it is written after each sync
 //! without a sync of its own, and lets the last frame be missed too, not only those in the middle.
+//!
+//! Frames overwrite zeros that were written ahead, so most syncs change no metadata and need no journal commit. Every
+//! release cuts those zeros off as a torn tail.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -72,6 +75,8 @@ pub struct Log {
     file: File,
     mark: File,
     length: u64,
+    /// Where the zeros after the last frame end.
+    padded: u64,
 }
 
 impl Log {
@@ -107,6 +112,7 @@ impl Log {
                 file,
                 mark,
                 length,
+                padded: 0,
             };
             return Ok((log, Vec::new()));
         }
@@ -128,14 +134,7 @@ impl Log {
             },
         })?;
         let file = OpenOptions::new().write(true).open(path).map_err(disk)?;
-        if length < bytes.len() {
-            tracing::warn!(
-                path = %path.display(),
-                bytes = bytes.len() - length,
-                "truncated an incomplete record that a crash left at the end of the checkpoint log"
-            );
-            file.set_len(length as u64).map_err(disk)?;
-        }
+        cut_tail(&file, path, &bytes, length).map_err(disk)?;
         // A crash may have left a frame that was appended but not synced, and the agent is about to act on it.
         file.sync_all().map_err(disk)?;
         let log = Log {
@@ -145,6 +144,7 @@ impl Log {
             file,
             mark,
             length: length as u64,
+            padded: 0,
         };
         Ok((log, records))
     }
@@ -156,6 +156,7 @@ impl Log {
     pub fn rewrite(&mut self, frames: &[u8]) -> io::Result<()> {
         let (io, path) = (&*self.io, &self.path);
         (self.file, self.length) = replace(io, path, &self.folder, &self.mark, frames)?;
+        self.padded = 0;
         Ok(())
     }
 
@@ -165,7 +166,15 @@ impl Log {
     /// The disk's: it is as if nothing had been appended, and it may be tried again.
     pub fn append(&mut self, frame: &[u8]) -> io::Result<()> {
         self.io.write(&self.file, frame, self.length)?;
-        self.length += frame.len() as u64;
+        let end = self.length + frame.len() as u64;
+        if end > self.padded {
+            let zeros = vec![0; limits::LOG_PADDING_BYTES];
+            match self.io.write(&self.file, &zeros, end) {
+                Err(error) if !is_full(&error) => return Err(error),
+                Ok(()) | Err(_) => self.padded = end + zeros.len() as u64,
+            }
+        }
+        self.length = end;
         Ok(())
     }
 
@@ -182,6 +191,21 @@ impl Log {
     pub fn length(&self) -> u64 {
         self.length
     }
+}
+
+/// Removes the padding and any torn frame after the first `length` bytes.
+fn cut_tail(file: &File, path: &Path, bytes: &[u8], length: usize) -> io::Result<()> {
+    if let Some(last) = bytes[length..].iter().rposition(|byte| *byte != 0) {
+        tracing::warn!(
+            path = %path.display(),
+            bytes = last + 1,
+            "truncated an incomplete record that a crash left at the end of the checkpoint log"
+        );
+    }
+    if length < bytes.len() {
+        file.set_len(length as u64)?;
+    }
+    Ok(())
 }
 
 /// Locks the folder of a log. An agent that ends may still be writing its last frames.
@@ -283,6 +307,27 @@ mod tests {
         Ok(records.into_iter().map(number).collect())
     }
 
+    fn without_padding(log: Log) -> Vec<u8> {
+        let Log { path, length, .. } = log;
+        std::fs::read(path).unwrap()[..length as usize].to_vec()
+    }
+
+    #[test]
+    fn an_append_keeps_the_file_size_and_a_zeroed_frame_is_still_missed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let (mut log, _) = Log::open(&path, Arc::new(System)).unwrap();
+        let [before, after] = [1, 2].map(|number| {
+            log.append(&frames(&[number])).unwrap();
+            log.sync().unwrap();
+            std::fs::read(&path).unwrap()
+        });
+        drop(log);
+        assert_eq!(before.len(), after.len());
+        std::fs::write(&path, before).unwrap();
+        assert!(matches!(read(&path), Err(LogError::Damaged { .. })));
+    }
+
     #[test]
     fn what_was_appended_is_read_again() {
         let dir = tempfile::tempdir().unwrap();
@@ -310,10 +355,9 @@ mod tests {
         let path = dir.path().join("log");
         let (mut log, _) = Log::open(&path, Arc::new(System)).unwrap();
         log.append(&frames(&[1, 2])).unwrap();
-        let first = std::fs::read(&path).unwrap().len();
+        let first = log.length() as usize;
         log.append(&frames(&[3, 4])).unwrap();
-        drop(log);
-        let whole = std::fs::read(&path).unwrap();
+        let whole = without_padding(log);
         let unmarked = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
             std::fs::remove_file(path.with_extension("mark")).unwrap();
@@ -349,8 +393,7 @@ mod tests {
         let (mut log, _) = Log::open(&path, Arc::new(System)).unwrap();
         log.append(&frames(&[1, 2])).unwrap();
         log.sync().unwrap();
-        drop(log);
-        let whole = std::fs::read(&path).unwrap();
+        let whole = without_padding(log);
         for length in 0..whole.len() {
             std::fs::write(&path, &whole[..length]).unwrap();
             assert!(
