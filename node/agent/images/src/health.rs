@@ -1,6 +1,7 @@
 //! Stores the `HEALTHCHECK` of each image, and a copy for each task that uses it, because a tag can move.
 
 use std::fs;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{ImageHealth, ImageName};
@@ -45,7 +46,10 @@ impl Images {
             .health_of_image(image)
             .ok_or("the image was removed during the launch")?;
         let text = serde_json::to_vec(&health).expect("a check is plain data");
-        fs::write(self.folder(container).join(FILE), text)
+        let file = self.folder(container).join(FILE);
+        // In a reused directory, a power cut must not bring back the previous task's check.
+        let _usually_absent = fs::remove_file(&file);
+        fs::write(file, text)
             .map_err(|error| format!("cannot store the image's HEALTHCHECK: {error}"))
     }
 
@@ -54,8 +58,24 @@ impl Images {
     /// # Errors
     /// It cannot be read.
     pub fn health_of_task(&self, container: ContainerId) -> Result<ImageHealth, String> {
-        let text =
-            fs::read(self.folder(container).join(FILE)).map_err(|error| error.to_string())?;
-        serde_json::from_slice(&text).map_err(|error| error.to_string())
+        #[derive(Deserialize)]
+        struct Synced {
+            health: ImageHealth,
+        }
+        let directory = self.folder(container);
+        pinned(&directory).or_else(|why| {
+            // A kept root has a second copy, which survives a power cut.
+            let text = fs::read(directory.join(crate::root::ABOUT)).unwrap_or_default();
+            serde_json::from_slice::<Synced>(&text)
+                .ok()
+                .map(|it| it.health)
+                .ok_or(why)
+        })
     }
+}
+
+/// The unsynced copy in the directory of a task's files.
+fn pinned(directory: &Path) -> Result<ImageHealth, String> {
+    let text = fs::read(directory.join(FILE)).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&text).map_err(|error| error.to_string())
 }

@@ -1,7 +1,8 @@
 //! Root file systems that outlive their tasks. Such a root has a [`Label`], and stays in `roots` until a later task of the
 //! same container takes it over, or until it is collected.
 //!
-//! A root is synced before it gets its label, and the keeper mounts a labelled root so that `fsync` works in it.
+//! A root and its label are synced before a process uses them, and the keeper mounts a labelled root so that `fsync`
+//! works in it. A new root costs one journal commit: its label and its `image.json` are two links to one file.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +12,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use shoal_agent::image::ImageHealth;
 use shoal_api::ContainerId;
 use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_keeper::protocol::KEPT_ROOT;
 
-use super::{Root, WORK, about, hand_on, make_folder, set_aside};
+use super::{ABOUT, CHANGES, FILES, Root, WORK, about, hand_on, make_folder, set_aside};
 use crate::layers::names;
 use crate::{Images, limits, remove_tree};
 
@@ -39,6 +42,16 @@ pub struct Label {
     pub instance: u64,
     /// Its part in a carry-over.
     pub role: Role,
+}
+
+/// All that a new root must store. The reader of each part ignores the others.
+#[derive(Serialize)]
+struct FirstLabel<'a> {
+    #[serde(flatten)]
+    label: &'a Label,
+    #[serde(flatten)]
+    root: &'a Root,
+    health: Option<ImageHealth>,
 }
 
 /// What a kept root is to a carry-over.
@@ -83,9 +96,33 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether a root has a label. A power cut can leave the first one empty, before any process has used the root.
+/// Whether a root has a label. A power cut can tear the first one, before any process has used the root.
 pub fn is_kept(directory: &Path) -> bool {
-    fs::metadata(directory.join(KEPT_ROOT)).is_ok_and(|it| it.len() > 0)
+    [KEPT_ROOT, ABOUT]
+        .iter()
+        .all(|name| match fs::read(directory.join(name)) {
+            Ok(text) => serde_json::from_slice::<IgnoredAny>(&text).is_ok(),
+            Err(error) => !matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ),
+        })
+}
+
+/// The text of a root's label, if that is still a [`FirstLabel`].
+fn first_label(directory: &Path) -> Option<Vec<u8>> {
+    let text = fs::read(directory.join(KEPT_ROOT)).ok()?;
+    serde_json::from_slice::<Root>(&text)
+        .is_ok()
+        .then_some(text)
+}
+
+/// The file goes first, so that a journal commits the directories with it.
+fn sync_new(directory: &Path) -> io::Result<()> {
+    for name in [ABOUT, CHANGES, FILES] {
+        File::open(directory.join(name))?.sync_all()?;
+    }
+    sync_upwards(directory, NEW_LEVELS)
 }
 
 fn read(directory: PathBuf) -> Option<KeptRoot> {
@@ -103,14 +140,15 @@ fn write(directory: &Path, label: &Label) -> io::Result<()> {
         NEW_LEVELS
     };
     let new = directory.join(KEPT_ROOT).with_extension("new");
-    write_synced(&new, label)?;
+    let is_first = first_label(directory).is_some();
+    fs::write(&new, serde_json::to_vec(label)?)?;
+    File::open(&new)?.sync_all()?;
+    if is_first {
+        // The agent may have been killed before it synced the root.
+        sync_new(directory)?;
+    }
     fs::rename(new, directory.join(KEPT_ROOT))?;
     sync_upwards(directory, levels)
-}
-
-fn write_synced(file: &Path, label: &Label) -> io::Result<()> {
-    fs::write(file, serde_json::to_vec(label)?)?;
-    File::open(file)?.sync_all()
 }
 
 fn sync_upwards(directory: &Path, levels: usize) -> io::Result<()> {
@@ -130,6 +168,22 @@ impl Label {
 }
 
 impl KeptRoot {
+    /// False if a power cut has interrupted [`Images::keep_new`] and left only a part. No process has used such a root.
+    pub fn is_complete(&self) -> bool {
+        let Some(label) = first_label(&self.directory) else {
+            return true;
+        };
+        let is_missing = |name: &str| {
+            fs::symlink_metadata(self.directory.join(name))
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
+        let is_torn = fs::read(self.directory.join(ABOUT)).is_ok_and(|text| text != label)
+            || is_missing(CHANGES)
+            || is_missing(FILES)
+            || (0..self.root.stacked).any(|layer| is_missing(&layer.to_string()));
+        !is_torn
+    }
+
     /// Changes its role durably.
     ///
     /// # Errors
@@ -214,9 +268,21 @@ impl Images {
     /// The disk's.
     pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
         let directory = self.folder(container);
-        shoal_durable::sync_tree(&directory)?;
-        write_synced(&directory.join(KEPT_ROOT), label)?;
-        sync_upwards(&directory, NEW_LEVELS)
+        let Some(root) = about(&directory).filter(|it| it.stacked > 0 && it.is_for(None)) else {
+            // Copied files and changed owners cannot be verified after a power cut, so they precede the label.
+            shoal_durable::sync_tree(&directory)?;
+            return write(&directory, label);
+        };
+        let first = FirstLabel {
+            label,
+            root: &root,
+            health: self.health_of_task(container).ok(),
+        };
+        let new = directory.join(ABOUT).with_extension("new");
+        fs::write(&new, serde_json::to_vec(&first)?)?;
+        fs::rename(new, directory.join(ABOUT))?;
+        fs::hard_link(directory.join(ABOUT), directory.join(KEPT_ROOT))?;
+        sync_new(&directory)
     }
 
     /// Keeps the root of a running container.

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Owner, Process, find_home, find_user};
 use shoal_api::ContainerId;
 use shoal_keeper::openat2;
+use shoal_keeper::protocol::KEPT_ROOT;
 use spare::Spare;
 
 use crate::allowance::Allowance;
@@ -44,7 +45,7 @@ pub struct Root {
 }
 
 /// The file that has it.
-const ABOUT: &str = "image.json";
+pub(crate) const ABOUT: &str = "image.json";
 /// The folder with what a task changed.
 const CHANGES: &str = "changes";
 /// The one that the kernel needs beside it.
@@ -135,7 +136,7 @@ fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
 /// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
 /// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
 pub fn renew(own: &Path) -> Option<Root> {
-    let root = about(own).filter(|root| root.stacked > 0 && !kept::is_kept(own))?;
+    let root = about(own).filter(|root| root.stacked > 0 && !own.join(KEPT_ROOT).exists())?;
     // The last that was made of it: one that was never whole has none.
     fs::metadata(own.join(WORK)).ok()?;
     let owner = fs::metadata(own.join(FILES)).ok()?.uid();

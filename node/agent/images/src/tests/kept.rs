@@ -43,6 +43,33 @@ fn kept_roots_are_collected_by_count_and_age_unless_they_are_needed() {
     assert_eq!(left_after(limits::CARRY_SOURCE_KEPT), [1]);
 }
 
+#[test]
+fn a_new_root_needs_one_file_and_a_torn_one_is_recognized() {
+    if !is_root() {
+        return;
+    }
+    let (agent, _folders) = with_image();
+    let (image, directory) = (Image::named("a:1"), agent.folder(TASK));
+    let root = agent
+        .provide(&image, TASK, None, &Cancel::default())
+        .unwrap();
+    if root.stacked == 0 {
+        return shoal_testkit::skip("needs overlayfs");
+    }
+    agent.pin_health(&image, TASK).unwrap();
+    agent.keep_new(TASK, &label(1, Role::None)).unwrap();
+    fs::write(directory.join("health.json"), [0; 9]).unwrap();
+    agent.health_of_task(TASK).unwrap();
+    let kept = agent.kept(TASK).unwrap();
+    assert_eq!((&kept.root, &kept.label), (&root, &label(1, Role::None)));
+    assert!(kept.is_complete());
+
+    fs::remove_file(directory.join("0")).unwrap();
+    assert!(!kept.is_complete());
+    fs::write(directory.join("kept.json"), [0; 9]).unwrap();
+    assert!(!crate::root::kept::is_kept(&directory));
+}
+
 /// Runs a script in the overlay of a root.
 fn mounted(root: &Path, options: &str, script: &str) -> String {
     let mount = format!(

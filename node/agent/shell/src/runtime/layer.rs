@@ -93,7 +93,7 @@ pub(super) fn provide(
         images.find_kept(|it| it.continues(&wanted))
     });
     let fits = |root: &Root| root.is_for(first) && pulled.as_ref().is_none_or(|it| it == root);
-    if let Some(kept) = earlier.filter(|it| fits(&it.root)) {
+    if let Some(kept) = earlier.filter(|it| fits(&it.root) && it.is_complete()) {
         if images.await_unused(&kept, container, cancel) && !cancel.is_cancelled() {
             images
                 .resume(&kept, container, &label, first)
