@@ -4,7 +4,8 @@
 //! is a *lease* on disk, written before it is made, so that all of it is found again by whoever has to remove it: a
 //! later life of the agent, or that of a machine that was switched off. Tasks of one executor share a lease.
 //!
-//! A reboot removes namespaces, links and rules, so a lease is synced only if a plugin or a restart needs it afterwards.
+//! A reboot removes namespaces, links and rules, so a lease is synced only if a plugin needs it afterwards. The
+//! agent's checkpoint restores private addresses.
 //!
 //! What deliberately does not live here: who may have which ports, which is the ledger's to say.
 
@@ -41,7 +42,6 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use shoal_api::network::{Joined, Network, PortMapping, Transport};
-use shoal_api::standing::Offline;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, NodeId, TaskKey};
 use shoal_disk::atomic_write;
@@ -113,6 +113,15 @@ impl Networks {
         })
     }
 
+    /// Notes the private address that a task has reported, so that it gets it again if a power cut has taken its lease.
+    pub fn recall(&self, task: &Assignment, address: Ipv4Addr) {
+        let container = task.network_owner();
+        let lease = self.leases.get(container);
+        if lease.is_none_or(|it| !space::path(&it.space).exists()) {
+            self.router.recall(address, container);
+        }
+    }
+
     /// Makes the networks that a task asks for, or finds them made; nothing if that of its machine will do.
     ///
     /// # Errors
@@ -132,7 +141,7 @@ impl Networks {
             if lease.is_whole && space::path(&lease.space).exists() {
                 if !lease.tasks.contains(&task.key) {
                     lease.tasks.push(task.key.clone());
-                    self.leases.keep_for(&lease, task)?;
+                    self.leases.keep(&lease)?;
                 }
                 return Ok(Some(lease.place(self.leases.forwarder())));
             }
@@ -182,7 +191,7 @@ impl Networks {
             }
         }
         lease.is_whole = true;
-        self.leases.keep_for(lease, task)
+        self.leases.keep(lease)
     }
 
     fn join_bridge(
@@ -505,17 +514,6 @@ impl Leases {
         {
             true => self.save(lease, atomic_write),
             false => self.save(lease, replace_unsynced),
-        }
-    }
-
-    /// Also syncs a private address that the task must get again after a power cut. Only a site can announce another
-    /// without a master.
-    fn keep_for(&self, lease: &Lease, task: &Assignment) -> Result<(), String> {
-        let policy = task.spec.restart_policy();
-        let restarts = policy.is_some_and(|it| it.restarts.offline == Offline::Restart);
-        match restarts && lease.member().is_some() && task.spec.site_task().is_none() {
-            true => self.save(lease, atomic_write),
-            false => self.keep(lease),
         }
     }
 

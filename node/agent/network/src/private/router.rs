@@ -82,6 +82,10 @@ impl Router {
         }
     }
 
+    pub(crate) fn recall(&self, address: Ipv4Addr, container: ContainerId) {
+        lock(&self.state).addresses.touch(address, container);
+    }
+
     /// Gives a lease its address and link. When it returns, the task can resolve and reach its neighbours.
     pub(crate) fn attach(
         &self,

@@ -5,20 +5,51 @@
 //!
 //! The link `CONTAINER.synced` beside a sandbox records the sync. Releases before 0.3 synced only standbys.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use shoal_agent::{Spawn, Start};
+use shoal_agent::{Record, Spawn, Start};
 use shoal_api::TaskSpec;
 use shoal_api::standing::Offline;
 use shoal_api::task::Uri;
+use shoal_network::Networks;
 
 /// Whether a task that is not a standby restarts in the same sandbox after a reboot.
 pub fn restarts_at_boot(spec: &TaskSpec) -> bool {
     let policy = spec.restart_policy();
     !spec.is_standby() && policy.is_some_and(|policy| policy.restarts.offline == Offline::Restart)
+}
+
+/// Restores the private addresses of unfinished tasks. Peers learn an address from a status update, which is synced first.
+pub fn recall_addresses(records: &[Record], networks: &Networks) {
+    let (mut tasks, mut updates) = (BTreeMap::new(), Vec::new());
+    for record in records {
+        if let Record::Launched { assignment, .. } | Record::Standing { assignment, .. } = record {
+            tasks.insert(&assignment.key, assignment);
+        }
+        if let Record::Updated(update)
+        | Record::Standing {
+            durable: Some(update),
+            ..
+        } = record
+        {
+            updates.push(update);
+            if update.state.is_terminal() {
+                tasks.remove(&update.task);
+            }
+        }
+    }
+    for update in updates {
+        if let Some(task) = tasks.get(&update.task)
+            && task.spec.private_networks().is_some()
+            && let Some(address) = shoal_api::private_network::address(update.source.networks())
+        {
+            networks.recall(task, address);
+        }
+    }
 }
 
 /// Syncs a sandbox that still belongs to the agent.
