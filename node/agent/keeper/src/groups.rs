@@ -205,7 +205,7 @@ impl Groups {
     /// Ranks a running task for the OOM killer until it ends.
     pub fn rank(&mut self, key: &str) {
         if let Some(own) = self.all.get(key) {
-            self.ranking.add(key, &own.folders);
+            self.ranking.schedule(key, &own.folders, Instant::now());
         }
     }
 

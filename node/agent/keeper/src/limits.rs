@@ -87,6 +87,8 @@ pub const MEMORY_STALL_PERCENT: u64 = 40;
 /// What each running task adds to the delay between a start and the ranking of all tasks. Ours: it bounds the CPU share
 /// of ranking during a burst of starts.
 pub const RANKING_DELAY_PER_TASK: Duration = Duration::from_millis(5);
+/// The time from a task's start to its first ranking. Ours: it can allocate little by then, and a short task has exited.
+pub const FIRST_RANKING: Duration = Duration::from_millis(25);
 
 /// Cgroup files that are read when a task ends. More: the request is refused. Ours.
 pub const ACCOUNT_FILES: usize = 32;

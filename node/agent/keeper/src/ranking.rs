@@ -19,6 +19,8 @@ use crate::{groups, limits, oom, process};
 #[derive(Debug, Default)]
 pub(crate) struct Ranking {
     tasks: BTreeMap<String, Ranked>,
+    /// New tasks, with the time of their first ranking and their cgroups.
+    new: BTreeMap<String, (Instant, Vec<PathBuf>)>,
     largest_reservation: u64,
     /// The host's available memory at the last ranking. Absent if a task has started since.
     ranked_with: Option<u64>,
@@ -34,8 +36,17 @@ struct Ranked {
 }
 
 impl Ranking {
-    /// Ranks a task that has started or was recovered. The other tasks follow in a batch.
-    pub fn add(&mut self, key: &str, cgroups: &[PathBuf]) {
+    /// Schedules the first ranking of a task that has started or was recovered. It reads about 15 files, which must
+    /// not delay the start.
+    pub fn schedule(&mut self, key: &str, cgroups: &[PathBuf], now: Instant) {
+        self.new.insert(
+            key.to_owned(),
+            (now + limits::FIRST_RANKING, cgroups.to_vec()),
+        );
+    }
+
+    /// Ranks a new task. The other tasks follow in a batch.
+    fn add(&mut self, key: &str, cgroups: &[PathBuf]) {
         let found = cgroups
             .iter()
             .find_map(|one| Some((one.clone(), Budget::of(one)?)));
@@ -64,17 +75,22 @@ impl Ranking {
 
     /// Forgets a task that has ended. Returns its usage in bytes if it was evicted.
     pub fn remove(&mut self, key: &str) -> Option<u64> {
+        self.new.remove(key);
         self.tasks.remove(key)?.evicted_with
     }
 
     /// When [`Ranking::tidy`] has something to do. The timer stops while no task is burstable.
     pub fn next(&self) -> Option<Instant> {
-        self.due
+        self.new.values().map(|(at, _)| *at).chain(self.due).min()
     }
 
     /// Updates the scores if that is due. Returns a task to kill if memory is exhausted: the kernel can evict and
     /// reread the code of all programs for minutes before it kills one.
     pub fn tidy(&mut self, now: Instant) -> Option<String> {
+        let ready = Vec::from_iter(self.new.extract_if(.., |_, (at, _)| *at <= now));
+        for (key, (_, cgroups)) in ready {
+            self.add(&key, &cgroups);
+        }
         self.due.take_if(|due| *due <= now)?;
         let burstable = self
             .tasks
@@ -198,6 +214,22 @@ mod tests {
             },
             600,
         )
+    }
+
+    #[test]
+    fn only_a_task_that_outlives_its_start_is_ranked() {
+        let cgroup = tempfile::tempdir().unwrap();
+        fs::write(cgroup.path().join("memory.stat"), "").unwrap();
+        let (mut ranking, now) = (Ranking::default(), Instant::now());
+        for key in ["short", "long"] {
+            ranking.schedule(key, &[cgroup.path().to_owned()], now);
+        }
+        ranking.tidy(now);
+        assert!(ranking.tasks.is_empty());
+        ranking.remove("short");
+        assert_eq!(ranking.next(), Some(now + limits::FIRST_RANKING));
+        ranking.tidy(now + limits::FIRST_RANKING);
+        assert_eq!(Vec::from_iter(ranking.tasks.keys()), ["long"]);
     }
 
     #[test]
