@@ -288,7 +288,7 @@ where
     }
 }
 
-fn hash_row<K: Serialize, V: Row>(
+pub(crate) fn hash_row<K: Serialize, V: Row>(
     id: SectionId,
     key: &K,
     value: &V,
