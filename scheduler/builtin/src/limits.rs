@@ -93,6 +93,8 @@ pub const LETTERS: usize = 10_000;
 pub const LATE: Duration = Duration::from_secs(60);
 /// Concurrent deployments; more are refused. Source: Marathon, `max_running_deployments`.
 pub const DEPLOYMENTS: usize = 100;
+/// How a refusal names [`DEPLOYMENTS`]. Ours.
+pub const RUNNING_DEPLOYMENTS: &str = "running deployments";
 /// Finished deployments retained with their results; at the limit, the oldest is evicted. Ours.
 pub const ENDED_DEPLOYMENTS: usize = 100;
 /// Minimum time for which a deployment is listed. Ours: clients look it up right after they create it.

@@ -6,6 +6,7 @@ use shoal_api::job::JobName;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, FormatLevel, Image, ServiceId, ServiceRefusal, Timestamp};
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
+use shoal_builtin::limits::RUNNING_DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::{Answer, Refused, Request, State, View};
@@ -155,7 +156,9 @@ pub(super) fn outcome(answer: Answer) -> Option<Outcome> {
         return Some(Ok(0));
     };
     let is_final = if let Refused::Service(refusal) = &refused {
-        !refusal.is_race() && !matches!(refusal, ServiceRefusal::Locked(_))
+        // A rollout to many sites can reach this limit by itself. It clears as deployments finish.
+        let is_busy = matches!(refusal, ServiceRefusal::TooMany { what, .. } if **what == *RUNNING_DEPLOYMENTS);
+        !is_busy && !refusal.is_race() && !matches!(refusal, ServiceRefusal::Locked(_))
     } else {
         matches!(refused, Refused::Job(_) | Refused::TooLarge)
     };
@@ -221,5 +224,23 @@ impl Pull {
             secret: secret.map(|secret| Arc::clone(&secret.name)),
             agents: agents.map(|(id, it)| (id, it.name.to_string())).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_limit_of_running_deployments_is_retried() {
+        let exceeded = |what: &str| {
+            let refusal = ServiceRefusal::TooMany {
+                what: what.into(),
+                limit: 100,
+            };
+            outcome(Answer::Refused(Refused::Service(refusal)))
+        };
+        assert!(exceeded(RUNNING_DEPLOYMENTS).is_none());
+        assert!(matches!(exceeded("services"), Some(Err(_))));
     }
 }

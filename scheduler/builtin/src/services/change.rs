@@ -141,7 +141,10 @@ impl Services {
         }
         let running = self.deployments.iter().filter(|(_, row)| row.runs());
         match running.count() - locked.len() >= DEPLOYMENTS {
-            true => Err(too_many("running deployments", DEPLOYMENTS as u64)),
+            true => Err(too_many(
+                crate::limits::RUNNING_DEPLOYMENTS,
+                DEPLOYMENTS as u64,
+            )),
             false => Ok(locked),
         }
     }
