@@ -389,15 +389,17 @@ fn complain(why: &str) {
 
 /// The command's variables, such as `LD_PRELOAD`, take effect only here, after all privileges are dropped.
 fn execute(entry: &Entry) -> u8 {
+    let list = without_shell(&entry.command);
+    let directory = list.as_ref().and_then(|_| shell_pwd(&entry.environment));
     let exec = |words: &[String]| {
         let variables = entry.environment.iter().cloned();
         Command::new(&words[0])
             .args(&words[1..])
             .env_clear()
             .envs(variables)
+            .envs(directory.iter().map(|it| ("PWD", it)))
             .exec()
     };
-    let list = without_shell(&entry.command);
     let words = list.as_ref().unwrap_or(&entry.command);
     let (program, error) = (&words[0], exec(words));
     if list.is_some() {
@@ -409,6 +411,17 @@ fn execute(entry: &Entry) -> u8 {
         io::ErrorKind::NotFound => 127,
         _ => 126,
     }
+}
+
+/// The `PWD` that a shell would export. It keeps an inherited path only if that leads to the working directory.
+fn shell_pwd(environment: &[(String, String)]) -> Option<PathBuf> {
+    let current = std::env::current_dir().ok()?;
+    let inherited = environment
+        .iter()
+        .rfind(|(name, _)| name == "PWD")
+        .map(|(_, value)| PathBuf::from(value))
+        .filter(|it| it.is_absolute() && it.canonicalize().is_ok_and(|real| real == current));
+    Some(inherited.unwrap_or(current))
 }
 
 /// The words of a command that a shell would only pass on to `exec`.
@@ -521,3 +534,20 @@ const RESOURCES: [Resource; 16] = [
     Resource::Sigpending,
     Resource::Stack,
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pwd_names_the_working_directory() {
+        let current = std::env::current_dir().ok();
+        let inheriting = |path: &str| shell_pwd(&[("PWD".to_owned(), path.to_owned())]);
+        assert_eq!(shell_pwd(&[]), current);
+        assert_eq!(inheriting("/dev"), current);
+        assert_eq!(
+            inheriting("/proc/self/cwd"),
+            Some(PathBuf::from("/proc/self/cwd"))
+        );
+    }
+}
