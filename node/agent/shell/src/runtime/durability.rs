@@ -8,14 +8,14 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use shoal_agent::{Record, Spawn, Start};
 use shoal_api::TaskSpec;
 use shoal_api::standing::Offline;
-use shoal_api::task::Uri;
-use shoal_network::Networks;
+use shoal_api::task::{Assignment, Uri};
 
 /// Whether a task that is not a standby restarts in the same sandbox after a reboot.
 pub fn restarts_at_boot(spec: &TaskSpec) -> bool {
@@ -24,7 +24,7 @@ pub fn restarts_at_boot(spec: &TaskSpec) -> bool {
 }
 
 /// Restores the private addresses of unfinished tasks. Peers learn an address from a status update, which is synced first.
-pub fn recall_addresses(records: &[Record], networks: &Networks) {
+pub fn recall_addresses(records: &[Record], mut recall: impl FnMut(&Assignment, Ipv4Addr)) {
     let (mut tasks, mut updates) = (BTreeMap::new(), Vec::new());
     for record in records {
         if let Record::Launched { assignment, .. } | Record::Standing { assignment, .. } = record {
@@ -47,7 +47,7 @@ pub fn recall_addresses(records: &[Record], networks: &Networks) {
             && task.spec.private_networks().is_some()
             && let Some(address) = shoal_api::private_network::address(update.source.networks())
         {
-            networks.recall(task, address);
+            recall(task, address);
         }
     }
 }
@@ -127,5 +127,85 @@ fn link(sandbox: &Path) -> io::Result<()> {
     match symlink(sandbox.file_name().unwrap_or_default(), marker(sandbox)) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use shoal_api::check::Findings;
+    use shoal_api::network::{Attached, Joined};
+    use shoal_api::task::Demand;
+    use shoal_api::{
+        Epoch, Fence, Incarnation, Index, LaunchIndex, Source, StatusUpdate, TaskState, Timestamp,
+        UpdateId,
+    };
+
+    use super::*;
+    use crate::runtime::sample;
+
+    fn private_task(launch: u64) -> Assignment {
+        let mut task = sample::assignment(None, &[]);
+        task.key.launch = LaunchIndex(launch);
+        Arc::make_mut(&mut task.spec)
+            .demands
+            .push(Demand::PrivateNetworks(Arc::default()));
+        task
+    }
+
+    fn launched(task: &Assignment) -> Record {
+        Record::Launched {
+            fence: Fence {
+                incarnation: Incarnation(1),
+                epoch: Epoch(1),
+                index: Index(1),
+            },
+            assignment: Arc::new(task.clone()),
+            container: task.container(),
+        }
+    }
+
+    fn update(task: &Assignment, state: TaskState, host: u8) -> StatusUpdate {
+        let networks = vec![Joined {
+            name: Arc::from("private"),
+            addresses: vec![Ipv4Addr::new(10, 0, 0, host).into()],
+            ports: Vec::new(),
+            is_local: true,
+        }];
+        let findings = Findings::default();
+        StatusUpdate {
+            task: task.key.clone(),
+            sequence: 1,
+            id: UpdateId(1),
+            state,
+            source: Source::Attached(Arc::new(Attached { findings, networks })),
+            reason: None,
+            message: Arc::from(""),
+            timestamp: Timestamp::default(),
+            exit: None,
+        }
+    }
+
+    #[test]
+    fn unfinished_tasks_recall_their_private_addresses_with_the_latest_last() {
+        let bridged = sample::assignment(None, &[]);
+        let [compacted, moved, ended, staging] = [2, 3, 4, 5].map(private_task);
+        let mut records = vec![Record::Standing {
+            assignment: Arc::new(compacted.clone()),
+            container: compacted.container(),
+            kill: None,
+            durable: Some(update(&compacted, TaskState::Running, 20)),
+        }];
+        records.extend([&bridged, &moved, &ended, &staging].map(launched));
+        for (task, host) in [(&bridged, 10), (&moved, 30), (&ended, 40), (&moved, 31)] {
+            records.push(Record::Updated(update(task, TaskState::Running, host)));
+        }
+        records.push(Record::Updated(update(&ended, TaskState::Failed, 40)));
+        let mut recalled = Vec::new();
+        recall_addresses(&records, |task, address| {
+            recalled.push((task.key.launch.0, address.octets()[3]));
+        });
+        assert_eq!(recalled, [(2, 20), (3, 30), (3, 31)]);
     }
 }

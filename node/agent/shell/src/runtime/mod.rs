@@ -258,7 +258,7 @@ impl Executor {
         let mut around = prepare::Surroundings::of(&config, &data)?;
         around.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
         let networks = Arc::clone(&around.networks);
-        durability::recall_addresses(&records, &networks);
+        durability::recall_addresses(&records, |task, address| networks.recall(task, address));
         tokio::spawn(network::watch_firewall(Arc::downgrade(&networks)));
         let (show, status) = watch::channel(Status::default());
         let agent = Agent::new(clock::now(), config.machine(boot), &Recovered { records });
