@@ -173,6 +173,8 @@ struct World {
     generation: u64,
     boot: u128,
     disk: Vec<Record>,
+    /// The steps that wrote an urgent record.
+    syncs: usize,
     /// What the keeper knows about the standby.
     process: Option<Process>,
     /// The same about its sidecar.
@@ -197,6 +199,7 @@ impl World {
             generation: 1,
             boot: 1,
             disk: Vec::new(),
+            syncs: 0,
             process: None,
             sidecar: None,
             connection: ConnectionId(0),
@@ -244,6 +247,9 @@ impl World {
     fn step(&mut self, input: Input) {
         self.agent.step(self.now, input);
         let outputs: Vec<Output> = std::iter::from_fn(|| self.agent.poll_output()).collect();
+        let is_urgent =
+            |it: &Output| matches!(it, Output::Checkpoint { record, .. } if record.is_urgent());
+        self.syncs += usize::from(outputs.iter().any(is_urgent));
         let answers = outputs.into_iter().filter_map(|one| self.answer(one));
         for answer in answers.collect::<Vec<Input>>() {
             self.step(answer);

@@ -48,6 +48,18 @@ fn running_with(rule: &Rule, more: &[Demand]) -> World {
 }
 
 #[test]
+fn a_start_syncs_its_launch_its_process_and_its_first_passed_check() {
+    let (mut world, fence, mut assignment) = (World::new(), fence(5), standby());
+    let demands = &mut Arc::make_mut(&mut Arc::make_mut(&mut assignment).spec).demands;
+    demands.retain(|it| !matches!(it, Demand::SiteTask(_)));
+    world.syncs = 0;
+    world.command(MasterMessage::Launch { fence, assignment });
+    assert_eq!(world.syncs, 2);
+    world.expect(10, &["spawn"], TaskState::Running);
+    assert_eq!(world.syncs, 3);
+}
+
+#[test]
 fn an_instance_without_a_master_is_unready_after_consecutive_failures() {
     let (statuses, failures) = (vec![200], 5);
     let mut world = running(&Rule::Readiness(ContinuousReadiness { statuses, failures }));
