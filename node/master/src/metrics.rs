@@ -201,7 +201,7 @@ impl Cluster {
         }
         let mut tasks = [0_u32; TASKS.len()];
         tasks[0] = u32::try_from(view.state.runs.waiting().count()).unwrap_or(u32::MAX);
-        for task in offers.tasks_unordered() {
+        for task in offers.tasks() {
             if let Some(at) = place(task.row.state_seen()) {
                 tasks[at] += 1;
             }

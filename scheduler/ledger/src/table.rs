@@ -288,7 +288,7 @@ where
     }
 }
 
-pub(crate) fn hash_row<K: Serialize, V: Row>(
+fn hash_row<K: Serialize, V: Row>(
     id: SectionId,
     key: &K,
     value: &V,

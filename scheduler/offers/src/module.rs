@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_ledger::{
-    Module, ModuleNumber, NumberedTable, Row, SectionId, Snapshot, SnapshotError, StateHash, Table,
-    Violation, Writer,
+    Module, ModuleNumber, Row, SectionId, Snapshot, SnapshotError, StateHash, Table, Violation,
+    Writer,
 };
 
 use crate::derived::Derived;
@@ -71,7 +71,7 @@ impl Module for Offers {
             agents: Table::read(AGENTS, VERSION, snapshot)?,
             frameworks: Table::read(FRAMEWORKS, VERSION, snapshot)?,
             offers: Table::read(OFFERS, VERSION, snapshot)?,
-            tasks: NumberedTable::read(TASKS, VERSION, snapshot)?,
+            tasks: Table::read(TASKS, VERSION, snapshot)?,
             completed_tasks: Table::read(COMPLETED_TASKS, VERSION, snapshot)?,
             completed_frameworks: Table::read(COMPLETED_FRAMEWORKS, VERSION, snapshot)?,
             counters: Table::read(COUNTERS, VERSION, snapshot)?,

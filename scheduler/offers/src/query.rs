@@ -175,15 +175,6 @@ impl Offers {
         all.filter(TaskRef::is_task)
     }
 
-    /// The same tasks as [`Offers::tasks`], but faster, and in an order that must not affect the ledger.
-    pub fn tasks_unordered(&self) -> impl Iterator<Item = TaskRef<'_>> {
-        let all = self.tasks.unordered().map(|row| TaskRef {
-            key: &row.assignment.key,
-            row,
-        });
-        all.filter(TaskRef::is_task)
-    }
-
     /// One task.
     pub fn task(&self, key: &TaskKey) -> Option<&TaskRow> {
         self.tasks.get(key)

@@ -15,10 +15,10 @@ use shoal_api::operation::{Change, OperationState, OperationStatus};
 use shoal_api::task::{Assignment, Exit};
 use shoal_api::{
     AgentId, AgentInfo, Epoch, FrameworkInfo, Generation, HostPort, Incarnation, Instant, Machine,
-    Name, NodeId, OfferId, Quota, Reason, Resources, Role, Source, StatusUpdate, StreamId, TaskKey,
+    Name, NodeId, OfferId, Quota, Reason, Resources, Role, Source, StatusUpdate, StreamId,
     TaskState, Timestamp, Unavailability, UpdateId, Weight,
 };
-use shoal_ledger::{NumberedRow, Row, Sealed, append_hashed};
+use shoal_ledger::{Row, Sealed, append_hashed};
 
 use crate::command::{DisconnectCause, RemovalCause};
 use crate::maintenance::MachineMode;
@@ -513,18 +513,6 @@ impl Row for AgentRow {
 
 impl Row for FrameworkRow {}
 impl Row for OfferRow {}
-
-impl NumberedRow for TaskRow {
-    type Key = TaskKey;
-
-    fn number(key: &TaskKey) -> u64 {
-        key.launch.0
-    }
-
-    fn key(&self) -> &TaskKey {
-        &self.assignment.key
-    }
-}
 
 impl Row for TaskRow {
     fn hashed(&self, out: &mut Vec<u8>) {

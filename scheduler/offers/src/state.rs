@@ -7,7 +7,7 @@ use std::sync::Arc;
 use shoal_api::{
     AgentId, FrameworkId, Machine, OfferId, Resource, Resources, Role, TaskKey, Timestamp,
 };
-use shoal_ledger::{NumberedTable, SectionId, Table, TableNumber};
+use shoal_ledger::{SectionId, Table, TableNumber};
 
 use crate::derived::Derived;
 use crate::limits;
@@ -62,7 +62,7 @@ pub struct Offers {
     pub(crate) agents: Table<AgentId, AgentRow>,
     pub(crate) frameworks: Table<FrameworkId, FrameworkRow>,
     pub(crate) offers: Table<OfferId, OfferRow>,
-    pub(crate) tasks: NumberedTable<TaskRow>,
+    pub(crate) tasks: Table<TaskKey, TaskRow>,
     pub(crate) completed_tasks: Table<u64, CompletedTask>,
     pub(crate) completed_frameworks: Table<FrameworkId, CompletedFramework>,
     pub(crate) counters: Table<(), Counters>,
@@ -89,7 +89,7 @@ impl Default for Offers {
             agents: Table::new(AGENTS),
             frameworks: Table::new(FRAMEWORKS),
             offers: Table::new(OFFERS),
-            tasks: NumberedTable::new(TASKS),
+            tasks: Table::new(TASKS),
             completed_tasks: Table::new(COMPLETED_TASKS),
             completed_frameworks: Table::new(COMPLETED_FRAMEWORKS),
             counters,
