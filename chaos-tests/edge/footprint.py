@@ -10,10 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from testbed import check
 
-MOST = {"idle_programs": 0, "start_flushes": 6, "crash_uplink": 30, "other_written": 200}
+# A start flushes for its launch, RUNNING and health records, twice for its root, and twice in a later journal commit.
+MOST = {"idle_programs": 0, "start_flushes": 7, "crash_uplink": 30, "other_written": 200}
 # A build that skips work must not pass. The nominal counts are 17,280 and 4,320 a day.
 LEAST = {"idle_checks": 15_000, "crash_restarts": 2_800}
-# One keep-alive more or less in a phase changes the uplink by up to a tenth.
+# Each box closes one connection from the deployment during the idle phase, which adds a tenth to its two minutes.
 MOST_RATIOS = {"idle_memory": 1.0, "idle_uplink": 1.1}
 
 
