@@ -48,7 +48,7 @@ pub(crate) fn incomplete(settings: &Settings) -> Vec<(&'static str, String, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::key::KeyFile;
+    use crate::key::FilePath;
 
     #[test]
     fn a_key_without_its_prerequisite_is_reported() {
@@ -56,7 +56,7 @@ mod tests {
             incomplete(settings).into_iter().map(|it| it.1).collect()
         };
         let mut settings = Settings {
-            https_certificate: Some(KeyFile("/a.crt".into())),
+            https_certificate: Some(FilePath("/a.crt".into())),
             plain_http: Some(([127, 0, 0, 1], 8080).into()),
             ..Settings::default()
         };
@@ -66,7 +66,7 @@ mod tests {
             "plain_http is set, but tls is not",
         ];
         assert_eq!(errors(&settings), expected);
-        (settings.tls, settings.https_key) = (true, Some(KeyFile("/a.key".into())));
+        (settings.tls, settings.https_key) = (true, Some(FilePath("/a.key".into())));
         assert!(errors(&settings).is_empty());
     }
 }

@@ -505,8 +505,8 @@ impl Setting for GossipKey {
 
 impl Setting for PathBuf {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a directory, absolute or relative to the working directory";
-    const PLACEHOLDER: &'static str = "DIR";
+    const RANGE: &'static str = "a path, absolute or relative to the working directory";
+    const PLACEHOLDER: &'static str = "PATH";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         match single(texts)? {

@@ -8,31 +8,25 @@ use crate::settings::KEYS;
 /// The page, in Markdown.
 pub fn page() -> String {
     let mut page = String::from(include_str!("reference.md"));
-    page.push_str(
-        "| Key | Flag | Variable | Value | Default | A change applies | Description |\n| --- | --- | --- | --- | \
-         --- | --- | --- |\n",
-    );
+    page.push_str("| Key | Value | Default | Description |\n| --- | --- | --- | --- |\n");
     for key in KEYS {
         let default = match key.default {
             Standard::Value(value) => format!("`{value}`"),
             Standard::Unset(meaning) => meaning.to_owned(),
         };
         let reload = match key.reload {
-            Reload::Live => "at once",
-            Reload::Restart => "after a restart",
+            Reload::Live => " (*reloadable*)",
+            Reload::Restart => "",
         };
         let value = match key.shape {
-            Shape::Switch => key.range.to_owned(),
-            Shape::Text | Shape::Number | Shape::List | Shape::OneOrMore => {
+            Shape::Switch | Shape::Text => key.range.to_owned(),
+            Shape::Number | Shape::List | Shape::OneOrMore => {
                 format!("{}: {}", key.shape, key.range)
             }
         };
         page.push_str(&format!(
-            "| `{}` | `--{}` | `{}` | {value} | {default} | {reload} | {} |\n",
-            key.name,
-            key.flag(),
-            key.variable(),
-            key.help
+            "| `{}`{reload} | {value} | {default} | {} |\n",
+            key.name, key.help
         ));
     }
     let parts: Vec<String> = PARTS.iter().map(|short| format!("`{short}`")).collect();

@@ -134,7 +134,7 @@ settings! {
     zookeeper: Option<SocketAddr>, Unset("the port is closed"), Restart,
         "the listen address for ZooKeeper clients, on a master; set it on every master";
     zookeeper_tls: bool, Value("false"), Restart,
-        "whether that port uses TLS, with the certificate of the API; needs `tls`";
+        "whether the `zookeeper` port uses TLS, with the certificate of the API; needs `tls`";
     zookeeper_tls_address: Option<SocketAddr>, Unset("the port is closed"), Restart,
         "the listen address for ZooKeeper clients with TLS, beside `zookeeper` or in its place; needs `tls`";
     zookeeper_max_frame: FrameSize, Value("1048575B"), Restart,
@@ -327,9 +327,9 @@ settings! {
         "allow listening on addresses that other machines can reach, without authentication";
     tls: bool, Value("false"), Restart,
         "use the certificate from `shoal cluster init` or `shoal cluster join` on every port, and require API tokens";
-    https_certificate: Option<KeyFile>, Unset("only the node's certificate"), Live,
+    https_certificate: Option<FilePath>, Unset("only the node's certificate"), Live,
         "a PEM certificate chain that the HTTP ports present for the names and addresses in it; needs `tls`, and is read again on SIGHUP";
-    https_key: Option<KeyFile>, Unset("none"), Live,
+    https_key: Option<FilePath>, Unset("none"), Live,
         "the PEM private key of `https_certificate`";
     plain_http: Option<SocketAddr>, Unset("none"), Restart,
         "an additional address of the API without TLS, for clients that cannot use it; needs `tls`, and still requires tokens, which travel unencrypted";
