@@ -24,10 +24,37 @@ schedule = \"0 3 * * *\"
 ```
 ";
 
+/// Sections for the keys that several tables have in common: the title, the text and the tables.
+const SHARED: &[(&str, &str, &[&str])] = &[
+    (
+        "Task keys",
+        "Services, jobs, lanes and sidecars take these keys.",
+        &["Service", "Job", "Lane", "Container"],
+    ),
+    (
+        "Service and job keys",
+        "Both services and jobs take these keys.",
+        &["Service", "Job"],
+    ),
+    (
+        "Check keys",
+        "`health`, `ready` and `check` take these keys.",
+        &["Health", "Ready", "Check"],
+    ),
+];
+
+struct Section {
+    title: String,
+    text: String,
+    rows: Vec<String>,
+}
+
 struct Page<'a> {
     definitions: &'a Value,
     /// The definitions that the page links to, in the order of their first use.
     linked: Vec<&'a str>,
+    /// The meanings of the values that the current key can take.
+    meanings: String,
 }
 
 fn description(schema: &Value) -> String {
@@ -45,6 +72,13 @@ impl<'a> Page<'a> {
     fn forms(&mut self, schema: &'a Value) -> Vec<String> {
         if let Some(reference) = schema["$ref"].as_str() {
             let name = reference.rsplit('/').next().unwrap();
+            let definitions = self.definitions;
+            if let Some(values) = definitions[name]["oneOf"].as_array() {
+                for value in values {
+                    self.meanings += &format!(" <br>`{}`: {}", value["const"], description(value));
+                }
+                return vec!["string".to_owned()];
+            }
             if !self.linked.contains(&name) {
                 self.linked.push(name);
             }
@@ -67,24 +101,43 @@ impl<'a> Page<'a> {
         forms.collect()
     }
 
-    fn section(&mut self, name: &str, schema: &'a Value) -> String {
-        let mut text = format!("\n## {name}\n\n{}\n", description(schema));
-        if let Some(keys) = schema["properties"].as_object() {
-            text += "\n| Key | Type | Description |\n| --- | --- | --- |\n";
-            for (key, value) in keys {
-                let is_required = list(&schema["required"]).iter().any(|it| it == key);
-                let required = if is_required { "Required. " } else { "" };
-                let (forms, about) = (self.forms(value).join(" or "), description(value));
-                let about = about.replace('|', "\\|");
-                text += &format!("| `{key}` | {forms} | {required}{about} |\n");
-            }
-        } else if let Some(values) = schema["oneOf"].as_array() {
-            text += "\n| Value | Meaning |\n| --- | --- |\n";
-            for value in values {
-                text += &format!("| `{}` | {} |\n", value["const"], description(value));
-            }
+    fn section(&mut self, name: &str, schema: &'a Value) -> Section {
+        let mut rows = Vec::new();
+        for (key, value) in schema["properties"].as_object().into_iter().flatten() {
+            let is_required = list(&schema["required"]).iter().any(|it| it == key);
+            let required = if is_required { "Required. " } else { "" };
+            let forms = self.forms(value).join(" or ");
+            let meanings = std::mem::take(&mut self.meanings);
+            let about = format!("{required}{}{meanings}", description(value)).replace('|', "\\|");
+            rows.push(format!("| `{key}` | {forms} | {about} |\n"));
         }
-        text
+        Section {
+            title: name.to_owned(),
+            text: description(schema),
+            rows,
+        }
+    }
+}
+
+/// Moves the rows that all of `tables` have to a new section, and links them to it.
+fn share(sections: &mut [Section], title: &str, text: &str, tables: &[&str]) -> Section {
+    let members: Vec<&mut Section> = sections
+        .iter_mut()
+        .filter(|it| tables.contains(&it.title.as_str()))
+        .collect();
+    assert_eq!(members.len(), tables.len(), "{title}: a table is missing");
+    let mut rows = members[0].rows.clone();
+    rows.retain(|row| members.iter().all(|it| it.rows.contains(row)));
+    let name = title.to_lowercase();
+    let link = format!(" It takes the [{name}](#{}).", name.replace(' ', "-"));
+    for member in members {
+        member.rows.retain(|row| !rows.contains(row));
+        member.text += &link;
+    }
+    Section {
+        title: title.to_owned(),
+        text: text.to_owned(),
+        rows,
     }
 }
 
@@ -93,14 +146,27 @@ fn page() -> String {
     let mut page = Page {
         definitions: &schema["$defs"],
         linked: vec!["Service", "Job"],
+        meanings: String::new(),
     };
-    let mut sections = vec![page.section("File", &schema)];
+    let mut sections = vec![page.section("Top level", &schema)];
     while let Some(name) = page.linked.get(sections.len() - 1).copied() {
         sections.push(page.section(name, &page.definitions[name]));
     }
-    // The file, services and jobs come first, and the rest by name.
-    sections[3..].sort();
-    INTRODUCTION.to_owned() + &sections.concat()
+    // The file, services, jobs and the shared keys come first, and the rest by name.
+    sections[3..].sort_by_key(|it| it.title.clone());
+    for (index, &(title, text, tables)) in SHARED.iter().enumerate() {
+        let shared = share(&mut sections, title, text, tables);
+        sections.insert(3 + index, shared);
+    }
+    let mut markdown = INTRODUCTION.to_owned();
+    for Section { title, text, rows } in sections {
+        markdown += &format!("\n## {title}\n\n{text}\n");
+        if !rows.is_empty() {
+            markdown += "\n| Key | Type | Description |\n| --- | --- | --- |\n";
+            markdown.extend(rows);
+        }
+    }
+    markdown
 }
 
 #[test]
