@@ -719,7 +719,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
 ];
 
 /// What the exit codes mean, below the examples.
-const CODES: &str =
+pub(super) const CODES: &str =
     "Exit codes: 0 success, 1 failure, 2 invalid usage, 3 no master is reachable, 4 not found.";
 const RUN_CODES: &str = "Exit codes: the first non-zero exit code of a task; 128 plus the signal number if a signal killed it; 125 if \
  Shoal failed; 2 invalid usage.";

@@ -283,7 +283,7 @@ pub enum Command {
         #[command(subcommand)]
         command: UpgradeCommand,
     },
-    /// Print the version, commit and supported format levels.
+    /// Print the version, the commit and the supported data formats.
     Version,
     /// Inspect a data directory, log segment, snapshot or backup.
     Inspect(InspectFlags),
