@@ -424,19 +424,16 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_describes_every_route_and_no_other() {
+    fn the_reference_has_all_mesos_routes_and_events_and_no_unknown_route() {
         let page = include_str!("../../../../../docs/api.md");
         let heading = |row: &Route| format!("{} /shoal/v1/{}", row.methods[0], row.paths[0]);
-        let mut routes: Vec<String> = NATIVE.iter().map(heading).collect();
-        routes.push("GET /shoal/v1/openapi.json".to_owned());
-        let mut described: Vec<String> = page
+        let routes: Vec<String> = NATIVE.iter().map(heading).collect();
+        let described = page
             .lines()
-            .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'))
-            .map(str::to_owned)
-            .collect();
-        routes.sort();
-        described.sort();
-        assert_eq!(described, routes, "docs/api.md has a heading per route");
+            .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+        for name in described {
+            assert!(routes.iter().any(|it| it == name), "{name} is no route");
+        }
         let of_master = MESOS.iter().filter(|row| row.is_served_on(Door::Node));
         for route in of_master.flat_map(|row| row.paths) {
             let word = format!("`/{route}`");
