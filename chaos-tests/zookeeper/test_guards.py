@@ -20,9 +20,9 @@ needs_shoal = pytest.mark.skipif(not SHOAL, reason="needs Shoal: ZooKeeper has n
 
 
 def limit(name: str) -> int:
-    page = (Path(__file__).parents[2] / "docs/limits.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/limits.md").read_text()
     row = re.search(rf"\| ([\d,]+)<!--[\w:]+::{name}-->", page)
-    assert row, f"docs/limits.md has no count named {name}"
+    assert row, f"docs/reference/limits.md has no count named {name}"
     return int(row[1].replace(",", ""))
 
 

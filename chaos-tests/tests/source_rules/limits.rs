@@ -1,4 +1,4 @@
-//! Checks the values in `docs/limits.md` against the constants of the `limits.rs` files, and updates them.
+//! Checks the values in `docs/reference/limits.md` against the constants of the `limits.rs` files, and updates them.
 //!
 //! The second cell of each row is `VALUE<!--PATH-->`, where `PATH` is the Rust path of a constant.
 
@@ -212,17 +212,17 @@ fn modules() -> Modules {
 
 #[test]
 fn the_limits_page_is_current() {
-    let file = root().join("docs/limits.md");
+    let file = root().join("docs/reference/limits.md");
     let written = fs::read_to_string(&file).unwrap();
     let page = modules().refresh(&written).unwrap_or_else(|rows| {
-        panic!("these rows of docs/limits.md name no constant that can be evaluated: {rows:#?}")
+        panic!("these rows of the limits page name no constant that can be evaluated: {rows:#?}")
     });
     if std::env::var_os("SHOAL_WRITE_REFERENCE").is_some() {
         fs::write(&file, &page).unwrap();
     } else {
         assert!(
             written == page,
-            "docs/limits.md is out of date: run `SHOAL_WRITE_REFERENCE=1 cargo test -p chaos-tests --test source_rules limits`"
+            "docs/reference/limits.md is out of date: run `SHOAL_WRITE_REFERENCE=1 cargo test -p chaos-tests --test source_rules limits`"
         );
     }
 }
