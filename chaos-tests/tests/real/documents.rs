@@ -86,11 +86,30 @@ documents! {
     volumes: "docs/how-to/volumes.md",
     watch: "docs/how-to/watch.md",
     tutorial: "docs/tutorial.md",
+    transcript_disk: "chaos-tests/transcripts/disk.md",
+    transcript_edge: "chaos-tests/transcripts/edge.md",
+    transcript_find_out: "chaos-tests/transcripts/find-out.md",
+    transcript_frameworks: "chaos-tests/transcripts/frameworks.md",
+    transcript_lifecycle: "chaos-tests/transcripts/lifecycle.md",
+    transcript_maintenance: "chaos-tests/transcripts/maintenance.md",
+    transcript_many_sites: "chaos-tests/transcripts/many-sites.md",
+    transcript_members: "chaos-tests/transcripts/members.md",
+    transcript_migrate: "chaos-tests/transcripts/migrate.md",
+    transcript_migrate_to_tls: "chaos-tests/transcripts/migrate-to-tls.md",
+    transcript_notifications: "chaos-tests/transcripts/notifications.md",
+    transcript_placement: "chaos-tests/transcripts/placement.md",
+    transcript_production: "chaos-tests/transcripts/production.md",
+    transcript_publish: "chaos-tests/transcripts/publish.md",
+    transcript_secrets: "chaos-tests/transcripts/secrets.md",
+    transcript_updates: "chaos-tests/transcripts/updates.md",
+    transcript_volumes: "chaos-tests/transcripts/volumes.md",
+    transcript_watch: "chaos-tests/transcripts/watch.md",
 }
 
 #[test]
 fn every_document_with_commands_has_a_test() {
     let mut untested = documents();
+    untested.extend(pages_below("chaos-tests/transcripts"));
     untested.retain(|path| steps(&read(path)).iter().any(Step::is_command));
     assert!(untested.len() > 10, "found only {untested:?}");
     untested.retain(|path| !TESTED.iter().any(|tested| path == Path::new(tested)));
@@ -220,7 +239,14 @@ fn root() -> PathBuf {
 /// The documents for users: the README, and everything below `docs`.
 fn documents() -> Vec<PathBuf> {
     let mut found = vec![PathBuf::from("README.md")];
-    let mut folders = vec![PathBuf::from("docs")];
+    found.extend(pages_below("docs"));
+    found
+}
+
+/// The Markdown files below a directory of the workspace, sorted by path.
+fn pages_below(directory: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut folders = vec![PathBuf::from(directory)];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(root().join(&folder)).expect("a folder can be listed") {
             let entry = entry.expect("a folder can be listed");
