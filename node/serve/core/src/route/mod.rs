@@ -424,15 +424,28 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_has_all_mesos_routes_and_events_and_no_unknown_route() {
+    fn the_reference_describes_every_route_and_no_other() {
         let page = include_str!("../../../../../docs/api.md");
-        let heading = |row: &Route| format!("{} /shoal/v1/{}", row.methods[0], row.paths[0]);
-        let routes: Vec<String> = NATIVE.iter().map(heading).collect();
-        let described = page
+        let name = |row: &Route| format!("{} /shoal/v1/{}", row.methods[0], row.paths[0]);
+        let mut routes: Vec<String> = NATIVE.iter().map(name).collect();
+        routes.push("GET /shoal/v1/openapi.json".to_owned());
+        let (_, index) = page.split_once("\n## Native routes\n").unwrap();
+        let (index, _) = index.split_once("\n## ").unwrap();
+        let mut listed = Vec::new();
+        for item in index.split("\n- ").skip(1) {
+            let (method, paths) = item.split_once(':').unwrap();
+            for path in paths.split('`').skip(1).step_by(2) {
+                listed.push(format!("{method} /shoal/v1/{path}"));
+            }
+        }
+        routes.sort();
+        listed.sort();
+        assert_eq!(listed, routes, "docs/api.md lists each native route");
+        let headings = page
             .lines()
             .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
-        for name in described {
-            assert!(routes.iter().any(|it| it == name), "{name} is no route");
+        for title in headings {
+            assert!(routes.iter().any(|it| it == title), "{title} is no route");
         }
         let of_master = MESOS.iter().filter(|row| row.is_served_on(Door::Node));
         for route in of_master.flat_map(|row| row.paths) {
