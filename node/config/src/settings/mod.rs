@@ -286,7 +286,7 @@ settings! {
     backup_dir: Option<PathBuf>, Unset("`backups` in the data directory"), Restart,
         "where a master keeps its scheduled backups; masters can share it";
     trash_retention: Span, Value("7days"), Restart,
-        "how long the agent keeps the volumes of removed services in its trash; when less than `gc_disk_headroom` of the disk is free, the oldest are purged earlier";
+        "how long the agent keeps the volumes of removed services in its trash; a full disk does not shorten this time";
     oversubscribe: Option<Percent>, Unset("no oversubscription"), Restart,
         "how much of the allocated but unused resources the agent offers again, to frameworks with REVOCABLE_RESOURCES; tasks that use them are preempted when the resources are needed";
     attributes: Option<Attributes>, Unset("none"), Restart,
