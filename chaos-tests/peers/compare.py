@@ -236,7 +236,7 @@ def swarm(host: Machine) -> None:
 
     def report_memory(what: str) -> None:
         time.sleep(10)
-        report(what, "MiB", "Swarm", [pss_named("shoal")], [pss_named("docker", "containerd")])
+        report(what, "MiB", "Swarm", [pss_named("shoal", Path(SHOAL).name[:15])], [pss_named("docker", "containerd")])
 
     report_memory("idle node, PSS")
     own, other = [], []
