@@ -459,7 +459,6 @@ fn is_pure(folder: &Path) -> bool {
         || folder.starts_with("membership")
         || folder == Path::new("node/controllers")
         || folder == Path::new("node/agent/machine")
-        || folder == Path::new("node/net/feed")
 }
 
 #[test]
