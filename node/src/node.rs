@@ -372,7 +372,7 @@ impl Node {
         // Set once; a second value would be another cluster's, which the data refuses.
         let _known = self.me.cluster.set(cluster);
         let (security, for_security) = mpsc::channel(limits::PEER_HANDSHAKES);
-        let (ingress, for_ingress) = mpsc::channel(shoal_proxy::limits::ROUTES_ARRIVALS);
+        let (ingress, for_ingress) = mpsc::channel(shoal_routes::limits::ROUTES_ARRIVALS);
         let (upgrades, for_upgrades) = mpsc::channel(limits::PEER_HANDSHAKES);
         let parts = MasterParts {
             settings: self.config.master_settings(),

@@ -18,7 +18,7 @@ pub struct Feed {
     /// The peer addresses of all masters, the preferred one first.
     pub masters: watch::Receiver<Vec<HostPort>>,
     /// The masters' table of private networks, at first the stored one.
-    pub(crate) networks: watch::Sender<Networks>,
+    pub networks: watch::Sender<Networks>,
     report: watch::Sender<Greeting>,
     reconnect: Arc<Notify>,
 }
@@ -53,7 +53,7 @@ impl Feed {
     }
 
     /// Runs until it is dropped. Without `routes` it only reports. Tables stay unchanged while no master answers.
-    pub(crate) async fn run(&self, masters: Masters, routes: Option<&watch::Sender<Routes>>) {
+    pub async fn run(&self, masters: Masters, routes: Option<&watch::Sender<Routes>>) {
         let tables = routes.map(|it| {
             vec![
                 Table::of(&*it.borrow()),

@@ -1,6 +1,6 @@
 //! Published ports: an agent's TCP and UDP proxy, and the routes that masters send to it.
 //!
-//! A master derives a [`table`] from its applied state and sends it through its [`hub`]. Each [`agent`] selects its
+//! A master derives a table from its applied state and sends it (`shoal_routes`). Each [`agent`] selects its
 //! own ports from that table, and its data plane process runs the [`listeners`].
 //! Routes are not stored in the ledger.
 
@@ -11,7 +11,6 @@ pub mod agent;
 pub mod floating;
 pub mod follow;
 pub mod http;
-pub mod hub;
 pub mod ingress;
 pub mod limits;
 pub mod listeners;
@@ -23,11 +22,9 @@ mod probes;
 pub mod protocol;
 mod proxy_header;
 mod relay;
-pub mod reports;
 pub mod setup;
 pub mod site;
 mod store;
-pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod traffic;

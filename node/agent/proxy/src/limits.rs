@@ -42,23 +42,13 @@ pub const PROXY_FLOW_SWEEP: Duration = Duration::from_millis(500);
 /// The buffer for one datagram. UDP allows no larger one.
 pub const PROXY_DATAGRAM_BYTES: usize = 64 * 1024;
 
-/// The shortest time between two computations of the routes on a master.
-pub const ROUTES_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a master may be without a leader, or wait for a read. Longer: its agents follow another master.
-pub const ROUTES_LEADERLESS: Duration = Duration::from_secs(2);
-/// Agents that wait for their first routes from a master. More: closed, and the agent dials again.
-pub const ROUTES_ARRIVALS: usize = 1024;
 /// The pause before an agent tries again to save its certificates.
 pub const INGRESS_SAVE_RETRY: Duration = Duration::from_secs(2);
 /// Ports that one agent reports as taken. More: omitted.
 pub const ROUTES_FAILURES: usize = 1024;
-/// Characters in the reason that an agent gives for such a port. More: cut off.
-pub const ROUTES_FAILURE_CHARS: usize = 300;
 
 /// How often an agent repeats the registration of its tunnel until its table shows it.
 pub const NETWORK_REGISTER: Duration = Duration::from_secs(20);
-/// Problems with private networks that a master keeps for one agent. It drops the others.
-pub const NETWORK_PROBLEMS: usize = 8;
 
 /// Instances that one agent probes. Further ones count as reachable.
 pub const PROBES: usize = 1024;

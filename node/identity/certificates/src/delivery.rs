@@ -10,8 +10,8 @@ use shoal_master::{Request, State};
 use shoal_peer::Connection;
 use shoal_peer::feed::{Sender, is_legacy};
 use shoal_peer::limits::PEER_HANDSHAKE;
-use shoal_proxy::limits::{ROUTES_ARRIVALS, ROUTES_LEADERLESS};
 use shoal_proxy::setup::Setup;
+use shoal_routes::limits::{ROUTES_ARRIVALS, ROUTES_LEADERLESS};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 

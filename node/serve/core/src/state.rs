@@ -17,7 +17,7 @@ use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
 use shoal_master_shell::status_cache::Board;
 use shoal_pki::{ClusterKey, TrustStore};
-use shoal_proxy::hub::Hub;
+use shoal_routes::hub::Hub;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::authenticator::Authenticator;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shoal_api::NodeId;
 use shoal_master::{Site, State};
 use shoal_proxy::exposure::Selection;
-use shoal_proxy::hub::Hub;
 use shoal_proxy::setup::Settings;
 use shoal_site::fault::{Fault, INGRESS, Kind, NO_PORT};
 use shoal_site::{MemberState, Plan, View};
@@ -41,14 +41,19 @@ impl Reports {
     }
 
     /// What the connected members have reported to this master. The ledger says which of them should publish a port.
-    pub fn of_ledger(state: &State, hub: &Hub, site: &Site<'_>, plan: &Plan) -> Reports {
+    pub fn of_ledger(
+        state: &State,
+        reported: impl Fn(NodeId) -> Vec<Fault>,
+        site: &Site<'_>,
+        plan: &Plan,
+    ) -> Reports {
         let has_hosts = plan.services.iter().any(|it| !it.http.is_empty());
         let ingress = Settings::of(&state.records)
             .filter(|_| has_hosts)
             .map(|it| it.filter(state));
         let present = site.members.iter().filter(|(_, row)| row.is_connected());
         let reports = present.map(|(_, row)| {
-            let mut faults = hub.site_faults(row.info.node);
+            let mut faults = reported(row.info.node);
             let lacks_ingress = !ingress.as_ref().is_some_and(|selects| selects(&row.info));
             for service in &plan.services {
                 let others = service.published.iter().filter(|port| {

@@ -1,8 +1,6 @@
-//! Carries the table of private networks from masters to agents, and the agents' reports back.
+//! An agent's table of private networks, and its reports about them.
 
 mod client;
-mod hub;
 mod site;
 
 pub use client::{Channels, Client, Sources};
-pub use hub::Hub;

@@ -33,7 +33,7 @@ pub(super) fn state_of(site: &Site<'_>) -> &'static str {
 /// Describes what the caller may see of a site.
 pub(super) fn describe(
     state: &State,
-    hub: &shoal_proxy::hub::Hub,
+    hub: &shoal_routes::hub::Hub,
     sight: &Sight,
     name: &str,
     site: &Site<'_>,
@@ -82,7 +82,11 @@ pub(super) fn describe(
         ..SiteStatus::default()
     };
     let plan = state.site_plan(name, site);
-    super::verdict::complete(status, &plan, &Reports::of_ledger(state, hub, site, &plan))
+    super::verdict::complete(
+        status,
+        &plan,
+        &Reports::of_ledger(state, |node| hub.site_faults(node), site, &plan),
+    )
 }
 
 fn name_of(site: &Site<'_>, node: NodeId) -> String {

@@ -3,7 +3,7 @@
 use shoal_controllers::serversets::{Endpoint, Serversets};
 use shoal_master::State;
 use shoal_master_shell::controllers::Driver;
-use shoal_proxy::table::Deriver;
+use shoal_routes::table::Deriver;
 
 /// Keeps the serversets below the path `root` until it is dropped.
 pub async fn run(driver: Driver, root: String) {

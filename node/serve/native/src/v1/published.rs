@@ -8,9 +8,9 @@ use shoal_api::{AgentInfo, FormatLevel, HostPort, NodeId};
 use shoal_auth::authorize::Sight;
 use shoal_master::{State, site_settings};
 use shoal_proxy::exposure::Selection;
-use shoal_proxy::hub::Hub;
 use shoal_proxy::protocol::Listener;
-use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_routes::hub::Hub;
+use shoal_routes::table::{Deriver, Endpoint};
 use shoal_v1::published::{InstancePort, Published, PublishedPort, Taken};
 
 use super::paging::Paging;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_proxy::exposure::{Location, is_wildcard};
-use shoal_proxy::table::{Deriver, Endpoint};
+use shoal_routes::table::{Deriver, Endpoint};
 use shoal_v1::traefik::{Configuration, Http, Middleware, Router, Server, Service, Tls};
 
 use super::published::is_visible;

@@ -56,6 +56,12 @@ const MERGED_CRATES: &[(&str, &str)] = &[
     ("shoal_trash", "shoal_volumes"),
 ];
 
+/// Former module paths, each with its current one. They also apply to the result of an alias.
+const MOVED_MODULES: &[(&str, &str)] = &[
+    ("shoal_proxy::hub", "shoal_routes::hub"),
+    ("shoal_proxy::networks::hub", "shoal_routes::networks"),
+];
+
 /// A filter, with the text that it was read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFilter {
@@ -168,16 +174,24 @@ fn target(part: &str) -> Result<String, String> {
 
 /// The module prefixes that a path selects: the path itself and the targets of its aliases.
 fn modules(path: &str) -> impl Iterator<Item = String> {
-    let below_node =
-        (ALIASES.iter()).map(|(alias, module)| (format!("shoal_node::{alias}"), module));
-    let merged = (MERGED_CRATES.iter()).map(|(name, module)| ((*name).to_owned(), module));
-    let aliased = below_node.chain(merged).filter_map(move |(alias, module)| {
-        match path.strip_prefix(&alias) {
-            Some(rest) => Some(format!("{module}{rest}")),
-            None => alias.starts_with(path).then(|| (*module).to_owned()),
-        }
-    });
-    std::iter::once(path.to_owned()).chain(aliased)
+    let below_node = (ALIASES.iter())
+        .filter_map(|(alias, new)| redirect(path, &format!("shoal_node::{alias}"), new));
+    let merged = (MERGED_CRATES.iter()).filter_map(|(old, new)| redirect(path, old, new));
+    let aliased = below_node.chain(merged);
+    std::iter::once(path.to_owned())
+        .chain(aliased)
+        .flat_map(|path| {
+            let moved = (MOVED_MODULES.iter()).filter_map(|(old, new)| redirect(&path, old, new));
+            moved.collect::<Vec<_>>().into_iter().chain([path])
+        })
+}
+
+/// The part of module `new` that `path` selected while that module was called `old`.
+fn redirect(path: &str, old: &str, new: &str) -> Option<String> {
+    match path.strip_prefix(old) {
+        Some(rest) => Some(format!("{new}{rest}")),
+        None => old.starts_with(path).then(|| new.to_owned()),
+    }
 }
 
 #[cfg(test)]
@@ -232,6 +246,20 @@ mod tests {
         assert!(!merged.would_enable("shoal_images::pull", &Level::DEBUG));
     }
 
+    #[test]
+    fn a_former_path_selects_the_moved_module() {
+        for (old, new) in MOVED_MODULES {
+            let (package, _) = old.split_once("::").unwrap();
+            let debugs = |text: String| {
+                let targets = LogFilter::parse(&text).unwrap().targets();
+                targets.would_enable(new, &Level::DEBUG)
+            };
+            assert!(debugs(format!("{package}=debug")), "{old}");
+            assert!(debugs(format!("{old}=debug,{package}=off")), "{old}");
+            assert!(!debugs(format!("{old}=off,{package}=debug")), "{old}");
+        }
+    }
+
     /// The source file of a module of a shell crate, without its extension.
     fn source(module: &str) -> PathBuf {
         let (package, path) = module.split_once("::").unwrap_or((module, "lib"));
@@ -250,7 +278,7 @@ mod tests {
             let source = source(module);
             source.with_extension("rs").exists() || source.join("mod.rs").exists()
         };
-        for (_, module) in ALIASES.iter().chain(MERGED_CRATES) {
+        for (_, module) in ALIASES.iter().chain(MERGED_CRATES).chain(MOVED_MODULES) {
             assert!(exists(module), "{module}");
         }
         for part in PARTS {

@@ -9,7 +9,7 @@ use shoal_edge_shell::site::ledger::Standbys;
 use shoal_edge_shell::site::problems::Reports;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::Site;
-use shoal_proxy::hub::Hub;
+use shoal_routes::hub::Hub;
 use shoal_serve_core::visibility::sees;
 use shoal_v1::status::{Problem, Severity};
 
@@ -72,7 +72,9 @@ impl<'a> Inspector<'a> {
                 continue;
             }
             let plan = state.site_plan(name, site);
-            for found in Reports::of_ledger(state, hub, site, &plan).problems(&plan) {
+            for found in
+                Reports::of_ledger(state, |node| hub.site_faults(node), site, &plan).problems(&plan)
+            {
                 let is_seen = site
                     .services
                     .iter()

@@ -4,7 +4,7 @@ use shoal_api::ServiceId;
 use shoal_builtin::services::ServiceRow;
 use shoal_master::State;
 use shoal_proxy::setup::Settings;
-use shoal_proxy::table::Deriver;
+use shoal_routes::table::Deriver;
 use shoal_serve_core::state::Api;
 use shoal_v1::published::PublishedPort;
 

@@ -7,11 +7,10 @@ use shoal_api::extension::Exposure;
 use shoal_api::{AgentId, HostPort, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::services::{Pace, ServiceRow};
 use shoal_master::{State, services_framework};
+use shoal_proxy::exposure::{Exposures, exposures};
+use shoal_proxy::http;
+use shoal_proxy::protocol::{Address, Listener, Route, Routes, Selector};
 use shoal_workload::Decoded;
-
-use crate::exposure::{Exposures, exposures};
-use crate::http;
-use crate::protocol::{Address, Listener, Route, Routes, Selector};
 
 /// One port of a service that is published, has host names or is in a serverset.
 #[derive(Clone, Debug, PartialEq, Eq)]

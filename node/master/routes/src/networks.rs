@@ -6,11 +6,11 @@ use std::sync::Arc;
 use shoal_api::NodeId;
 use shoal_feed::limits::TABLE_BYTES;
 use shoal_feed::{Publisher, Stamp};
+use shoal_proxy::protocol::Networks;
 use shoal_site::network::{DEFAULT_RANGES, Report, Subnet, Table, Tunnel};
 use tokio::sync::watch;
 
 use crate::limits;
-use crate::protocol::Networks;
 use crate::reports::{Reports, printable};
 
 /// The table that one master offers, and what agents have reported to it.

@@ -10,11 +10,11 @@ use shoal_host::roles::NodeRoles;
 use shoal_host::stop::{self, Stopper};
 use shoal_peer::Identity;
 use shoal_peer::masters::Masters;
+use shoal_proxy::follow::Feed;
+use shoal_proxy::protocol::{Address, Networks, Route};
 use shoal_site::network::{self, Peer, Task};
 
 use super::*;
-use crate::follow::Feed;
-use crate::protocol::{Address, Networks, Route};
 
 const PEER: NodeId = NodeId(2);
 
@@ -67,7 +67,7 @@ fn offer(hub: &Hub, services: u32, instances: u32, phase: u32) -> (Routes, Netwo
         let own = number * instances..(number + 1) * instances;
         let ids = own.map(|it| it + 10_000 * phase * u32::from(it == services * instances / 2));
         let backends = Vec::from_iter(ids.clone().map(|it| HostPort::new("10.213.0.1", it as u16)));
-        let port = crate::http::Port {
+        let port = shoal_proxy::http::Port {
             service: &service,
             hostnames: &[format!("web{number}.test")],
             tls: true,
@@ -75,7 +75,7 @@ fn offer(hub: &Hub, services: u32, instances: u32, phase: u32) -> (Routes, Netwo
         };
         routes
             .http
-            .extend(port.routes(&crate::http::Options::default()));
+            .extend(port.routes(&shoal_proxy::http::Options::default()));
         table.tasks.extend(ids.map(|address| Task {
             id: format!("web.instance-{address:032}"),
             service: service.clone(),

@@ -12,12 +12,12 @@ use shoal_feed::limits::TABLE_BYTES;
 use shoal_feed::{FeedRequest, Publisher, Stamp, Table, Version};
 use shoal_peer::feed::{Sender, is_legacy};
 use shoal_peer::{Connection, ReadError};
+use shoal_proxy::protocol::{Failure, Forwarding, Greeting, NETWORKS, ROUTES, Routes};
 use shoal_site::fault::Fault;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::limits;
-use crate::protocol::{Failure, Forwarding, Greeting, NETWORKS, ROUTES, Routes};
 use crate::reports::{Reports, printable};
 
 /// The routes that one master offers, and the failures that agents have reported to it.
