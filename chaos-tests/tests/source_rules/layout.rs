@@ -103,6 +103,11 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Directories of product crates, lowest first. A crate depends only on its own group and on earlier ones.
+/// The agent's state machine is a pure crate, so it ranks below all shells.
+const GROUPS: &str = "scheduler membership dashboards node/base node/formats node/controllers node/agent/machine \
+    node/trust node/net node/secrets node/agent node/master node/identity node/serve node/config node/commands node";
+
 /// Test crates. They may depend on anything, and no product crate may depend on them.
 const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fixture", "fuzz", "sim", "testkit"];
 
@@ -151,6 +156,22 @@ fn arrows_point_one_way() {
         }
     }
     none("crates depend in one direction", wrong);
+}
+
+#[test]
+fn groups_depend_only_on_lower_groups() {
+    let crates = crates();
+    let rank = |wanted: &str| {
+        let (directory, ..) = crates.iter().find(|(_, name, _)| name == wanted)?;
+        (GROUPS.split(' ')).position(|group| directory.starts_with(group))
+    };
+    assert!(rank("shoal-auth") < rank("shoal-http"));
+    let mut wrong = Vec::new();
+    for (_, name, manifest) in crates.iter().filter(|(_, name, _)| rank(name).is_some()) {
+        let higher = dependencies(manifest, "dependencies").filter(|it| rank(it) > rank(name));
+        wrong.extend(higher.map(|it| format!("{name} depends on {it}")));
+    }
+    none("groups of crates depend in one direction", wrong);
 }
 
 #[test]
