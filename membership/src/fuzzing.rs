@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_api::{Generation, Instant, Name, NodeId};
 
-use crate::envelope::{Carrier, Seal, Section, Writer};
 use crate::limits;
-use crate::message::{Life, kind, wire};
+use crate::wire::envelope::{Carrier, Seal, Section, Writer};
+use crate::wire::message::{Life, kind, wire};
 use crate::{
     Config, EventBody, EventName, Input, Key, Keyring, Label, Membership, Output, Policy,
     QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,

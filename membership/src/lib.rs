@@ -23,53 +23,31 @@
 //! Source: SWIM (Das et al. 2002), Lifeguard (Dadgar et al. 2018) and Serf, as measured in the
 //! project's facts; formats are ours.
 
-mod codec;
+mod admission;
+mod broadcast;
 mod config;
-mod coordinate;
-mod direct;
-mod doorstep;
-mod entering;
-mod envelope;
+mod coordinates;
+mod detector;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod health;
-mod hearsay;
-mod identity;
 mod io;
-mod join;
-mod jury;
-mod keyring;
 pub mod limits;
-mod locate;
 mod machine;
-mod message;
-mod news;
-mod probe;
-mod pull;
-mod receive;
-mod replay;
-mod roll_call;
-mod schedule;
-mod send;
+mod members;
+mod runtime;
 mod stats;
-mod strangers;
-mod streams;
-mod suspicion;
-mod swim;
 mod sync;
-mod table;
-mod talk;
-mod timing;
+mod wire;
 
-pub use config::{Config, ConfigError, Label, LabelError, NodeTags, Profile, TagsError, Tuning};
-pub use coordinate::Coordinate;
-pub use io::{Input, Output, StreamId};
-pub use keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};
-pub use locate::{Location, Locator};
-pub use machine::Membership;
-pub use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
-pub use stats::{DropReason, Stats, TRIP_MICROS, Traffic, Volume};
-pub use talk::{
+pub use admission::locate::{Location, Locator};
+pub use broadcast::{
     AnswerBody, Clocks, EventBody, EventError, EventName, Filter, FilterError, LamportTime, Query,
     QueryEnd, QueryError, QueryKey, QueryOptions, QueryRequest, QueryToken, Reply, UserEvent,
 };
+pub use config::{Config, ConfigError, Label, LabelError, NodeTags, Profile, TagsError, Tuning};
+pub use coordinates::Coordinate;
+pub use io::{Input, Output, StreamId};
+pub use machine::Membership;
+pub use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
+pub use stats::{DropReason, Stats, TRIP_MICROS, Traffic, Volume};
+pub use wire::keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};

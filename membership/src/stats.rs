@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use foca::Message;
 
-use crate::identity::Identity;
-use crate::message::kind;
+use crate::wire::identity::Identity;
+use crate::wire::message::kind;
 
 /// Why a datagram was dropped as a whole. Nothing of it took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

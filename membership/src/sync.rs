@@ -15,15 +15,15 @@
 use foca::{Member, State};
 use shoal_api::member::{MemberEvent, MemberStatus};
 
-use crate::identity::Identity;
+use crate::config::timing;
 use crate::limits;
 use crate::machine::{Membership, Phase};
-use crate::message::{Entry, Life, kind, wire};
-use crate::schedule::Timer;
+use crate::members::table::{Row, Table};
+use crate::runtime::schedule::Timer;
+use crate::runtime::streams::Via;
 use crate::stats::Traffic;
-use crate::streams::Via;
-use crate::table::{Row, Table};
-use crate::timing;
+use crate::wire::identity::Identity;
+use crate::wire::message::{Entry, Life, kind, wire};
 
 impl Membership {
     /// Starts a synchronisation with a random member, and sets the time of the next.

@@ -1,0 +1,112 @@
+//! How many members that were not known one address may tell of, and all addresses together: whoever has the
+//! key can make up any number of them.
+//!
+//! A node that finds company knows nobody, so that it takes whatever it is told for a moment. Afterwards some
+//! join now and then, or a part of the cluster comes back; what is refused then is heard of again from others.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use shoal_api::Instant;
+
+use crate::limits;
+use crate::machine::Membership;
+use crate::runtime::streams::Via;
+
+/// What was taken of late. At most [`limits::STRANGER_SOURCES`] addresses.
+#[derive(Debug, Default)]
+pub(crate) struct Strangers {
+    /// Until then everybody is taken.
+    open: Instant,
+    /// For each address, when all that it told of will be forgiven: each takes a pause more.
+    sources: BTreeMap<IpAddr, Instant>,
+    all: Instant,
+}
+
+/// Takes one more, if what is not forgiven is below the most.
+fn take(forgiven: &mut Instant, now: Instant, pause: Duration, most: u32) -> bool {
+    let next = now.max(*forgiven) + pause;
+    let fits = next.since(now) <= pause * most;
+    if fits {
+        *forgiven = next;
+    }
+    fits
+}
+
+impl Strangers {
+    /// This node has found company.
+    pub fn open(&mut self, now: Instant) {
+        self.open = now + limits::WELCOME;
+    }
+
+    /// Takes one more that this address tells of, or not.
+    pub fn take(&mut self, now: Instant, from: IpAddr) -> bool {
+        if now < self.open {
+            return true;
+        }
+        if !self.sources.contains_key(&from) && self.sources.len() >= limits::STRANGER_SOURCES {
+            self.sources.retain(|_, forgiven| *forgiven > now);
+            if self.sources.len() >= limits::STRANGER_SOURCES {
+                return false;
+            }
+        }
+        let source = self.sources.entry(from).or_insert(now);
+        let (pause, most) = (limits::STRANGER_PAUSE, limits::STRANGERS);
+        let (pause_of_all, most_of_all) = (limits::STRANGER_PAUSE_OF_ALL, limits::STRANGERS_OF_ALL);
+        take(source, now, pause, most) && take(&mut self.all, now, pause_of_all, most_of_all)
+    }
+}
+
+impl Membership {
+    /// Whether a member that is not known may come in by that way.
+    pub(crate) fn takes_stranger(&mut self, via: Via) -> bool {
+        let takes = self.strangers.take(self.now, via.address().ip());
+        self.stats.strangers_refused += u64::from(!takes);
+        takes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(number: u32) -> IpAddr {
+        IpAddr::V4(number.into())
+    }
+
+    fn taken(strangers: &mut Strangers, now: Instant, from: IpAddr, tries: u32) -> u32 {
+        let tries = (0..tries).filter(|_| strangers.take(now, from));
+        u32::try_from(tries.count()).expect("few")
+    }
+
+    #[test]
+    fn a_newcomer_takes_all_and_later_each_address_has_its_share() {
+        let mut strangers = Strangers::default();
+        let start = Instant::from_nanos(7);
+        strangers.open(start);
+        assert_eq!(taken(&mut strangers, start, address(1), 9_000), 9_000);
+        let now = start + limits::WELCOME;
+        let share = limits::STRANGERS;
+        assert_eq!(taken(&mut strangers, now, address(1), 9_000), share);
+        assert_eq!(taken(&mut strangers, now, address(2), 10), 10);
+        let later = now + limits::STRANGER_PAUSE * 3;
+        assert_eq!(taken(&mut strangers, later, address(1), 9_000), 3);
+    }
+
+    #[test]
+    fn all_addresses_together_have_a_share_and_few_are_remembered() {
+        let mut strangers = Strangers::default();
+        let now = Instant::from_nanos(7);
+        let each = 2;
+        let sources = 2 * limits::STRANGER_SOURCES as u32;
+        let all: u32 = (0..sources)
+            .map(|source| taken(&mut strangers, now, address(source), each))
+            .sum();
+        assert_eq!(all, limits::STRANGERS_OF_ALL);
+        assert_eq!(strangers.sources.len(), limits::STRANGER_SOURCES);
+        let later = now + limits::STRANGER_PAUSE * each;
+        assert_eq!(taken(&mut strangers, later, address(u32::MAX), 1), 1);
+        assert_eq!(strangers.sources.len(), 1);
+    }
+}

@@ -1,0 +1,132 @@
+//! News that spreads like an epidemic beside SWIM's own updates: versions of what nodes tell about
+//! themselves, and lives that are leaving. Each piece rides a bounded number of datagrams.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use shoal_api::NodeId;
+
+use crate::limits;
+use crate::wire::message::{Life, wire};
+
+/// What kind of news it is; with the node it is the key, so that newer news replaces older.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Topic {
+    Leaving,
+    Version,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Piece {
+    life: Life,
+    left: u32,
+}
+
+/// The queue. At most [`limits::NEWS`] pieces; beyond it the one that was sent most often is
+/// dropped, since others have most likely heard it.
+#[derive(Debug, Default)]
+pub(crate) struct News {
+    pieces: BTreeMap<Key, Piece>,
+    /// All pieces, those that have the most left to be sent first.
+    order: BTreeSet<(Reverse<u32>, Key)>,
+}
+
+type Key = (Topic, NodeId);
+
+impl News {
+    /// Adds a piece to be sent that many times. True if another was dropped for it.
+    pub fn add(&mut self, topic: Topic, life: Life, times: u32) -> bool {
+        let key = (topic, life.node);
+        let mut dropped = false;
+        if self.pieces.len() >= limits::NEWS && !self.pieces.contains_key(&key) {
+            let oldest = self.order.last().map(|(_, oldest)| *oldest);
+            self.remove(oldest.expect("it is full"));
+            dropped = true;
+        }
+        self.remove(key);
+        self.pieces.insert(key, Piece { life, left: times });
+        self.order.insert((Reverse(times), key));
+        dropped
+    }
+
+    fn remove(&mut self, key: Key) {
+        if let Some(piece) = self.pieces.remove(&key) {
+            self.order.remove(&(Reverse(piece.left), key));
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.pieces.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.pieces.is_empty()
+    }
+
+    /// The freshest pieces that fit into that many bytes, each counted as sent once.
+    pub fn take(&mut self, room: usize) -> Option<wire::News> {
+        let fit = room / (limits::LIFE_BYTES + 2);
+        if fit == 0 || self.pieces.is_empty() {
+            return None;
+        }
+        let freshest: Vec<Key> = self.order.iter().take(fit).map(|(_, key)| *key).collect();
+        let mut news = wire::News::default();
+        for key in freshest {
+            let Piece { life, left } = self.pieces[&key];
+            match key.0 {
+                Topic::Leaving => news.leaving.push(life.into()),
+                Topic::Version => news.held.push(life.into()),
+            }
+            self.remove(key);
+            if left > 1 {
+                let left = left - 1;
+                self.pieces.insert(key, Piece { life, left });
+                self.order.insert((Reverse(left), key));
+            }
+        }
+        assert!(news.encoded_len() <= room);
+        Some(news)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::Generation;
+
+    use super::*;
+
+    fn life(node: u128) -> Life {
+        Life {
+            node: NodeId(node),
+            generation: Generation(1),
+            version: 1,
+        }
+    }
+
+    #[test]
+    fn the_freshest_goes_first_and_each_ends() {
+        let mut news = News::default();
+        news.add(Topic::Version, life(1), 1);
+        news.add(Topic::Version, life(2), 3);
+        let one = limits::LIFE_BYTES + 2;
+        let taken = news.take(one).expect("there is news");
+        assert_eq!(taken.held, [life(2).into()]);
+        let mut sent = 1;
+        while let Some(taken) = news.take(one) {
+            sent += taken.held.len();
+        }
+        assert_eq!(sent, 4);
+        assert!(news.is_empty());
+    }
+
+    #[test]
+    fn the_queue_is_bounded() {
+        let mut news = News::default();
+        let mut dropped = 0;
+        for node in 1..=limits::NEWS as u128 + 10 {
+            dropped += usize::from(news.add(Topic::Leaving, life(node), 5));
+        }
+        assert_eq!((news.pieces.len(), dropped), (limits::NEWS, 10));
+    }
+}

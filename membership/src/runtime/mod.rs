@@ -1,0 +1,4 @@
+//! Timers and streams.
+
+pub(crate) mod schedule;
+pub(crate) mod streams;
