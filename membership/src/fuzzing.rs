@@ -12,8 +12,7 @@ use bytes::Bytes;
 use shoal_api::{Generation, Instant, Name, NodeId};
 
 use crate::limits;
-use crate::wire::envelope::{Carrier, Seal, Section, Writer};
-use crate::wire::message::{Life, kind, wire};
+use crate::wire::{Carrier, Life, Seal, Section, Writer, kind, proto};
 use crate::{
     Config, EventBody, EventName, Input, Key, Keyring, Label, Membership, Output, Policy,
     QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,
@@ -258,7 +257,7 @@ pub fn talk(input: &[u8]) -> bool {
             generation: Generation(2),
             version: 1,
         };
-        writer.message(kind::SENDER, &wire::Life::from(two));
+        writer.message(kind::SENDER, &proto::Life::from(two));
         let kind = kind::BROADCASTS + head % TALK_KINDS;
         writer.section(kind, &body[..body.len().min(writer.room())]);
         fed.take(address(2), writer.finish(&mut seal));
@@ -340,12 +339,7 @@ fn written(sections: &[Section]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for section in sections {
         bytes.push(section.kind);
-        let mut length = section.body.len();
-        while length >= 0x80 {
-            bytes.push((length & 0x7f) as u8 | 0x80);
-            length >>= 7;
-        }
-        bytes.push(length as u8);
+        prost::encoding::encode_varint(section.body.len() as u64, &mut bytes);
         bytes.extend_from_slice(&section.body);
     }
     bytes

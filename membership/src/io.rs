@@ -6,11 +6,10 @@ use bytes::Bytes;
 use shoal_api::member::MemberEvent;
 use shoal_api::{Generation, Name, NodeId, Timestamp};
 
-use crate::broadcast::{
-    AnswerBody, EventBody, Query, QueryEnd, QueryKey, QueryRequest, QueryToken, Reply, UserEvent,
+use crate::wire::{
+    AnswerBody, EventBody, KeyId, NodeTags, Query, QueryEnd, QueryKey, QueryRequest, QueryToken,
+    Reply, Secrecy, UserEvent,
 };
-use crate::config::NodeTags;
-use crate::wire::keyring::{KeyId, Secrecy};
 
 /// A stream, as the machine and its holder name it to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

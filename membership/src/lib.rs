@@ -1,27 +1,40 @@
-//! Membership: who is in the cluster, whether it lives, and what it tells about itself.
+//! Cluster membership and failure detection: SWIM (through `foca`) with Lifeguard's extensions, and Serf's
+//! tags, user events and queries.
 //!
-//! A pure machine around `foca`'s SWIM, in the Serf style: [`Membership`] takes an [`Input`] and the
-//! time, and says what it wants done as [`Output`]s. What lives here: identities and lives, the
-//! datagram's envelope and its keys, what streams say, joining by address only, how a member is
-//! probed and suspected, network coordinates, the table of members with leaving, left and failed
-//! told apart, tags and how they spread, synchronising, name conflicts. What deliberately does not:
-//! sockets, clocks and threads (the driver in `node` has them), and any decision about leases,
-//! leaders or resources (gossip only suspects).
+//! [`Membership`] is a pure state machine: it takes an [`Input`] and the time, and emits [`Output`]s. The shell
+//! in `node/net/gossip` owns sockets, clocks and threads. Gossip is only a hint, and decides nothing about
+//! leases, leaders or resources.
 //!
-//! # How a node is known
+//! # Layout
 //!
-//! - A *life* is (node id, generation): a restart is the same member with a newer life, and an
-//!   older one is refused.
-//! - An *identity* is a life, a renewal and an address. Others may hold a living node for dead; it
-//!   then says at the next incarnation that it lives (see `hearsay`). Only when incarnations run
-//!   out does it take the next renewal.
-//! - A *stranger* is who is in no row of the table: what it says counts once it has answered a call
-//!   (see `doorstep`).
-//! - *Meta* is what a node tells about itself: name and tags, with a version per life. It never
-//!   travels with SWIM: whoever sees a newer version pulls it, point to point, from the teller.
+//! Each module imports only modules from the rows below its own.
 //!
-//! Source: SWIM (Das et al. 2002), Lifeguard (Dadgar et al. 2018) and Serf, as measured in the
-//! project's facts; formats are ours.
+//! | Module | Job |
+//! | --- | --- |
+//! | `machine` | Routes inputs to the parts, and applies `foca`'s effects; start at [`Membership::step`] |
+//! | `sync` | Push/pull state sync |
+//! | `broadcast` | User events and queries |
+//! | `detector` | Probes, suspicion and local health |
+//! | `admission` | Joining, and the defences against replayed packets and forged members |
+//! | `members` | The member table, metadata and name conflicts |
+//! | `runtime` | Time, the RNG, timers, streams and the output queue |
+//! | `config`, `io` | Settings, inputs and outputs |
+//! | `wire` | Packet formats, encryption, and the validated values that packets carry |
+//! | `coordinates`, `stats`, `limits` | Vivaldi network coordinates; counters; bounds |
+//!
+//! # Terms
+//!
+//! - A *generation* counts the starts of a node. A higher one supersedes a lower one.
+//! - An *incarnation* is SWIM's counter, which a node raises to refute a suspicion or its own failure.
+//! - An *identity* is a node id, a generation, a renewal and an address. The *renewal* rises only when the
+//!   incarnation numbers run out.
+//! - A member is *up* while it is alive, suspect or leaving, and *departed* once it has failed or left.
+//! - *Metadata* is a node's name and tags, versioned within a generation. Only the version is gossiped; a node
+//!   that sees a newer one fetches the metadata from the sender.
+//! - A *call* is a ping outside `foca`. Its answer must repeat a nonce, the *round*.
+//! - A *witness* is a member that tries to reach a target on behalf of another member.
+//!
+//! Source: SWIM (Das et al. 2002), Lifeguard (Dadgar et al. 2018) and Serf. The formats are ours.
 
 mod admission;
 mod broadcast;
@@ -40,14 +53,15 @@ mod sync;
 mod wire;
 
 pub use admission::locate::{Location, Locator};
-pub use broadcast::{
-    AnswerBody, Clocks, EventBody, EventError, EventName, Filter, FilterError, LamportTime, Query,
-    QueryEnd, QueryError, QueryKey, QueryOptions, QueryRequest, QueryToken, Reply, UserEvent,
-};
-pub use config::{Config, ConfigError, Label, LabelError, NodeTags, Profile, TagsError, Tuning};
+pub use config::{Config, ConfigError, Profile, Tuning};
 pub use coordinates::Coordinate;
 pub use io::{Input, Output, StreamId};
 pub use machine::Membership;
 pub use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
 pub use stats::{DropReason, Stats, TRIP_MICROS, Traffic, Volume};
-pub use wire::keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};
+pub use wire::{
+    AnswerBody, Clocks, EventBody, EventError, EventName, Filter, FilterError, KEY_BYTES, Key,
+    KeyId, Keyring, KeyringError, Label, LabelError, LamportTime, NoKey, NodeTags, Policy, Query,
+    QueryEnd, QueryError, QueryKey, QueryOptions, QueryRequest, QueryToken, Reply, Secrecy,
+    TagsError, UserEvent,
+};

@@ -191,7 +191,8 @@ pub const EXPRESSION_NESTS: u32 = 32;
 /// failed. Ours.
 pub const PRUNED: usize = 1_024;
 
-const PAYLOAD_BYTES: usize =
+/// Bytes in the body of a datagram's only section after the sender.
+pub(crate) const PAYLOAD_BYTES: usize =
     DATAGRAM_BYTES - ENVELOPE_BYTES - (SECTION_HEAD_BYTES + LIFE_BYTES) - SECTION_HEAD_BYTES;
 const _: () = assert!(META_BYTES + ENTRY_BYTES + 3 <= PAYLOAD_BYTES);
 const _: () = assert!(BROADCAST_BYTES + 3 <= PAYLOAD_BYTES);

@@ -2,11 +2,6 @@
 
 use std::time::Duration;
 
-use foca::Message;
-
-use crate::wire::identity::Identity;
-use crate::wire::message::kind;
-
 /// Why a datagram was dropped as a whole. Nothing of it took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
@@ -158,39 +153,6 @@ impl Traffic {
             Traffic::Sync => "sync",
             Traffic::Stream => "stream",
             Traffic::Dropped => "dropped",
-        }
-    }
-
-    pub(crate) fn of(section: u8) -> Traffic {
-        match section {
-            kind::PULL | kind::META => Traffic::Meta,
-            kind::HELLO | kind::WELCOME => Traffic::Join,
-            kind::RUMOUR | kind::CALL | kind::HERE | kind::DOUBT | kind::CONFIRM => {
-                Traffic::Suspicion
-            }
-            kind::DIGEST | kind::ENTRIES | kind::WANT => Traffic::Sync,
-            kind::NACK => Traffic::Probe,
-            kind::BROADCASTS
-            | kind::ANSWER
-            | kind::RELAY
-            | kind::RECEIPT
-            | kind::EVENT_DIGEST
-            | kind::EVENTS
-            | kind::DIRECT => Traffic::Talk,
-            _ => Traffic::Gossip,
-        }
-    }
-
-    pub(crate) fn of_swim(message: &Message<Identity>) -> Traffic {
-        match message {
-            Message::Ping(_)
-            | Message::Ack(_)
-            | Message::PingReq { .. }
-            | Message::IndirectPing { .. }
-            | Message::IndirectAck { .. }
-            | Message::ForwardedAck { .. } => Traffic::Probe,
-            Message::Announce | Message::Feed => Traffic::Join,
-            Message::Gossip | Message::Broadcast | Message::TurnUndead => Traffic::Gossip,
         }
     }
 }

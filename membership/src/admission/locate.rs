@@ -9,13 +9,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use shoal_api::{Dice, Generation, NodeId};
 
-use crate::config::Label;
-use crate::machine::Membership;
-use crate::runtime::streams::Via;
-use crate::wire::envelope::{Carrier, Seal, Writer};
-use crate::wire::identity::Identity;
-use crate::wire::keyring::Secrecy;
-use crate::wire::message::{Life, kind, wire};
+use crate::members::Table;
+use crate::runtime::{Runtime, Via};
+use crate::wire::{Carrier, Identity, Label, Life, Seal, Secrecy, Writer, kind, proto};
 
 /// A member's answer about the sought node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,21 +56,15 @@ impl Locator {
     pub fn question(&mut self) -> Bytes {
         let generation = Generation(1);
         let life = |node| {
-            wire::Life::from(Life {
+            proto::Life::from(Life {
                 node,
                 generation,
                 version: 1,
             })
         };
         // The answer goes to the packet's source, so this address is never used.
-        let place = SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into();
-        let identity = Identity {
-            node: self.asker,
-            generation,
-            renewal: 0,
-            place,
-        };
-        let hello = wire::Hello {
+        let identity = Identity::new(self.asker, generation, (Ipv4Addr::LOCALHOST, 1).into());
+        let hello = proto::Hello {
             identity: identity.to_bytes(),
             name: format!("locator-{:x}", self.challenge),
             challenge: self.challenge,
@@ -92,7 +82,7 @@ impl Locator {
     pub fn answer(&self, packet: &Bytes) -> Option<Location> {
         let sections = self.seal.open(Carrier::Frame, packet).ok()?.sections;
         let section = sections.into_iter().find(|one| one.kind == kind::WELCOME)?;
-        let welcome = wire::Welcome::decode(section.body).ok()?;
+        let welcome = proto::Welcome::decode(section.body).ok()?;
         if welcome.challenge != self.challenge {
             return None;
         }
@@ -107,17 +97,15 @@ impl Locator {
     }
 }
 
-impl Membership {
-    /// Answers a [`Locator`].
-    pub(crate) fn answer_locator(&mut self, to: Via, sought: NodeId, challenge: u64) {
-        let row = self.table.get(sought);
-        let welcome = wire::Welcome {
-            identity: self.swim.identity().to_bytes(),
-            challenge,
-            holder: None,
-            sought: row.map(|row| row.identity().to_bytes()).unwrap_or_default(),
-            sought_is_up: row.is_some_and(|row| row.is_up()),
-        };
-        self.send_message(to, kind::WELCOME, &welcome);
-    }
+/// Answers a [`Locator`].
+pub(crate) fn answer(rt: &mut Runtime, table: &Table, to: Via, sought: NodeId, challenge: u64) {
+    let row = table.get(sought);
+    let welcome = proto::Welcome {
+        identity: table.me().identity().to_bytes(),
+        challenge,
+        holder: None,
+        sought: row.map(|row| row.identity().to_bytes()).unwrap_or_default(),
+        sought_is_up: row.is_some_and(|row| row.is_up()),
+    };
+    rt.send_message(to, kind::WELCOME, &welcome);
 }

@@ -1,8 +1,17 @@
-//! Joining and admission.
+//! How a node joins a cluster, and which packets and members it admits.
+//!
+//! A decoded packet passes the [`ReplayFilter`], the [`JoinGate`] and the [`Challenges`], in that order. Each
+//! unknown member that it names then passes the [`RateLimiter`].
 
-pub(crate) mod challenge;
-pub(crate) mod join_gate;
+mod challenge;
+mod join_gate;
 pub(crate) mod locate;
-pub(crate) mod rate_limit;
-pub(crate) mod replay;
-pub(crate) mod seeds;
+mod rate_limit;
+mod replay;
+mod seeds;
+
+pub(crate) use challenge::Challenges;
+pub(crate) use join_gate::JoinGate;
+pub(crate) use rate_limit::RateLimiter;
+pub(crate) use replay::ReplayFilter;
+pub(crate) use seeds::Seeds;

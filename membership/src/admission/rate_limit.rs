@@ -11,12 +11,11 @@ use std::time::Duration;
 use shoal_api::Instant;
 
 use crate::limits;
-use crate::machine::Membership;
-use crate::runtime::streams::Via;
+use crate::runtime::{Runtime, Via};
 
 /// What was taken of late. At most [`limits::STRANGER_SOURCES`] addresses.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers {
+pub(crate) struct RateLimiter {
     /// Until then everybody is taken.
     open: Instant,
     /// For each address, when all that it told of will be forgiven: each takes a pause more.
@@ -34,14 +33,20 @@ fn take(forgiven: &mut Instant, now: Instant, pause: Duration, most: u32) -> boo
     fits
 }
 
-impl Strangers {
+impl RateLimiter {
     /// This node has found company.
     pub fn open(&mut self, now: Instant) {
         self.open = now + limits::WELCOME;
     }
 
-    /// Takes one more that this address tells of, or not.
-    pub fn take(&mut self, now: Instant, from: IpAddr) -> bool {
+    /// Whether the sender behind `via` may add one more unknown member. Counts a refusal.
+    pub fn admit(&mut self, rt: &mut Runtime, via: Via) -> bool {
+        let admitted = self.take(rt.now, via.address().ip());
+        rt.stats.strangers_refused += u64::from(!admitted);
+        admitted
+    }
+
+    fn take(&mut self, now: Instant, from: IpAddr) -> bool {
         if now < self.open {
             return true;
         }
@@ -58,15 +63,6 @@ impl Strangers {
     }
 }
 
-impl Membership {
-    /// Whether a member that is not known may come in by that way.
-    pub(crate) fn takes_stranger(&mut self, via: Via) -> bool {
-        let takes = self.strangers.take(self.now, via.address().ip());
-        self.stats.strangers_refused += u64::from(!takes);
-        takes
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,38 +71,38 @@ mod tests {
         IpAddr::V4(number.into())
     }
 
-    fn taken(strangers: &mut Strangers, now: Instant, from: IpAddr, tries: u32) -> u32 {
-        let tries = (0..tries).filter(|_| strangers.take(now, from));
+    fn taken(limiter: &mut RateLimiter, now: Instant, from: IpAddr, tries: u32) -> u32 {
+        let tries = (0..tries).filter(|_| limiter.take(now, from));
         u32::try_from(tries.count()).expect("few")
     }
 
     #[test]
     fn a_newcomer_takes_all_and_later_each_address_has_its_share() {
-        let mut strangers = Strangers::default();
+        let mut limiter = RateLimiter::default();
         let start = Instant::from_nanos(7);
-        strangers.open(start);
-        assert_eq!(taken(&mut strangers, start, address(1), 9_000), 9_000);
+        limiter.open(start);
+        assert_eq!(taken(&mut limiter, start, address(1), 9_000), 9_000);
         let now = start + limits::WELCOME;
         let share = limits::STRANGERS;
-        assert_eq!(taken(&mut strangers, now, address(1), 9_000), share);
-        assert_eq!(taken(&mut strangers, now, address(2), 10), 10);
+        assert_eq!(taken(&mut limiter, now, address(1), 9_000), share);
+        assert_eq!(taken(&mut limiter, now, address(2), 10), 10);
         let later = now + limits::STRANGER_PAUSE * 3;
-        assert_eq!(taken(&mut strangers, later, address(1), 9_000), 3);
+        assert_eq!(taken(&mut limiter, later, address(1), 9_000), 3);
     }
 
     #[test]
     fn all_addresses_together_have_a_share_and_few_are_remembered() {
-        let mut strangers = Strangers::default();
+        let mut limiter = RateLimiter::default();
         let now = Instant::from_nanos(7);
         let each = 2;
         let sources = 2 * limits::STRANGER_SOURCES as u32;
         let all: u32 = (0..sources)
-            .map(|source| taken(&mut strangers, now, address(source), each))
+            .map(|source| taken(&mut limiter, now, address(source), each))
             .sum();
         assert_eq!(all, limits::STRANGERS_OF_ALL);
-        assert_eq!(strangers.sources.len(), limits::STRANGER_SOURCES);
+        assert_eq!(limiter.sources.len(), limits::STRANGER_SOURCES);
         let later = now + limits::STRANGER_PAUSE * each;
-        assert_eq!(taken(&mut strangers, later, address(u32::MAX), 1), 1);
-        assert_eq!(strangers.sources.len(), 1);
+        assert_eq!(taken(&mut limiter, later, address(u32::MAX), 1), 1);
+        assert_eq!(limiter.sources.len(), 1);
     }
 }

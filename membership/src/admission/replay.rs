@@ -9,18 +9,17 @@ use std::collections::BTreeMap;
 use shoal_api::{Generation, NodeId};
 
 use crate::limits;
-use crate::wire::envelope::Number;
-use crate::wire::message::Life;
+use crate::wire::{Life, Number};
 
 const WORDS: usize = limits::REPLAY_WINDOW / 64;
 
 /// What was heard of all senders, at most [`limits::MEMBERS`] of them.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ReplayFilter {
     senders: BTreeMap<NodeId, Window>,
 }
 
-impl Heard {
+impl ReplayFilter {
     /// Takes note of a number; false if that one was heard before, or may have been. When there is
     /// no room for one more sender, those that `keep` does not want are forgotten.
     pub fn take(&mut self, sender: Life, number: Number, keep: impl Fn(NodeId) -> bool) -> bool {
@@ -36,9 +35,7 @@ impl Heard {
         }
         true
     }
-}
 
-impl Heard {
     /// What was just heard of that sender is its first: all before counts as heard.
     pub fn begin(&mut self, sender: NodeId) {
         if let Some(window) = self.senders.get_mut(&sender) {
@@ -147,7 +144,7 @@ mod tests {
 
     #[test]
     fn each_number_counts_once_in_any_order() {
-        let mut heard = Heard::default();
+        let mut heard = ReplayFilter::default();
         let numbers = [5_u128, 3, 4, 9, 1_000, 8, 999, 1_500, 600, 2_000_000];
         for number in numbers {
             assert!(heard.take(life(1, 1), Number(number), all), "{number}");
@@ -162,7 +159,7 @@ mod tests {
     #[test]
     fn the_window_agrees_with_a_set() {
         let mut dice = shoal_api::Dice::new(7);
-        let (mut heard, mut taken) = (Heard::default(), std::collections::BTreeSet::new());
+        let (mut heard, mut taken) = (ReplayFilter::default(), std::collections::BTreeSet::new());
         let mut newest = 0;
         for _ in 0..20_000 {
             let number = (newest + dice.below(1_500)).saturating_sub(1_200);
@@ -180,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_new_life_begins_anew_and_an_old_one_is_not_heard() {
-        let mut heard = Heard::default();
+        let mut heard = ReplayFilter::default();
         assert!(heard.take(life(1, 1), Number(50), all));
         assert!(heard.take(life(1, 2), Number(10), all));
         assert!(!heard.take(life(1, 1), Number(51), all));
@@ -189,7 +186,7 @@ mod tests {
 
     #[test]
     fn what_was_before_the_beginning_is_not_heard() {
-        let mut heard = Heard::default();
+        let mut heard = ReplayFilter::default();
         assert!(heard.take(life(1, 1), Number(500), all));
         heard.begin(NodeId(1));
         for number in [1, 499, 500] {
@@ -202,7 +199,7 @@ mod tests {
 
     #[test]
     fn senders_are_bounded() {
-        let mut heard = Heard::default();
+        let mut heard = ReplayFilter::default();
         for node in 1..=limits::MEMBERS as u128 + 1 {
             assert!(heard.take(life(node, 1), Number(1), |node| node.0 < 10));
         }

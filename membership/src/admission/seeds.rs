@@ -1,268 +1,143 @@
-//! Joining by address only: a seed is asked who it is, and announced to once that is known; and
-//! looking for members that failed.
+//! Contacts seeds, which are known only by address.
+//!
+//! A hello asks a seed for its identity. The welcome returns it and echoes the hello's challenge. Seeds that are
+//! not members are retried indefinitely, so clusters that formed separately merge.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::time::Duration;
 
-use shoal_api::member::{Member, MemberStatus};
-use shoal_api::{Name, NodeId};
-
-use crate::config::timing;
 use crate::io::Output;
 use crate::limits;
-use crate::machine::{Membership, Phase};
-use crate::members::table::Row;
-use crate::runtime::schedule::Timer;
-use crate::runtime::streams::Via;
-use crate::wire::identity::Identity;
-use crate::wire::keyring::Secrecy;
-use crate::wire::message::{Life, kind, wire};
+use crate::members::Table;
+use crate::runtime::{Purpose, Runtime, Timer};
+use crate::wire::{kind, proto};
 
-impl Membership {
-    /// Knows these members from the start, as if it had synchronised with who made them: a world of
-    /// thousands need not begin with all of them joining. Who is known already, or does not fit, is
-    /// passed over; nothing is told.
-    pub fn acquaint<'a>(&mut self, members: impl IntoIterator<Item = &'a Arc<Member>>) {
-        let room = limits::MEMBERS - self.table.len();
-        let new = members.into_iter().filter(|member| {
-            member.status == MemberStatus::Alive && self.table.get(member.id).is_none()
-        });
-        let new: Vec<_> = new.take(room).map(Arc::clone).collect();
-        self.table.acquaint(self.now, &new);
-        let identities = new.iter().map(|member| Identity {
-            node: member.id,
-            generation: member.generation,
-            renewal: 0,
-            place: member.gossip.into(),
-        });
-        let wanted = self.swim.acquaint(identities);
-        self.absorb(wanted);
-        self.settle();
+/// Rounds in which a newly given seed is retried quickly, even if this node has joined.
+const QUICK_ASKS: u32 = 4;
+
+/// Invariants: there are at most [`limits::SEEDS`] seeds, and they include the unanswered ones.
+#[derive(Debug, Default)]
+pub(crate) struct Seeds {
+    /// Oldest first.
+    seeds: Vec<SocketAddr>,
+    /// Seeds that have not answered since they were last given, with their remaining quick attempts.
+    unanswered: BTreeMap<SocketAddr, u32>,
+    /// The challenges of the last two rounds, newest first.
+    challenges: [u64; 2],
+    /// Rounds since the last welcome. It drives the backoff and selects the key.
+    asked_in_vain: u32,
+}
+
+impl Seeds {
+    pub fn is_empty(&self) -> bool {
+        self.seeds.is_empty()
     }
 
-    /// Adds seeds and asks them at once, and all others that are no members.
-    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) {
-        if self.phase != Phase::Running {
-            return;
-        }
-        for seed in seeds {
-            if seed == self.config.gossip {
-                continue;
-            }
-            if !self.seeds.contains(&seed) {
-                if self.seeds.len() == limits::SEEDS && !self.forget_seed() {
-                    self.stats.seeds_ignored += 1;
-                    continue;
-                }
-                self.seeds.push(seed);
-            }
-            self.unanswered.insert(seed, timing::QUICK_ASKS);
-        }
-        if !self.seeds.is_empty() {
-            self.stand_outside();
-            self.schedule.hasten(self.now, Timer::Join);
-        }
+    /// The number of unanswered rounds and the seeds, after at least one such round.
+    pub fn silent(&self) -> Option<(u32, &[SocketAddr])> {
+        (self.asked_in_vain > 0 && !self.is_empty()).then_some((self.asked_in_vain, &self.seeds))
     }
 
-    /// Makes room for a seed: the oldest one goes that was asked and is no living member.
-    fn forget_seed(&mut self) -> bool {
+    /// Adds a seed, which the next round contacts even if it is a member.
+    pub fn add(&mut self, rt: &mut Runtime, table: &Table, seed: SocketAddr) {
+        if !self.seeds.contains(&seed) {
+            if self.seeds.len() == limits::SEEDS && !self.evict(table) {
+                rt.stats.seeds_ignored += 1;
+                return;
+            }
+            self.seeds.push(seed);
+        }
+        self.unanswered.insert(seed, QUICK_ASKS);
+        debug_assert!(self.unanswered.len() <= self.seeds.len());
+    }
+
+    /// Removes the oldest seed that has been tried and is not a live member.
+    fn evict(&mut self, table: &Table) -> bool {
+        let is_up = |seed| (table.rows()).any(|row| row.is_up() && row.member().gossip == seed);
         let dead = (self.seeds.iter())
-            .position(|seed| !self.unanswered.contains_key(seed) && !self.is_up(*seed));
+            .position(|seed| !self.unanswered.contains_key(seed) && !is_up(*seed));
         dead.map(|at| self.seeds.remove(at)).is_some()
     }
 
-    /// Whether a living member has this address.
-    fn is_up(&self, address: SocketAddr) -> bool {
-        let mut up = self.table.rows().filter(|row| row.is_up());
-        up.any(|row| row.member().gossip == address)
-    }
-
-    /// Once the last living member is lost, the seeds are asked again soon, and often at first.
-    pub(crate) fn note_company(&mut self) {
-        let alone = self.table.others_up() == 0;
-        if alone && self.in_company && self.phase == Phase::Running && !self.seeds.is_empty() {
+    /// Resets the backoff, and starts a round within `delay`.
+    pub fn retry(&mut self, rt: &mut Runtime, delay: Duration) {
+        if rt.is_running() && !self.is_empty() {
             self.asked_in_vain = 0;
-            self.schedule
-                .hasten(self.now + self.timing.join, Timer::Join);
-        }
-        if !alone && !self.in_company {
-            self.strangers.open(self.now);
-        }
-        self.in_company = !alone;
-    }
-
-    /// Takes other keys. Whoever did not answer may do so by one of them.
-    pub(crate) fn set_secrecy(&mut self, secrecy: Secrecy) {
-        self.seal.set_secrecy(secrecy);
-        if !self.is_joined() && self.phase == Phase::Running && !self.seeds.is_empty() {
-            self.asked_in_vain = 0;
-            self.schedule.hasten(self.now, Timer::Join);
+            rt.schedule.hasten(rt.now + delay, Timer::Join);
         }
     }
 
-    /// Asks who it is every seed that is not the address of a living member, or was just given.
-    pub(crate) fn ask_seeds(&mut self) {
-        if self.phase != Phase::Running {
+    /// Sends one round of hellos, and schedules the next.
+    pub fn on_timer(&mut self, rt: &mut Runtime, table: &Table) {
+        if !rt.is_running() {
             return;
         }
-        self.challenges = [self.dice.next_u64(), self.challenges[0]];
-        let hello = self.hello();
-        let strangers = self.strange_seeds();
+        self.challenges = [rt.dice.next_u64(), self.challenges[0]];
+        let hello = self.hello(rt, table);
         // Where datagrams do not get through, a stream may; and where the key was changed while this node was
         // away, another one of its own opens the door.
-        let by_stream = !self.is_joined() && self.asked_in_vain > 0;
-        self.seal.take_turn(self.asked_in_vain);
+        let by_stream = !table.is_joined() && self.asked_in_vain > 0;
+        rt.seal.take_turn(self.asked_in_vain);
         self.asked_in_vain = self.asked_in_vain.saturating_add(1);
-        for seed in strangers {
-            self.send_message(seed, kind::HELLO, &hello);
-            let again = (self.unanswered.get(&seed)).is_some_and(|left| *left < timing::QUICK_ASKS);
-            if by_stream || again {
-                self.open_join(seed, &hello);
+        for seed in self.targets(table) {
+            rt.send_message(seed, kind::HELLO, &hello);
+            let again = (self.unanswered.get(&seed)).is_some_and(|left| *left < QUICK_ASKS);
+            if (by_stream || again)
+                && let Some(via) = rt.open_stream(seed, Purpose::Join)
+            {
+                rt.send_message(via, kind::HELLO, &hello);
             }
         }
-        self.seal.take_turn(0);
+        rt.seal.take_turn(0);
         self.unanswered.retain(|_, left| {
             *left -= 1;
             *left > 0
         });
-        let time = match (self.is_joined(), self.unanswered.is_empty()) {
-            (false, _) => self.timing.join_in(self.asked_in_vain),
-            (true, false) => self.timing.join,
-            (true, true) => self.timing.join_again,
+        let time = match (table.is_joined(), self.unanswered.is_empty()) {
+            (false, _) => rt.timing.join_in(self.asked_in_vain),
+            (true, false) => rt.timing.join,
+            (true, true) => rt.timing.join_again,
         };
-        self.set_timer(Timer::Join, time);
+        rt.set_timer(Timer::Join, time);
     }
 
-    /// Seeds that are not the address of a living member, or were just given.
-    fn strange_seeds(&self) -> Vec<SocketAddr> {
+    /// The seeds that are newly given, or are not live members.
+    fn targets(&self, table: &Table) -> Vec<SocketAddr> {
         let mut absent: BTreeSet<SocketAddr> = self.seeds.iter().copied().collect();
-        for row in self.table.rows().filter(|row| row.is_up()) {
+        for row in table.rows().filter(|row| row.is_up()) {
             if absent.is_empty() {
                 break;
             }
             absent.remove(&row.member().gossip);
         }
-        let strange =
+        let is_target =
             |seed: &&SocketAddr| self.unanswered.contains_key(*seed) || absent.contains(*seed);
-        self.seeds.iter().filter(strange).copied().collect()
+        self.seeds.iter().filter(is_target).copied().collect()
     }
 
-    /// "Who are you?", with the challenge of this round.
-    pub(crate) fn hello(&mut self) -> wire::Hello {
+    /// A hello with the current round's challenge.
+    pub fn hello(&mut self, rt: &mut Runtime, table: &Table) -> proto::Hello {
         if self.challenges[0] == 0 {
-            self.challenges[0] = self.dice.next_u64();
+            self.challenges[0] = rt.dice.next_u64();
         }
-        wire::Hello {
-            identity: self.swim.identity().to_bytes(),
-            name: self.config.name.as_str().to_owned(),
+        proto::Hello {
+            identity: table.me().identity().to_bytes(),
+            name: table.name().as_str().to_owned(),
             challenge: self.challenges[0],
             seeks: None,
         }
     }
 
-    /// Says who this node is, or that the asker's name is taken.
-    pub(crate) fn answer_hello(&mut self, to: Via, asker: &Identity, name: &Name, challenge: u64) {
-        if self.phase != Phase::Running {
-            return;
+    /// Records a welcome. Returns false if it answers no recent hello.
+    pub fn on_welcome(&mut self, rt: &mut Runtime, seed: SocketAddr, challenge: u64) -> bool {
+        if challenge == 0 || !self.challenges.contains(&challenge) {
+            return false;
         }
-        self.talk.events.settle();
-        if asker.node != self.config.id && *name == self.config.name {
-            self.stats.name_conflicts += 1;
+        if self.unanswered.remove(&seed).is_some() {
+            rt.emit(Output::SeedAnswered { seed });
         }
-        // Of two that are both outside the lower id has the name, or neither would get in.
-        let holder = (self.table.holder_of(name, asker.node))
-            .filter(|holder| *holder < asker.node || !self.entering.is_outside());
-        let welcome = wire::Welcome {
-            identity: self.swim.identity().to_bytes(),
-            challenge,
-            holder: holder.map(|node| {
-                let generation = self.config.generation;
-                wire::Life::from(Life {
-                    node,
-                    generation,
-                    version: 0,
-                })
-            }),
-            ..wire::Welcome::default()
-        };
-        self.send_message(to, kind::WELCOME, &welcome);
-        self.ask_back(to);
-    }
-
-    /// A seed said who it is: announce to it and ask for all it knows.
-    pub(crate) fn take_welcome(
-        &mut self,
-        from: Via,
-        seed: Identity,
-        challenge: u64,
-        holder: Option<NodeId>,
-    ) {
-        let asked = challenge != 0 && self.challenges.contains(&challenge);
-        if !asked || self.phase != Phase::Running {
-            return;
-        }
-        let address = from.address();
-        if self.unanswered.remove(&address).is_some() {
-            let answered = Output::SeedAnswered { seed: address };
-            self.outputs.push_back(answered);
-        }
-        match holder {
-            Some(holder) if holder != self.config.id => {
-                self.asked_in_vain = 0;
-                self.stats.name_conflicts += 1;
-                self.refuse_name(holder);
-                self.end_exchange(from);
-            }
-            Some(_) | None => {
-                if !self.is_joined() {
-                    self.name_holder = None;
-                    self.strangers.open(self.now);
-                }
-                self.seal_as_welcomed();
-                self.be_welcomed(seed.node);
-                let wanted = self.swim.announce(seed);
-                self.absorb(wanted);
-                self.quick_syncs = timing::QUICK_SYNCS;
-                self.talk.events.await_begin();
-                self.asked_in_vain = 0;
-                match from {
-                    Via::Datagram(address) => self.open_sync(address),
-                    Via::Stream(..) => self.send_digest(from),
-                }
-                let soon = timing::jittered(&mut self.dice, self.timing.sync_quick);
-                self.schedule.hasten(self.now + soon, Timer::Sync);
-            }
-        }
-    }
-
-    /// Seals as the seed does: it was asked by several keys, and lives by the one that it answers with.
-    fn seal_as_welcomed(&mut self) {
-        self.foreign_key = None;
-        if let Some(key) = self.opened_with
-            && self.seal.prefer(key)
-        {
-            self.outputs.push_back(Output::SealsWith { key });
-        }
-    }
-
-    /// Announces to a random failed member: if it lives, it hears that it is held for dead, and
-    /// says so.
-    pub(crate) fn reconnect(&mut self) {
-        let failed: Vec<_> = match self.table.has_gone() {
-            true => (self.table.others())
-                .filter(|row| row.member().status == MemberStatus::Failed)
-                .map(Row::identity)
-                .collect(),
-            false => Vec::new(),
-        };
-        if !failed.is_empty() && self.phase == Phase::Running {
-            let chosen = failed[self.dice.below(failed.len() as u64) as usize];
-            let wanted = self.swim.announce(chosen);
-            self.absorb(wanted);
-            self.tell_dead(chosen);
-            self.stats.reconnects += 1;
-        }
-        self.set_timer(Timer::Reconnect, self.timing.reconnect);
+        self.asked_in_vain = 0;
+        true
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::limits;
-use crate::wire::lamport::LamportTime;
-use crate::wire::user_event::UserEvent;
+use crate::wire::{LamportTime, UserEvent};
 
 /// What became of an event that was heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +99,7 @@ impl EventRing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broadcast::EventName;
+    use crate::wire::EventName;
 
     fn event(ltime: u64, payload: &'static str) -> UserEvent {
         UserEvent {

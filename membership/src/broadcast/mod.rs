@@ -1,106 +1,122 @@
-//! What is told to everyone beside who is a member: user events, queries and their answers, and
-//! members that an operator takes off the list.
+//! Cluster-wide broadcasts: user events, queries, and an operator's removals of members.
 //!
-//! It spreads in a queue of its own, since SWIM forgets a broadcast after a while: see
-//! [`queue::Broadcasts`]. What lives here: the types, their wire forms, the clocks that order them, and
-//! the machine's part of spreading, asking and answering. What deliberately does not: what an
-//! event or a query means, and who runs a script for it.
+//! They spread through their own queue, because `foca` forgets a broadcast after a while. Each node applies and
+//! forwards a broadcast once. The shell decides what an event or a query means, and runs its handlers.
 //!
-//! Source: Serf's events and queries, as described in its documentation; formats are ours.
+//! Source: Serf's events and queries, as its documentation describes them. The formats are ours.
 
-pub(crate) mod events;
-pub(crate) mod history;
-pub(crate) mod queries;
-pub(crate) mod queue;
-pub(crate) mod reorder;
-pub(crate) mod send;
+mod events;
+mod history;
+mod queries;
+mod queue;
+mod reorder;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use shoal_api::Instant;
 
-pub use crate::wire::lamport::{Clocks, LamportTime};
-pub use crate::wire::query::{
-    AnswerBody, Filter, FilterError, Query, QueryEnd, QueryError, QueryKey, QueryOptions,
-    QueryRequest, QueryToken, Reply,
+use self::events::Events;
+use self::queries::Queries;
+use self::queue::Broadcasts;
+use crate::io::Output;
+use crate::limits;
+use crate::members::Table;
+use crate::runtime::{Runtime, Via};
+use crate::wire::{
+    Clocks, EventBody, LamportTime, QueryRequest, QueryToken, UserEvent, kind, proto,
 };
-pub use crate::wire::user_event::{EventBody, EventError, EventName, UserEvent};
 
-use crate::broadcast::history::EventRing;
-use crate::broadcast::queries::{Asked, Open, Outgoing};
-use crate::broadcast::queue::Broadcasts;
-use crate::broadcast::reorder::Order;
-
-/// All of it that one node holds.
+/// Couples events and queries, which share the queue, a timer and the digest.
 #[derive(Debug)]
-pub(crate) struct Talk {
+pub(crate) struct Broadcaster {
     pub queue: Broadcasts,
-    pub clocks: Clocks,
-    pub events: EventRing,
-    /// Events that are heard and not delivered yet.
-    order: Order,
-    /// When to ask for what they wait for.
-    seek: Instant,
-    /// Queries heard, so that none counts twice.
-    queries: BTreeSet<QueryKey>,
-    /// Older ones are not for this node: they were asked before it joined, or heard in an earlier life.
-    queries_from: LamportTime,
-    /// Broadcasts of newer nodes that were passed on, so that none is passed on twice.
-    unknown: BTreeSet<Bytes>,
-    unknown_order: VecDeque<Bytes>,
-    /// Queries of this node's own that wait for answers.
-    asked: BTreeMap<QueryKey, Asked>,
-    /// Queries that this node may answer.
-    open: BTreeMap<QueryKey, Open>,
-    /// Acknowledgements and answers whose receipt is awaited.
-    outgoing: BTreeMap<(QueryKey, bool), Outgoing>,
-    /// When something of the last three is due, or earlier.
-    due: Instant,
+    pub events: Events,
+    pub queries: Queries,
 }
 
-impl Talk {
-    pub fn new(clocks: Clocks, replay: bool) -> Talk {
-        let restarted = clocks.query > LamportTime(0);
-        let mut order = Order::default();
-        order.skip(clocks.event);
-        Talk {
+impl Broadcaster {
+    pub fn new(clocks: Clocks, replay: bool) -> Broadcaster {
+        Broadcaster {
             queue: Broadcasts::default(),
-            clocks,
-            events: EventRing::new(clocks.event, replay),
-            order,
-            seek: Instant::NEVER,
-            queries: BTreeSet::new(),
-            queries_from: LamportTime(clocks.query.0 + u64::from(restarted)),
-            unknown: BTreeSet::new(),
-            unknown_order: VecDeque::new(),
-            asked: BTreeMap::new(),
-            open: BTreeMap::new(),
-            outgoing: BTreeMap::new(),
-            due: Instant::NEVER,
+            events: Events::new(clocks.event, replay),
+            queries: Queries::new(clocks.query),
         }
     }
 
-    /// Whom this node joins through is as far as the clock says.
-    pub fn begin(&mut self) {
-        if self.events.awaits_begin() {
-            self.events.begin(self.clocks.event);
-            self.order.skip(self.clocks.event);
-            self.queries_from = LamportTime(self.clocks.query.0.saturating_add(1));
+    /// Broadcasts a user event, and delivers it locally.
+    pub fn publish(&mut self, rt: &mut Runtime, table: &Table, body: EventBody) {
+        if rt.is_running() {
+            let bytes = self.events.create(rt, body);
+            self.deliver(rt, table);
+            self.queue.spread(rt, table, bytes);
         }
     }
 
-    /// How far this node has heard, less what is not delivered yet.
-    pub fn heard(&self) -> Clocks {
-        let before = self.order.first().map(|first| LamportTime(first.0 - 1));
-        Clocks {
-            event: before.unwrap_or(self.clocks.event),
-            query: self.clocks.query,
+    /// Broadcasts a query, and handles it locally.
+    pub fn ask(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        token: QueryToken,
+        request: &QueryRequest,
+    ) {
+        match self.queries.create(rt, table, token, request) {
+            Ok(bytes) => self.queue.spread(rt, table, bytes),
+            Err(end) => rt.emit(Output::QueryEnded { token, end }),
         }
     }
 
-    /// Queries of this node's own that wait for answers, and queries that it may answer.
-    pub fn queries_open(&self) -> (usize, usize) {
-        (self.asked.len(), self.open.len())
+    /// Emits the events that are ready, and asks a random member for those that gossip has not brought.
+    pub fn deliver(&mut self, rt: &mut Runtime, table: &Table) {
+        if self.events.deliver(rt)
+            && let Some(other) = table.choose_up(1, &mut rt.dice).first()
+        {
+            rt.send_message(other.address(), kind::EVENT_DIGEST, &self.digest(false));
+        }
+    }
+
+    pub fn on_timer(&mut self, rt: &mut Runtime, table: &Table) {
+        rt.broadcast_due = Instant::NEVER;
+        self.deliver(rt, table);
+        self.queries.on_timer(rt, table);
+    }
+
+    /// The clocks and the fingerprints of recent events. `last` marks the reply to another digest.
+    pub fn digest(&self, last: bool) -> proto::EventDigest {
+        proto::EventDigest {
+            event_clock: self.events.clock().0,
+            query_clock: self.queries.clock().0,
+            newest: self.events.recent().map(UserEvent::fingerprint).collect(),
+            last,
+            joining: self.events.history.awaits_begin() && !last,
+        }
+    }
+
+    /// Adopts a peer's clocks, and sends it the events that it lacks.
+    pub fn on_digest(&mut self, rt: &mut Runtime, to: Via, theirs: &proto::EventDigest) {
+        let is_start = theirs.last && self.events.history.awaits_begin();
+        (self.events).on_clock(LamportTime(theirs.event_clock), is_start);
+        (self.queries).on_clock(LamportTime(theirs.query_clock), is_start);
+        let held: BTreeSet<u64> = theirs.newest.iter().copied().collect();
+        let ours: BTreeSet<u64> = self.events.recent().map(UserEvent::fingerprint).collect();
+        if !theirs.last && (theirs.joining || ours != held) {
+            rt.send_message(to, kind::EVENT_DIGEST, &self.digest(true));
+        }
+        let missing = (self.events.recent())
+            .filter(|event| !held.contains(&event.fingerprint()))
+            .map(proto::Event::from);
+        rt.send_packed(to, kind::EVENTS, limits::SYNC_REPLY_DATAGRAMS, missing);
+    }
+
+    /// Accepts events that this node missed. They are not forwarded, because the other members have them.
+    pub fn catch_up(&mut self, rt: &mut Runtime, table: &Table, events: Vec<UserEvent>) {
+        if self.events.history.awaits_begin() {
+            // It is not known yet which of them precede the join. The next sync repeats them.
+            return;
+        }
+        for event in events {
+            self.events.on_synced(rt, event);
+        }
+        self.deliver(rt, table);
     }
 }

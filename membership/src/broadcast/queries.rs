@@ -1,27 +1,27 @@
-//! Asking and answering: a query goes out as a broadcast, and what comes back comes straight to
-//! who asked, again until its receipt, and through a few others too if that was asked for.
+//! Queries and their replies.
+//!
+//! A query spreads as a broadcast. A reply (an acknowledgement or an answer) goes directly to the originator, and
+//! through relays, and is retransmitted until its receipt arrives.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use prost::Message;
 use shoal_api::{Instant, NodeId};
 
-use crate::config::timing;
 use crate::io::Output;
 use crate::limits;
-use crate::machine::{Membership, Phase};
-use crate::runtime::schedule::Timer;
-use crate::wire::broadcast::{self as wire, AnswerPart, Asking};
-use crate::wire::identity::Identity;
-use crate::wire::lamport::LamportTime;
-use crate::wire::message::kind;
-use crate::wire::query::{AnswerBody, Query, QueryEnd, QueryKey, QueryRequest, QueryToken, Reply};
+use crate::members::Table;
+use crate::runtime::Runtime;
+use crate::wire::{
+    AnswerBody, AnswerPart, Asking, Identity, LamportTime, Query, QueryEnd, QueryKey, QueryRequest,
+    QueryToken, Reply, kind, proto,
+};
 
 /// A query of this node's own.
 #[derive(Debug)]
-pub(crate) struct Asked {
+struct Asked {
     token: QueryToken,
     deadline: Instant,
     acked: BTreeSet<NodeId>,
@@ -30,7 +30,7 @@ pub(crate) struct Asked {
 
 /// A query that this node may answer.
 #[derive(Debug)]
-pub(crate) struct Open {
+struct Open {
     origin: Identity,
     relay: u8,
     deadline: Instant,
@@ -38,7 +38,7 @@ pub(crate) struct Open {
 
 /// An acknowledgement or an answer that goes again until it is received.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+struct Outgoing {
     part: AnswerPart,
     origin: Identity,
     relay: u8,
@@ -47,91 +47,134 @@ pub(crate) struct Outgoing {
     deadline: Instant,
 }
 
-impl Membership {
-    /// Asks everyone, this node too.
-    pub(crate) fn ask(&mut self, token: QueryToken, request: QueryRequest) {
-        let refusal = if self.phase != Phase::Running {
-            Some(QueryEnd::Leaving)
-        } else if self.talk.asked.len() >= limits::QUERIES_ASKED {
-            Some(QueryEnd::TooMany)
-        } else {
-            None
-        };
-        if let Some(end) = refusal {
-            self.outputs.push_back(Output::QueryEnded { token, end });
-            return;
+/// Both sides of the queries that this node takes part in.
+#[derive(Debug, Default)]
+pub(crate) struct Queries {
+    clock: LamportTime,
+    /// For deduplication. At most [`limits::QUERIES_KEPT`].
+    seen: BTreeSet<QueryKey>,
+    /// Earlier queries are forwarded but not answered: they precede this node's join or restart.
+    first: LamportTime,
+    asked: BTreeMap<QueryKey, Asked>,
+    open: BTreeMap<QueryKey, Open>,
+    /// The flag is true for an answer, and false for an acknowledgement.
+    outgoing: BTreeMap<(QueryKey, bool), Outgoing>,
+}
+
+impl Queries {
+    pub(super) fn new(clock: LamportTime) -> Queries {
+        let restarted = clock > LamportTime(0);
+        Queries {
+            clock,
+            first: LamportTime(clock.0 + u64::from(restarted)),
+            ..Queries::default()
         }
-        self.stats.queries_asked += 1;
+    }
+
+    pub fn clock(&self) -> LamportTime {
+        self.clock
+    }
+
+    /// The numbers of local queries in progress, and of queries that this node may answer.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.asked.len(), self.open.len())
+    }
+
+    /// Witnesses a peer's clock if it is plausible. With `is_start`, only later queries are answered.
+    pub(super) fn on_clock(&mut self, theirs: LamportTime, is_start: bool) {
+        if self.clock.may_hear(theirs) {
+            self.clock.witness(theirs);
+        }
+        if is_start {
+            self.first = LamportTime(self.clock.0.saturating_add(1));
+        }
+    }
+
+    /// Starts a local query, and returns its broadcast.
+    pub(super) fn create(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        token: QueryToken,
+        request: &QueryRequest,
+    ) -> Result<Bytes, QueryEnd> {
+        if !rt.is_running() {
+            return Err(QueryEnd::Leaving);
+        }
+        if self.asked.len() >= limits::QUERIES_ASKED {
+            return Err(QueryEnd::TooMany);
+        }
+        rt.stats.queries_asked += 1;
         let timeout = (request.options.timeout)
-            .unwrap_or_else(|| self.timing.query(self.size()).min(limits::QUERY_TIMEOUT));
-        let mut query = wire::Query::of(&request);
-        query.ltime = self.talk.clocks.query.tick().0;
-        query.id = self.dice.next_u64();
-        query.origin = self.swim.identity().to_bytes();
+            .unwrap_or_else(|| rt.timing.query(table.living()).min(limits::QUERY_TIMEOUT));
+        let mut query = proto::Query::of(request);
+        query.ltime = self.clock.tick().0;
+        query.id = rt.dice.next_u64();
+        query.origin = table.me().identity().to_bytes();
         query.timeout_millis = u64::try_from(timeout.as_millis()).expect("it is bounded");
         let key = QueryKey {
             ltime: LamportTime(query.ltime),
             id: query.id,
         };
-        let deadline = self.now + timeout;
+        let deadline = rt.now + timeout;
         let asked = Asked {
             token,
             deadline,
             acked: BTreeSet::new(),
             answered: BTreeSet::new(),
         };
-        self.talk.asked.insert(key, asked);
-        self.await_talk(deadline);
-        let broadcast = wire::Broadcast {
+        self.asked.insert(key, asked);
+        rt.wake_broadcast(deadline);
+        let broadcast = proto::Broadcast {
             query: Some(query.clone()),
-            ..wire::Broadcast::default()
+            ..proto::Broadcast::default()
         };
         let asking = query.check().expect("its bounds were checked");
-        self.hear_query(asking);
-        self.broadcast(broadcast.encode_to_vec().into());
+        self.on_gossip(rt, table, asking);
+        Ok(broadcast.encode_to_vec().into())
     }
 
-    /// Takes a query; true if it is worth passing on.
-    pub(crate) fn hear_query(&mut self, asking: Asking) -> bool {
+    /// Records a query, and emits it if it targets this node. Returns whether to forward it.
+    pub fn on_gossip(&mut self, rt: &mut Runtime, table: &Table, asking: Asking) -> bool {
         let key = asking.key;
-        let clock = &mut self.talk.clocks.query;
+        let clock = &mut self.clock;
         if !clock.may_hear(key.ltime) || clock.forgot(key.ltime) {
-            self.stats.broadcasts_refused += 1;
+            rt.stats.broadcasts_refused += 1;
             return false;
         }
         clock.witness(key.ltime);
-        if !self.talk.queries.insert(key) {
-            self.stats.broadcasts_known += 1;
+        if !self.seen.insert(key) {
+            rt.stats.broadcasts_known += 1;
             return false;
         }
-        if self.talk.queries.len() > limits::QUERIES_KEPT {
-            self.talk.queries.pop_first();
+        if self.seen.len() > limits::QUERIES_KEPT {
+            self.seen.pop_first();
         }
-        self.stats.queries_heard += 1;
-        let is_new = key.ltime >= self.talk.queries_from;
-        if is_new && asking.filter.matches(self.me()) && self.phase == Phase::Running {
-            self.open(asking);
+        rt.stats.queries_heard += 1;
+        let is_new = key.ltime >= self.first;
+        if is_new && asking.filter.matches(table.me().member()) && rt.is_running() {
+            self.open(rt, table, asking);
         }
         true
     }
 
-    fn open(&mut self, asking: Asking) {
-        if self.talk.open.len() >= limits::QUERIES_OPEN {
-            self.stats.queries_unanswered += 1;
+    fn open(&mut self, rt: &mut Runtime, table: &Table, asking: Asking) {
+        if self.open.len() >= limits::QUERIES_OPEN {
+            rt.stats.queries_unanswered += 1;
             return;
         }
-        let deadline = self.now + asking.timeout;
+        let deadline = rt.now + asking.timeout;
         let open = Open {
             origin: asking.origin,
             relay: asking.relay,
             deadline,
         };
-        self.await_talk(deadline);
+        rt.wake_broadcast(deadline);
         if asking.acks {
-            self.reply(asking.key, &open, None);
+            self.reply(rt, table, asking.key, &open, None);
         }
-        self.talk.open.insert(asking.key, open);
-        self.outputs.push_back(Output::Query(Query {
+        self.open.insert(asking.key, open);
+        rt.emit(Output::Query(Query {
             key: asking.key,
             name: asking.name,
             payload: asking.payload,
@@ -141,25 +184,32 @@ impl Membership {
     }
 
     /// Answers a query that is open; each is answered once.
-    pub(crate) fn answer_query(&mut self, key: QueryKey, body: AnswerBody) {
-        match self.talk.open.remove(&key) {
-            Some(open) if open.deadline > self.now => {
-                self.stats.answers_sent += 1;
-                self.reply(key, &open, Some(body.into_bytes()));
+    pub fn answer(&mut self, rt: &mut Runtime, table: &Table, key: QueryKey, body: AnswerBody) {
+        match self.open.remove(&key) {
+            Some(open) if open.deadline > rt.now => {
+                rt.stats.answers_sent += 1;
+                self.reply(rt, table, key, &open, Some(body.into_bytes()));
             }
-            Some(_) | None => self.stats.answers_late += 1,
+            Some(_) | None => rt.stats.answers_late += 1,
         }
     }
 
-    fn reply(&mut self, key: QueryKey, open: &Open, answer: Option<Bytes>) {
+    fn reply(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        key: QueryKey,
+        open: &Open,
+        answer: Option<Bytes>,
+    ) {
         let is_answer = answer.is_some();
         let part = AnswerPart {
             key,
-            node: self.config.id,
+            node: rt.me().node,
             answer,
         };
-        if open.origin.node == self.config.id {
-            self.take_answer(None, part);
+        if open.origin.node == rt.me().node {
+            self.take_answer(rt, table, None, part);
             return;
         }
         let mut outgoing = Outgoing {
@@ -167,65 +217,71 @@ impl Membership {
             origin: open.origin,
             relay: open.relay,
             tries: 0,
-            due: self.now,
+            due: rt.now,
             deadline: open.deadline,
         };
-        self.send_reply(&mut outgoing);
-        self.await_talk(outgoing.due);
-        self.talk.outgoing.insert((key, is_answer), outgoing);
+        Self::send_reply(rt, table, &mut outgoing);
+        rt.wake_broadcast(outgoing.due);
+        self.outgoing.insert((key, is_answer), outgoing);
     }
 
-    fn send_reply(&mut self, outgoing: &mut Outgoing) {
-        let known = self.table.get(outgoing.origin.node);
+    fn send_reply(rt: &mut Runtime, table: &Table, outgoing: &mut Outgoing) {
+        let known = table.get(outgoing.origin.node);
         let to = known.map_or(outgoing.origin.address(), |row| row.member().gossip);
-        let answer = wire::Answer::from(&outgoing.part);
-        self.send_message(to, kind::ANSWER, &answer);
+        let answer = proto::Answer::from(&outgoing.part);
+        rt.send_message(to, kind::ANSWER, &answer);
         // A reply that did not arrive may do so by another road.
         let relays = match outgoing.tries {
             0 => outgoing.relay,
             _ => outgoing.relay.max(1),
         };
-        let relay = wire::Relay {
-            to: Some(wire::node(outgoing.origin.node)),
+        let relay = proto::Relay {
+            to: Some(proto::node(outgoing.origin.node)),
             answer: Some(answer),
         };
         let asker = outgoing.origin.node;
-        for through in self.choose_up(usize::from(relays) + 1) {
+        for through in table.choose_up(usize::from(relays) + 1, &mut rt.dice) {
             if through.node != asker {
-                self.send_message(through.address(), kind::RELAY, &relay);
+                rt.send_message(through.address(), kind::RELAY, &relay);
             }
         }
-        let wait = self.timing.receipt * (1 << outgoing.tries.min(4));
+        let wait = rt.timing.receipt * (1 << outgoing.tries.min(4));
         outgoing.tries += 1;
-        outgoing.due = self.now + timing::jittered(&mut self.dice, wait);
+        outgoing.due = rt.after(wait);
     }
 
     /// Passes an answer on to who asked, if that is a living member.
-    pub(crate) fn relay_answer(&mut self, to: NodeId, answer: &AnswerPart) {
-        if to == self.config.id {
-            self.take_answer(None, answer.clone());
+    pub fn on_relay(&mut self, rt: &mut Runtime, table: &Table, to: NodeId, answer: &AnswerPart) {
+        if to == rt.me().node {
+            self.take_answer(rt, table, None, answer.clone());
             return;
         }
-        let known = self.table.get(to).filter(|row| row.is_up());
+        let known = table.get(to).filter(|row| row.is_up());
         if let Some(address) = known.map(|row| row.member().gossip) {
-            self.stats.answers_relayed += 1;
-            self.send_message(address, kind::ANSWER, &wire::Answer::from(answer));
+            rt.stats.answers_relayed += 1;
+            rt.send_message(address, kind::ANSWER, &proto::Answer::from(answer));
         }
     }
 
-    pub(crate) fn take_answer(&mut self, from: Option<SocketAddr>, part: AnswerPart) {
+    pub fn take_answer(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        from: Option<SocketAddr>,
+        part: AnswerPart,
+    ) {
         if let Some(from) = from {
-            let known = self.table.get(part.node);
+            let known = table.get(part.node);
             let to = known.map_or(from, |row| row.member().gossip);
-            let receipt = wire::Receipt {
+            let receipt = proto::Receipt {
                 ltime: part.key.ltime.0,
                 id: part.key.id,
                 answer: part.answer.is_some(),
             };
-            self.send_message(to, kind::RECEIPT, &receipt);
+            rt.send_message(to, kind::RECEIPT, &receipt);
         }
-        let Some(asked) = self.talk.asked.get_mut(&part.key) else {
-            self.stats.replies_late += 1;
+        let Some(asked) = self.asked.get_mut(&part.key) else {
+            rt.stats.replies_late += 1;
             return;
         };
         let heard = match part.answer {
@@ -233,59 +289,46 @@ impl Membership {
             None => &mut asked.acked,
         };
         if heard.len() >= limits::MEMBERS || !heard.insert(part.node) {
-            self.stats.replies_known += 1;
+            rt.stats.replies_known += 1;
             return;
         }
-        self.stats.replies += 1;
+        rt.stats.replies += 1;
         let token = asked.token;
-        let name = self.table.get(part.node);
+        let name = table.get(part.node);
         let reply = Reply {
             node: part.node,
             name: name.and_then(|row| row.member().name.clone()),
             answer: part.answer,
         };
-        self.outputs.push_back(Output::Reply { token, reply });
+        rt.emit(Output::Reply { token, reply });
     }
 
-    pub(crate) fn take_receipt(&mut self, key: QueryKey, answer: bool) {
-        self.talk.outgoing.remove(&(key, answer));
+    pub fn take_receipt(&mut self, key: QueryKey, answer: bool) {
+        self.outgoing.remove(&(key, answer));
     }
 
-    /// Ends what is over, and sends again what may not have arrived.
-    pub(crate) fn tend_talk(&mut self) {
-        let now = self.now;
-        self.talk.due = Instant::NEVER;
-        self.deliver_events();
-        let over: Vec<_> = (self.talk.asked.iter())
-            .filter(|(_, asked)| asked.deadline <= now)
-            .map(|(key, asked)| (*key, asked.token))
-            .collect();
-        for (key, token) in over {
-            self.talk.asked.remove(&key);
-            let end = QueryEnd::Deadline;
-            self.outputs.push_back(Output::QueryEnded { token, end });
-        }
-        self.talk.open.retain(|_, open| open.deadline > now);
-        (self.talk.outgoing)
+    /// Ends expired queries, and retransmits replies that have no receipt.
+    pub(super) fn on_timer(&mut self, rt: &mut Runtime, table: &Table) {
+        let now = rt.now;
+        self.asked.retain(|_, asked| {
+            if asked.deadline <= now {
+                let (token, end) = (asked.token, QueryEnd::Deadline);
+                rt.emit(Output::QueryEnded { token, end });
+            }
+            asked.deadline > now
+        });
+        self.open.retain(|_, open| open.deadline > now);
+        (self.outgoing)
             .retain(|_, outgoing| outgoing.deadline > now && outgoing.tries < limits::REPLY_TRIES);
-        let mut outgoing = std::mem::take(&mut self.talk.outgoing);
-        for reply in outgoing.values_mut().filter(|reply| reply.due <= now) {
-            self.stats.replies_repeated += 1;
-            self.send_reply(reply);
+        for reply in self.outgoing.values_mut().filter(|reply| reply.due <= now) {
+            rt.stats.replies_repeated += 1;
+            Self::send_reply(rt, table, reply);
         }
-        self.talk.outgoing = outgoing;
-        let asked = self.talk.asked.values().map(|asked| asked.deadline);
-        let open = self.talk.open.values().map(|open| open.deadline);
-        let sent = self.talk.outgoing.values().map(|reply| reply.due);
+        let asked = self.asked.values().map(|asked| asked.deadline);
+        let open = self.open.values().map(|open| open.deadline);
+        let sent = self.outgoing.values().map(|reply| reply.due);
         if let Some(due) = asked.chain(open).chain(sent).min() {
-            self.await_talk(due);
-        }
-    }
-
-    pub(super) fn await_talk(&mut self, at: Instant) {
-        if at < self.talk.due {
-            self.talk.due = at;
-            self.schedule.hasten(at, Timer::Talk);
+            rt.wake_broadcast(due);
         }
     }
 }

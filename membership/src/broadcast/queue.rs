@@ -1,9 +1,13 @@
 //! The queue of what is being spread: each piece rides a number of datagrams that grows with the
 //! cluster, the freshest first.
 
-use bytes::{BufMut, Bytes};
+use std::collections::VecDeque;
+
+use bytes::Bytes;
 
 use crate::limits;
+use crate::members::Table;
+use crate::runtime::{Runtime, Timer};
 
 /// Bytes in front of an item in a section: its field and its length.
 const HEAD_BYTES: usize = 3;
@@ -23,11 +27,41 @@ pub(crate) struct Broadcasts {
     pieces: Vec<Piece>,
     added: u64,
     grown: bool,
+    /// Forwarded broadcasts of unknown types, oldest first. At most [`limits::UNKNOWN_KEPT`].
+    unknown: VecDeque<Bytes>,
 }
 
 impl Broadcasts {
+    /// Queues a broadcast, and brings the next gossip round forward.
+    pub fn spread(&mut self, rt: &mut Runtime, table: &Table, bytes: Bytes) {
+        let times = u32::from(rt.timing.transmissions(table.living()));
+        if self.add(bytes, times) {
+            rt.stats.broadcasts_dropped += 1;
+        }
+        let soon = rt.after(rt.timing.gossip / limits::BROADCAST_HASTE);
+        rt.schedule.hasten(soon, Timer::Gossip);
+    }
+
+    /// Records a broadcast that only a newer release understands. Returns whether to forward it.
+    pub fn on_unknown(&mut self, rt: &mut Runtime, bytes: &Bytes) -> bool {
+        if self.unknown.contains(bytes) {
+            rt.stats.broadcasts_known += 1;
+            return false;
+        }
+        if self.unknown.len() == limits::UNKNOWN_KEPT {
+            self.unknown.pop_front();
+        }
+        self.unknown.push_back(bytes.clone());
+        true
+    }
+
+    #[cfg(test)]
+    pub fn unknown_len(&self) -> usize {
+        self.unknown.len()
+    }
+
     /// Adds a piece to be sent that many times. True if another was dropped for it.
-    pub fn add(&mut self, bytes: Bytes, times: u32) -> bool {
+    fn add(&mut self, bytes: Bytes, times: u32) -> bool {
         assert!(bytes.len() <= limits::BROADCAST_BYTES);
         self.added += 1;
         self.grown = true;
@@ -79,21 +113,13 @@ impl Broadcasts {
                 None => continue,
             };
             let (body, items) = &mut bodies[found];
-            put(&piece.bytes, body);
+            prost::encoding::bytes::encode(1, &piece.bytes, body);
             *items += 1;
             piece.left = piece.left.saturating_sub(1);
         }
         self.pieces.retain(|piece| piece.left > 0);
         bodies.into_iter().map(|(body, _)| body).collect()
     }
-}
-
-/// Writes an item as field 1 of a section.
-fn put(item: &Bytes, body: &mut Vec<u8>) {
-    let key = prost::encoding::WireType::LengthDelimited;
-    prost::encoding::encode_key(1, key, body);
-    prost::encoding::encode_varint(item.len() as u64, body);
-    body.put_slice(item);
 }
 
 #[cfg(test)]

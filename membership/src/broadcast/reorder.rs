@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 use shoal_api::Instant;
 
 use crate::limits;
-use crate::wire::lamport::LamportTime;
-use crate::wire::user_event::UserEvent;
+use crate::wire::{LamportTime, UserEvent};
 
 /// At most [`limits::EVENTS_WAITING`]; beyond it the earliest goes on, whatever is missing before it.
 ///
@@ -61,7 +60,7 @@ impl Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broadcast::EventName;
+    use crate::wire::EventName;
 
     const SOON: Instant = Instant::from_nanos(7);
 

@@ -1,20 +1,18 @@
 //! What a node is told before it gossips: who it is, where it is reached, how patient it is.
 
-pub(crate) mod timing;
+mod timing;
 
-use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::member::Tags;
+use shoal_api::member::MemberStatus;
 use shoal_api::{Generation, Name, NodeId, Plants};
 use thiserror::Error;
 
-use crate::broadcast::Clocks;
-use crate::config::timing::Timing;
 use crate::limits;
-use crate::wire::keyring::Secrecy;
+use crate::wire::{Clocks, Label, NodeTags, Secrecy};
+
+pub(crate) use timing::{Timing, jittered};
 
 /// Why a configuration cannot work. Nothing was started; the caller must give other values.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -39,112 +37,6 @@ pub enum ConfigError {
         timeout: Duration,
         interval: Duration,
     },
-}
-
-/// Why a cluster label is refused. Nothing changed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("cluster label has {bytes} bytes, at most {limit} are allowed", limit = limits::LABEL_BYTES)]
-pub struct LabelError {
-    bytes: usize,
-}
-
-/// Why tags are refused. Nothing changed; the caller must send fewer or shorter ones.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum TagsError {
-    /// Too many of them.
-    #[error("node has {count} tags, at most {limit} are allowed", limit = limits::TAGS)]
-    Count { count: usize },
-    /// A key is empty or too long.
-    #[error("tag key '{key}' has {bytes} bytes, 1 to {limit} are allowed", limit = limits::TAG_KEY_BYTES)]
-    Key { key: Arc<str>, bytes: usize },
-    /// A value is too long.
-    #[error("value of tag '{key}' has {bytes} bytes, at most {limit} are allowed", limit = limits::TAG_VALUE_BYTES)]
-    Value { key: Arc<str>, bytes: usize },
-    /// A key or a value would disturb lists and terminals.
-    #[error("tag '{key}' has a control character", key = key.escape_default())]
-    Character { key: Arc<str> },
-    /// Together they are too long.
-    #[error("tags take {bytes} bytes, at most {limit} are allowed", limit = limits::TAGS_BYTES)]
-    Total { bytes: usize },
-}
-
-/// Which gossip a datagram belongs to: nodes with another label do not hear each other.
-///
-/// At most [`limits::LABEL_BYTES`] bytes; may be empty. Not a secret. Source: memberlist's label.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Label(Arc<str>);
-
-impl Label {
-    /// Takes the text if it is short enough.
-    ///
-    /// # Errors
-    /// [`LabelError`] when it is too long.
-    pub fn new(text: &str) -> Result<Label, LabelError> {
-        if text.len() > limits::LABEL_BYTES {
-            return Err(LabelError { bytes: text.len() });
-        }
-        Ok(Label(Arc::from(text)))
-    }
-
-    /// The text itself.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Label {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Label({:?})", &*self.0)
-    }
-}
-
-/// Tags that fit their bounds: at most [`limits::TAGS`], together [`limits::TAGS_BYTES`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeTags(Tags);
-
-impl NodeTags {
-    /// Takes the tags if they fit.
-    ///
-    /// # Errors
-    /// [`TagsError`] says which bound they break.
-    pub fn new(tags: Tags) -> Result<NodeTags, TagsError> {
-        if tags.len() > limits::TAGS {
-            return Err(TagsError::Count { count: tags.len() });
-        }
-        let mut total = 0;
-        for (key, value) in &tags {
-            if key.is_empty() || key.len() > limits::TAG_KEY_BYTES {
-                return Err(TagsError::Key {
-                    key: key.clone(),
-                    bytes: key.len(),
-                });
-            }
-            if key.chars().chain(value.chars()).any(char::is_control) {
-                return Err(TagsError::Character { key: key.clone() });
-            }
-            if value.len() > limits::TAG_VALUE_BYTES {
-                return Err(TagsError::Value {
-                    key: key.clone(),
-                    bytes: value.len(),
-                });
-            }
-            total += key.len() + value.len() + limits::TAG_OVERHEAD_BYTES;
-        }
-        if total > limits::TAGS_BYTES {
-            return Err(TagsError::Total { bytes: total });
-        }
-        Ok(NodeTags(tags))
-    }
-
-    /// The tags.
-    pub fn get(&self) -> &Tags {
-        &self.0
-    }
-
-    /// The tags, given away.
-    pub fn into_tags(self) -> Tags {
-        self.0
-    }
 }
 
 /// How patient the gossip is: a trade of bandwidth and false alarms for speed.
@@ -317,42 +209,19 @@ impl Config {
         }
         Ok(())
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn tags(pairs: &[(&str, usize)]) -> Tags {
-        pairs
-            .iter()
-            .map(|(key, bytes)| (Arc::from(*key), Arc::from("x".repeat(*bytes))))
-            .collect()
-    }
-
-    #[test]
-    fn tags_are_bounded() {
-        assert!(NodeTags::new(tags(&[("a", 512), ("b", 400)])).is_ok());
-        assert!(matches!(
-            NodeTags::new(tags(&[("a", 513)])),
-            Err(TagsError::Value { .. })
-        ));
-        assert!(matches!(
-            NodeTags::new(tags(&[("a\n", 1)])),
-            Err(TagsError::Character { .. })
-        ));
-        assert!(matches!(
-            NodeTags::new(tags(&[("", 1)])),
-            Err(TagsError::Key { .. })
-        ));
-        assert!(matches!(
-            NodeTags::new(tags(&[("a", 512), ("b", 512)])),
-            Err(TagsError::Total { .. })
-        ));
-        let many = (0..65).map(|i| (Arc::from(format!("{i}")), Arc::from("")));
-        assert!(matches!(
-            NodeTags::new(many.collect()),
-            Err(TagsError::Count { count: 65 })
-        ));
+    /// How long a member with this status stays in the table. Short-lived members are reaped sooner.
+    pub(crate) fn retention(&self, status: MemberStatus, is_brief: bool) -> Duration {
+        let keep = match status {
+            MemberStatus::Failed => self.keep_failed,
+            MemberStatus::Left => self.keep_left,
+            MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving => {
+                return Duration::MAX;
+            }
+        };
+        match is_brief {
+            true => keep.min(limits::BRIEF_KEPT),
+            false => keep,
+        }
     }
 }

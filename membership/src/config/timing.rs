@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api::Dice;
 
-use crate::config::{Config, ConfigError, Profile, Tuning};
+use super::{Config, ConfigError, Profile, Tuning};
 use crate::limits;
 
 /// How long the machine waits for what. Source: memberlist's defaults where it has them and the
@@ -62,10 +62,6 @@ const RELAYS: usize = 3;
 const PATIENT_SIZE: f64 = 1.7;
 /// Rounds of asking seeds in vain after which the time between two is doubled.
 const PATIENT_ROUNDS: u32 = 8;
-/// Rounds in which a seed that was given is asked soon again, whoever else is a member.
-pub(crate) const QUICK_ASKS: u32 = 4;
-/// Quick synchronisations after a join or a fruitful one.
-pub(crate) const QUICK_SYNCS: u32 = 3;
 
 impl Timing {
     pub fn new(config: &Config) -> Timing {

@@ -1,149 +1,152 @@
-//! The roll call: once several members are silent that never answered this node, all such members are called.
+//! Probes all unverified members in bulk, once several of them are suspects.
 //!
-//! Who comes by itself proves that it is there (see `doorstep`). Of the others a node is told, and whoever has
-//! the key can tell it of thousands that never were. SWIM probes one member in each period: those would stay
-//! for as many periods, and whoever lives would hardly be probed meanwhile. So many are called at a time, and
-//! in each period one that has answered before. That one keeps its turn, and its answer shows that the silence
-//! of the others is not this node's own fault.
+//! A member is unverified until it has answered this node. A holder of the key can announce thousands that do not
+//! exist. At SWIM's one probe per period they would stay for as many periods, and real members would hardly be
+//! probed. A bulk probe calls many at once, plus one verified member per period. That keeps real members under
+//! observation, and their answers show that the silence of the rest is not a local fault.
 //!
-//! Who does not answer is suspected as any other, and may refute.
+//! A member that does not answer becomes an ordinary suspect, and can refute.
 
 use std::collections::BTreeMap;
 
 use shoal_api::{Instant, NodeId};
 
+use super::{Health, Suspicions};
+use crate::admission::Challenges;
 use crate::limits;
-use crate::machine::{Membership, Phase};
-use crate::members::table::Row;
-use crate::runtime::schedule::Timer;
+use crate::members::{Row, Table};
+use crate::runtime::{Purpose, Runtime, Timer};
 
-/// Silent members that never answered, from which on the roll is called.
+/// Unverified suspects that start a bulk probe.
 const SILENT: usize = 2;
 /// Calls without an answer after which a member is suspected.
 const CALLS: u32 = 3;
-/// Looks at the roll in one period of SWIM's probes.
-const LOOKS: u32 = 32;
-/// Suspects up to which others are asked about those among them that never answered.
-const FEW: usize = 8;
+/// Rounds of calls per probe period.
+const ROUNDS: u32 = 32;
 
-/// The roll call that is under way, if one is.
+/// The state of a bulk probe; the default while none is running.
 #[derive(Debug, Default)]
-pub(crate) struct RollCall {
-    /// Who was called and has not answered: how often, and when it is called again. At most
-    /// [`limits::CALLED`], and one for each period.
+pub(crate) struct BulkProbe {
+    /// Attempts and next deadline of each target. At most [`limits::CALLED`], plus one per period.
     called: BTreeMap<NodeId, (u32, Instant)>,
-    /// When the next one is called that has answered before.
+    /// When the next verified member is added.
     turn: Instant,
-    /// Somebody answered.
-    heard: bool,
+    has_answer: bool,
 }
 
-impl RollCall {
-    /// Whether others are silent that never answered, and this node hears somebody.
-    pub fn is_heard(&self) -> bool {
-        self.heard
+/// Counts the unverified suspects, up to [`SILENT`].
+fn silent(table: &Table, suspicions: &Suspicions) -> usize {
+    let suspects = suspicions.suspects();
+    let rows = suspects.filter_map(|node| table.get(node));
+    let silent = rows.filter(|row| row.is_up() && !row.proven);
+    silent.take(SILENT).count()
+}
+
+impl BulkProbe {
+    /// Whether a target has answered the running bulk probe.
+    pub fn has_answer(&self) -> bool {
+        self.has_answer
     }
 
-    /// This process stood still: answers may wait to be read.
-    pub fn begin_anew(&mut self) {
+    /// Forgets the attempts after a stall, because their answers may still be unread.
+    pub fn restart(&mut self) {
         self.called.clear();
     }
-}
 
-impl Membership {
-    /// Members that this node suspects, and that never answered it: so many, or [`SILENT`].
-    fn silent(&self) -> usize {
-        let suspects = self.suspicions.suspects();
-        let rows = suspects.filter_map(|node| self.table.get(node));
-        let silent = rows.filter(|row| row.is_up() && !row.proven);
-        silent.take(SILENT).count()
-    }
-
-    /// Calls the roll if there is reason to.
-    pub(crate) fn consider_roll_call(&mut self) {
-        if self.silent() == SILENT {
-            self.schedule.ensure(self.now, Timer::RollCall);
+    pub fn start_if_needed(rt: &mut Runtime, table: &Table, suspicions: &Suspicions) {
+        if silent(table, suspicions) == SILENT {
+            rt.schedule.ensure(rt.now, Timer::RollCall);
         }
     }
 
-    /// Calls those whose turn it is, until nobody is silent any more. Who has left hears no answer.
-    pub(crate) fn call_roll(&mut self) {
-        if self.silent() == 0 || self.phase != Phase::Running {
-            self.roll_call = RollCall::default();
-            return;
+    /// Returns the targets of this round. Returns `None` and ends the bulk probe if no unverified suspect remains,
+    /// or if this node is leaving and would miss the answers.
+    pub fn begin_round(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        suspicions: &Suspicions,
+    ) -> Option<Vec<NodeId>> {
+        if silent(table, suspicions) == 0 || !rt.is_running() {
+            *self = BulkProbe::default();
+            return None;
         }
-        self.enlist();
-        let now = self.now;
-        let called = self.roll_call.called.iter();
+        self.add_targets(rt, table, suspicions);
+        let now = rt.now;
+        let called = self.called.iter();
         let mut due: Vec<(Instant, NodeId)> = called
             .filter(|(_, (_, due))| *due <= now)
             .map(|(node, (_, due))| (*due, *node))
             .collect();
         due.sort_unstable();
-        for (_, node) in due.into_iter().take(limits::CALLS_AT_ONCE) {
-            self.call_again(node);
-        }
-        let next = now + self.timing.probe_period / LOOKS;
-        // Who was just accused may have set it, too.
-        self.schedule.replace(next, Timer::RollCall);
+        due.truncate(limits::CALLS_AT_ONCE);
+        Some(due.into_iter().map(|(_, node)| node).collect())
     }
 
-    /// Adds members that never answered, and in each period one that has.
-    fn enlist(&mut self) {
-        let (now, called) = (self.now, &self.roll_call.called);
+    /// Schedules the next round, replacing a timer that a new suspicion may have set.
+    pub fn end_round(rt: &mut Runtime) {
+        let next = rt.now + rt.timing.probe_period / ROUNDS;
+        rt.schedule.replace(next, Timer::RollCall);
+    }
+
+    /// Adds unverified members, and one verified member per period.
+    fn add_targets(&mut self, rt: &mut Runtime, table: &Table, suspicions: &Suspicions) {
+        let (now, called) = (rt.now, &self.called);
         let free = |row: &&Row| {
             let node = row.member().id;
-            row.is_up() && !row.leaving && !called.contains_key(&node) && !self.suspicions.has(node)
+            row.is_up() && !row.leaving && !called.contains_key(&node) && !suspicions.has(node)
         };
         let room = limits::CALLED.saturating_sub(called.len());
-        let others = self.table.others().filter(free);
+        let others = table.others().filter(free);
         let silent = others.filter(|row| !row.proven).take(room);
         let mut new: Vec<NodeId> = silent.map(|row| row.member().id).collect();
-        if self.roll_call.turn <= now {
-            let others = self.table.others().filter(free);
+        if self.turn <= now {
+            let others = table.others().filter(free);
             let proven = others.filter(|row| row.proven);
             let proven: Vec<NodeId> = proven.map(|row| row.member().id).collect();
             if !proven.is_empty() {
-                new.push(proven[self.dice.below(proven.len() as u64) as usize]);
+                new.push(proven[rt.dice.below(proven.len() as u64) as usize]);
             }
-            self.roll_call.turn = now + self.timing.probe_period;
+            self.turn = now + rt.timing.probe_period;
         }
         let new = new.into_iter().map(|node| (node, (0, now)));
-        self.roll_call.called.extend(new);
+        self.called.extend(new);
     }
 
-    /// Calls a member once more, or suspects it.
-    fn call_again(&mut self, node: NodeId) {
-        let Some((calls, _)) = self.roll_call.called.remove(&node) else {
-            return;
-        };
-        let Some(row) = self.table.get(node).filter(|row| row.is_up()) else {
-            return;
-        };
-        let (identity, incarnation, proven) = (row.identity(), row.incarnation, row.proven);
-        if calls == CALLS && self.roll_call.heard {
-            self.accuse(identity, incarnation);
-            if !proven && self.suspicions.count() > FEW {
-                self.suspicions.ask_nobody_about(node);
-            }
-            return;
+    /// Calls a target, or returns its row if it has missed all calls and must be suspected.
+    pub fn call<'a>(
+        &mut self,
+        rt: &mut Runtime,
+        table: &'a Table,
+        challenges: &Challenges,
+        node: NodeId,
+    ) -> Option<&'a Row> {
+        let (calls, _) = self.called.remove(&node)?;
+        debug_assert!(calls <= CALLS);
+        let row = table.get(node).filter(|row| row.is_up())?;
+        if calls == CALLS && self.has_answer {
+            return Some(row);
         }
-        // While nobody answers, all are called anew.
+        // While no target answers, the fault may be local, so the count starts again.
         let calls = calls % CALLS + 1;
-        let again = self.now + self.timing.probe_rtt;
-        self.roll_call.called.insert(node, (calls, again));
-        self.call_there(identity.address().into(), identity);
-        if calls == CALLS {
-            self.open_call(identity);
+        let again = rt.now + rt.timing.probe_rtt;
+        self.called.insert(node, (calls, again));
+        let target = row.identity();
+        challenges.call(rt, target.address().into(), target);
+        // The last attempt also uses a stream, if few are open.
+        if calls == CALLS
+            && rt.open_streams() < limits::STREAMS / 4
+            && let Some(via) = rt.open_stream(target.address(), Purpose::Probe)
+        {
+            challenges.call(rt, via, target);
         }
+        None
     }
 
-    /// A member answered a call.
-    pub(crate) fn note_present(&mut self, node: NodeId) {
-        self.table.prove(node);
-        if self.roll_call.called.remove(&node).is_some() {
-            self.roll_call.heard = true;
-            self.health.improve();
+    pub fn on_answer(&mut self, node: NodeId, health: &mut Health) {
+        if self.called.remove(&node).is_some() {
+            self.has_answer = true;
+            health.improve();
         }
     }
 }

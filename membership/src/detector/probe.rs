@@ -1,34 +1,36 @@
-//! The probe that is under way: who is probed, who answered, and what that says about this node's
-//! own health.
+//! The probe in progress, and its effect on local health.
 //!
-//! A probe has three stages, and the member is suspected only when all have failed:
+//! The target becomes a suspect only if all three stages fail:
 //!
-//! 1. a ping (`foca`'s);
-//! 2. a ping through three others (`foca`'s), and one by stream at the same time;
-//! 3. a few further members are asked for their opinion (see `jury`).
+//! 1. a direct ping, sent by `foca`;
+//! 2. `foca`'s indirect ping through three members, and a ping over a stream;
+//! 3. a check by further members (see `witness`).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use foca::{Header, Message};
-use shoal_api::{Instant, NodeId, Timestamp};
+use foca::Message;
+use shoal_api::{Instant, NodeId};
 
-use crate::coordinates::Coordinate;
-use crate::io::Output;
+use super::witness;
+use super::{BulkProbe, Health, Swim};
 use crate::limits;
-use crate::machine::Membership;
-use crate::runtime::schedule::Timer;
+use crate::members::{Row, Table};
+use crate::runtime::{Purpose, Runtime, Timer};
 use crate::stats::Traffic;
-use crate::wire::codec::SwimPacket;
-use crate::wire::identity::Identity;
-use crate::wire::message::{Life, kind, wire};
+use crate::wire::{Carrier, Identity, Report, SwimPacket, kind};
 
-/// One probe.
+/// Tracks the latest probe, until the next one starts.
+#[derive(Debug, Default)]
+pub(crate) struct Prober {
+    probe: Option<Probe>,
+}
+
+/// Invariant: `nacks <= relays`.
 #[derive(Clone, Debug)]
-pub(crate) struct Probe {
-    pub target: Identity,
-    pub number: u8,
+struct Probe {
+    target: Identity,
+    number: u8,
     sent: Instant,
     answered: bool,
     /// Members that were asked to ping it.
@@ -36,20 +38,20 @@ pub(crate) struct Probe {
     /// Those that said that they had no answer: they heard the request, so this node is not mute.
     nacks: u32,
     /// Of the questions to the jury, or 0.
-    pub round: u32,
+    round: u32,
     /// Jurors that could not reach it.
-    pub confirmed: BTreeSet<NodeId>,
+    confirmed: BTreeSet<NodeId>,
 }
 
-impl Membership {
+impl Prober {
     /// A ping goes out: the last probe is over.
-    pub(crate) fn begin_probe(&mut self, target: Identity, number: u8) {
-        self.end_probe();
-        self.stats.probes += 1;
+    pub fn begin(&mut self, rt: &mut Runtime, target: Identity, number: u8) {
+        debug_assert!(self.probe.is_none(), "the previous probe has finished");
+        rt.stats.probes += 1;
         self.probe = Some(Probe {
             target,
             number,
-            sent: self.now,
+            sent: rt.now,
             answered: false,
             relays: 0,
             nacks: 0,
@@ -58,35 +60,39 @@ impl Membership {
         });
     }
 
-    fn end_probe(&mut self) {
+    /// Ends the probe, and updates local health from its outcome.
+    pub fn finish(
+        &mut self,
+        rt: &mut Runtime,
+        table: &Table,
+        bulk: &BulkProbe,
+        health: &mut Health,
+    ) {
         let Some(probe) = self.probe.take() else {
             return;
         };
         if probe.answered {
-            self.health.improve();
+            health.improve();
             return;
         }
-        let row = self.table.get(probe.target.node);
-        let row = row.filter(|row| row.is_up() && row.identity() == probe.target);
-        let Some(proven) = row.map(|row| row.proven) else {
+        let Some(row) = table.get_up(&probe.target) else {
             return;
         };
-        self.stats.probes_failed += 1;
+        rt.stats.probes_failed += 1;
         // Of one among many that never answered it says nothing about this node.
-        if proven || !self.roll_call.is_heard() {
-            let missing = probe.relays.saturating_sub(probe.nacks);
-            self.health
-                .worsen(if probe.relays == 0 { 1 } else { missing });
+        if row.proven || !bulk.has_answer() {
+            let missing = probe.relays - probe.nacks;
+            health.worsen(if probe.relays == 0 { 1 } else { missing });
         }
     }
 
     /// Whether the member at that address is probed and has not answered.
-    pub(crate) fn awaits(&self, address: SocketAddr) -> bool {
+    pub fn awaits(&self, address: SocketAddr) -> bool {
         let probe = self.probe.as_ref();
         probe.is_some_and(|probe| !probe.answered && probe.target.address() == address)
     }
 
-    pub(crate) fn count_relay(&mut self) {
+    pub fn count_relay(&mut self) {
         if let Some(probe) = &mut self.probe {
             probe.relays += 1;
         }
@@ -98,93 +104,51 @@ impl Membership {
         (probe.target == *target && !probe.answered).then_some(probe)
     }
 
-    /// The first stage is over without an answer: the second begins, and a stream is part of it.
-    pub(crate) fn second_stage(&mut self, target: &Identity) {
+    /// Starts the second stage if the ping is unanswered. Source of the stream ping: memberlist's TCP fallback.
+    pub fn second_stage(&mut self, rt: &mut Runtime, me: &Row, health: Health, target: &Identity) {
         let Some(number) = self.unanswered(target).map(|probe| probe.number) else {
             return;
         };
-        self.stats.probes_indirect += 1;
-        self.open_probe(*target, number);
-        let time = self.timing.indirect * self.health.factor();
-        self.schedule.replace(self.now + time, Timer::Jury);
+        rt.stats.probes_indirect += 1;
+        if let Some(via) = rt.open_stream(target.address(), Purpose::Probe) {
+            rt.stats.probes_by_stream += 1;
+            let ping = SwimPacket::bare(
+                me.identity(),
+                me.incarnation,
+                *target,
+                Message::Ping(number),
+            );
+            let mut writer = rt.writer(Carrier::Frame);
+            writer.section(kind::SWIM, &ping.encode());
+            rt.send(via, Traffic::Probe, writer);
+        }
+        let time = rt.timing.indirect * health.factor();
+        rt.schedule.replace(rt.now + time, Timer::Jury);
     }
 
-    /// The second stage is over, too: others are asked, unless there was an answer meanwhile.
-    pub(crate) fn third_stage(&mut self) {
-        let Some(target) = self.probe.as_ref().map(|probe| probe.target) else {
-            return;
-        };
-        let row = self.table.get(target.node);
-        let row = row.filter(|row| row.is_up() && row.identity() == target);
-        let Some((incarnation, suspected)) = row.map(|row| (row.incarnation, row.is_suspect()))
-        else {
-            return;
-        };
-        if self.unanswered(&target).is_some() {
-            let round = self.ask_jury(target, incarnation, suspected);
-            if let Some(probe) = self.unanswered(&target) {
-                probe.round = round;
-            }
+    /// Asks witnesses if the probe is still unanswered.
+    pub fn third_stage(&mut self, rt: &mut Runtime, table: &Table, health: Health, swim: &Swim) {
+        if let Some(probe) = &mut self.probe
+            && !probe.answered
+            && let Some(row) = table.get_up(&probe.target)
+        {
+            probe.round = witness::ask(rt, table, probe.target, row.incarnation, row.is_suspect());
             // Nothing more can come after the jurors' answers, so the probe ends with them.
-            let time = (self.timing.jury + self.timing.jury / 4) * self.health.factor();
-            let end = Timer::Swim(self.swim.probe_end());
-            self.schedule.advance(self.now + time, end);
+            let time = (rt.timing.jury + rt.timing.jury / 4) * health.factor();
+            let end = Timer::Swim(swim.probe_end());
+            rt.schedule.advance(rt.now + time, end);
         }
     }
 
-    /// Takes note of what a checked packet answers.
-    pub(crate) fn note_answer(&mut self, packet: &SwimPacket, direct: bool) {
-        let src = packet.header.src;
-        let now = self.now;
-        match &packet.header.message {
-            Message::Ack(number) => {
-                let Some(probe) = self
-                    .unanswered(&src)
-                    .filter(|probe| probe.number == *number)
-                else {
-                    return;
-                };
-                probe.answered = true;
-                let trip = now.since(probe.sent);
-                if direct {
-                    self.stats.count_trip(trip);
-                    self.measured = Some((src.node, trip));
-                }
-                self.table.prove(src.node);
-            }
-            Message::ForwardedAck {
-                origin,
-                probe_number,
-            } => {
-                let origin = *origin;
-                if let Some(probe) = self
-                    .unanswered(&origin)
-                    .filter(|p| p.number == *probe_number)
-                {
-                    probe.answered = true;
-                    self.table.prove(origin.node);
-                }
-            }
-            Message::PingReq {
-                target,
-                probe_number,
-            } => self.remember_relay(src, *target, *probe_number),
-            Message::IndirectAck {
-                target,
-                probe_number,
-            } => self.forget_relay(target.node, src.node, *probe_number),
-            Message::Ping(_)
-            | Message::IndirectPing { .. }
-            | Message::Announce
-            | Message::Feed
-            | Message::Gossip
-            | Message::Broadcast
-            | Message::TurnUndead => {}
-        }
+    /// Records a direct or forwarded ack. Returns when the probe started, if this is its first ack.
+    pub fn on_ack(&mut self, from: &Identity, number: u8) -> Option<Instant> {
+        let probe = (self.unanswered(from)).filter(|probe| probe.number == number)?;
+        probe.answered = true;
+        Some(probe.sent)
     }
 
     /// A relay had no answer of the member that is probed.
-    pub(crate) fn take_nack(&mut self, number: u8) {
+    pub fn on_nack(&mut self, number: u8) {
         if let Some(probe) = &mut self.probe
             && probe.number == number
             && probe.nacks < probe.relays
@@ -193,106 +157,33 @@ impl Membership {
         }
     }
 
-    /// A juror vouches for the member that is probed: as good as its own answer.
-    pub(crate) fn vouch(&mut self, identity: Identity, incarnation: u16, round: u32) {
-        let me = self.swim.identity();
-        let Some(probe) = self.unanswered(&identity) else {
-            return;
-        };
-        if round == 0 || probe.round != round {
-            return;
-        }
-        probe.answered = true;
-        let answer = SwimPacket {
-            header: Header {
-                src: identity,
-                src_incarnation: incarnation,
-                dst: me,
-                message: Message::Ack(probe.number),
-            },
-            updates: Vec::new(),
-        };
-        self.stats.vouched += 1;
-        self.table.prove(identity.node);
-        let (_accepted, mut wanted) = self.swim.receive(&answer);
-        wanted.touched.push(identity.node);
-        self.absorb(wanted);
+    /// The unanswered probe that a witness's report belongs to.
+    fn reported(&mut self, report: Report) -> Option<&mut Probe> {
+        let probe = self.unanswered(&report.identity)?;
+        (report.round != 0 && probe.round == report.round).then_some(probe)
     }
 
-    /// A juror could not reach the member either.
-    pub(crate) fn take_confirmation(
-        &mut self,
-        by: Life,
-        identity: Identity,
-        incarnation: u16,
-        round: u32,
-    ) {
-        if by.node == identity.node || self.table.get(by.node).is_none() {
-            return;
-        }
-        if let Some(probe) = self.unanswered(&identity)
-            && probe.round == round
-            && round != 0
+    /// Records that a witness reached the target, which counts as an ack. Returns the probe's number.
+    pub fn on_reached(&mut self, report: Report) -> Option<u8> {
+        let probe = self.reported(report)?;
+        probe.answered = true;
+        Some(probe.number)
+    }
+
+    /// Records that a witness could not reach the target.
+    pub fn confirm(&mut self, report: Report, by: NodeId) {
+        if let Some(probe) = self.reported(report)
             && probe.confirmed.len() < limits::CONFIRMATIONS
         {
-            probe.confirmed.insert(by.node);
+            probe.confirmed.insert(by);
         }
-        self.confirm(identity, incarnation, by.node);
     }
 
     /// What jurors said about the member while it was probed.
-    pub(crate) fn confirmations(&self, identity: &Identity) -> BTreeSet<NodeId> {
+    pub fn confirmations(&self, identity: &Identity) -> BTreeSet<NodeId> {
         match &self.probe {
             Some(probe) if probe.target == *identity => probe.confirmed.clone(),
             Some(_) | None => BTreeSet::new(),
         }
-    }
-
-    /// The time of a member that has just answered a ping: so it is no old word.
-    pub(crate) fn take_time(&mut self, node: NodeId, time: Timestamp) {
-        if let Some((_, trip)) = self.measured.filter(|(measured, _)| *measured == node) {
-            let time = time + trip / 2;
-            self.outputs.push_back(Output::Time { node, time });
-        }
-    }
-
-    /// The coordinate of a member that was just measured.
-    pub(crate) fn take_coordinate(&mut self, node: NodeId, coordinate: Coordinate) {
-        if let Some((measured, trip)) = self.measured.take()
-            && measured == node
-        {
-            self.vivaldi.update(node, &coordinate, trip, &mut self.dice);
-        }
-        if let Some(row) = self.table.get_mut(node) {
-            row.set_coordinate(coordinate);
-        }
-    }
-
-    /// The round trip time between two members, as their coordinates tell it; none while one of
-    /// them is not known. *Source*: Serf.
-    pub fn rtt(&self, a: NodeId, b: NodeId) -> Option<Duration> {
-        Some(self.coordinate(a)?.distance(self.coordinate(b)?))
-    }
-
-    /// The network coordinate of this node, or the latest one that another member reported.
-    pub fn coordinate(&self, node: NodeId) -> Option<&Coordinate> {
-        match node == self.config.id {
-            true => Some(self.vivaldi.coordinate()),
-            false => self.table.get(node)?.coordinate(),
-        }
-    }
-
-    /// This node's health score: 0 is healthy, 7 is worst.
-    pub fn health(&self) -> u32 {
-        self.health.score()
-    }
-
-    pub(crate) fn send_nack(&mut self, to: SocketAddr, number: u8) {
-        let nack = wire::Nack {
-            number: u32::from(number),
-        };
-        let mut writer = self.writer(crate::wire::envelope::Carrier::Datagram);
-        writer.message(kind::NACK, &nack);
-        self.send(to.into(), Traffic::Probe, writer);
     }
 }

@@ -1,20 +1,20 @@
-//! Suspicions that this node raised, and how long each suspect has to refute: long at first, and
-//! shorter with each other member that could not reach the suspect either.
+//! The suspicions that this node has raised, and the time that each suspect has to refute.
 //!
-//! *Source*: Lifeguard's suspicion. Ours is that others are asked for their opinion (see `jury`)
-//! and not waited for.
+//! Source: Lifeguard's dynamic suspicion timeout. Lifeguard waits for independent suspicions; this node requests
+//! confirmations (see `witness`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use foca::{Member, State};
 use shoal_api::{Instant, NodeId};
 
-use crate::detector::swim::Fired;
+use super::Health;
+use super::witness;
+use crate::config::Timing;
 use crate::limits;
-use crate::machine::Membership;
-use crate::runtime::schedule::Timer;
-use crate::wire::identity::Identity;
+use crate::members::Table;
+use crate::runtime::{Runtime, Timer};
+use crate::wire::{Identity, Report};
 
 /// The most that this node's bad health multiplies a suspect's time with: who lost everybody else
 /// must say so in the end.
@@ -22,7 +22,6 @@ const PATIENCE: u32 = 3;
 /// Times that others are asked about one suspicion.
 const ASKS: u32 = 8;
 
-/// One suspicion.
 #[derive(Clone, Debug)]
 struct Suspicion {
     identity: Identity,
@@ -34,6 +33,46 @@ struct Suspicion {
     /// When to ask others again.
     ask: Instant,
     asks: u32,
+}
+
+/// The suspicion timeout for one cluster size and local health score.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeout {
+    min: Duration,
+    max: Duration,
+    /// Confirmations that reduce the timeout to `min`.
+    expected: usize,
+}
+
+impl Timeout {
+    pub fn new(timing: &Timing, table: &Table, health: Health) -> Timeout {
+        let (min, max) = timing.suspicion(table.living());
+        let factor = health.factor().min(PATIENCE);
+        Timeout {
+            min: min * factor,
+            max: max * factor,
+            // Neither this node nor the suspect can confirm.
+            expected: timing.confirmations.min(table.living().saturating_sub(2)),
+        }
+    }
+
+    fn deadline(self, suspicion: &Suspicion) -> Instant {
+        suspicion.since + time_left(self.min, self.max, suspicion.confirmed.len(), self.expected)
+    }
+
+    fn needs_witnesses(self, suspicion: &Suspicion) -> bool {
+        suspicion.confirmed.len() < self.expected && suspicion.asks < ASKS
+    }
+}
+
+/// Falls from `max` without confirmations to `min` with all expected ones. The curve is logarithmic, so the first
+/// confirmation shortens the timeout most.
+fn time_left(min: Duration, max: Duration, confirmed: usize, expected: usize) -> Duration {
+    if expected == 0 || confirmed >= expected {
+        return min;
+    }
+    let part = (confirmed as f64 + 1.0).ln() / (expected as f64 + 1.0).ln();
+    max - max.saturating_sub(min).mul_f64(part)
 }
 
 /// All of them, one per suspect.
@@ -51,11 +90,6 @@ impl Suspicions {
         }
     }
 
-    pub fn clear(&mut self) {
-        self.held.clear();
-    }
-
-    /// Who is suspected.
     pub fn suspects(&self) -> impl Iterator<Item = NodeId> {
         self.held.keys().copied()
     }
@@ -74,46 +108,28 @@ impl Suspicions {
             suspicion.asks = ASKS;
         }
     }
-}
 
-/// How long a suspect has with that many confirmations of those wanted: the longest time with
-/// none, the shortest with all.
-pub(crate) fn time_left(
-    least: Duration,
-    most: Duration,
-    confirmed: usize,
-    wanted: usize,
-) -> Duration {
-    if wanted == 0 || confirmed >= wanted {
-        return least;
-    }
-    let part = (confirmed as f64 + 1.0).ln() / (wanted as f64 + 1.0).ln();
-    most - most.saturating_sub(least).mul_f64(part)
-}
-
-impl Membership {
-    /// Confirmations after which a suspect has the shortest time.
-    fn wanted_confirmations(&self) -> usize {
-        self.timing.confirmations.min(self.size().saturating_sub(2))
+    fn get_mut(&mut self, identity: Identity, incarnation: u16) -> Option<&mut Suspicion> {
+        let held = self.held.get_mut(&identity.node);
+        held.filter(|held| held.identity == identity && held.incarnation == incarnation)
     }
 
-    /// Raises a suspicion, or adds to the one that stands.
-    pub(crate) fn suspect(
+    /// Raises a suspicion, or adds confirmations to an existing one.
+    pub fn raise(
         &mut self,
+        rt: &mut Runtime,
+        timeout: Timeout,
         timer: foca::Timer<Identity>,
         identity: Identity,
         incarnation: u16,
         confirmed: BTreeSet<NodeId>,
     ) {
-        let now = self.now;
-        let held = self.suspicions.held.get_mut(&identity.node);
-        let known =
-            held.filter(|held| held.identity == identity && held.incarnation == incarnation);
-        if let Some(known) = known {
+        let now = rt.now;
+        if let Some(known) = self.get_mut(identity, incarnation) {
             known.confirmed.extend(confirmed);
             known.timer = timer;
         } else {
-            self.stats.suspicions += 1;
+            rt.stats.suspicions += 1;
             let suspicion = Suspicion {
                 identity,
                 incarnation,
@@ -123,108 +139,66 @@ impl Membership {
                 ask: now,
                 asks: 0,
             };
-            let old = self.suspicions.held.insert(identity.node, suspicion);
+            let old = self.held.insert(identity.node, suspicion);
             // A second suspicion of one node means that the first was refuted.
-            self.stats.suspicions_refuted += u64::from(old.is_some());
+            rt.stats.suspicions_refuted += u64::from(old.is_some());
         }
-        self.plan_suspicions();
+        self.arm(rt, timeout);
     }
 
-    /// Suspects a member that another holds for dead, or that does not answer calls.
-    pub(crate) fn accuse(&mut self, identity: Identity, incarnation: u16) {
-        let suspect = Member::new(identity, incarnation, State::Suspect);
-        let wanted = self.swim.apply(suspect, true);
-        self.absorb(wanted);
-        let doom = self.swim.doom(identity, incarnation);
-        self.suspect(doom, identity, incarnation, BTreeSet::new());
-    }
-
-    /// Another member could not reach the suspect either.
-    pub(crate) fn confirm(&mut self, identity: Identity, incarnation: u16, by: NodeId) {
-        let held = self.suspicions.held.get_mut(&identity.node);
-        let known =
-            held.filter(|held| held.identity == identity && held.incarnation == incarnation);
-        if let Some(known) = known
+    /// Records that a witness could not reach the suspect.
+    pub fn confirm(&mut self, rt: &mut Runtime, timeout: Timeout, report: Report, by: NodeId) {
+        debug_assert_ne!(by, report.identity.node);
+        if let Some(known) = self.get_mut(report.identity, report.incarnation)
             && known.confirmed.len() < limits::CONFIRMATIONS
             && known.confirmed.insert(by)
         {
-            self.stats.confirmations += 1;
-            self.plan_suspicions();
+            rt.stats.confirmations += 1;
+            self.arm(rt, timeout);
         }
     }
 
-    fn due(&self, suspicion: &Suspicion) -> Instant {
-        let (least, most) = self.timing.suspicion(self.size());
-        let factor = self.health.factor().min(PATIENCE);
-        let wanted = self.wanted_confirmations();
-        let time = time_left(
-            least * factor,
-            most * factor,
-            suspicion.confirmed.len(),
-            wanted,
-        );
-        suspicion.since + time
-    }
-
-    /// Whether others are to be asked about it, now or later.
-    fn asks(&self, suspicion: &Suspicion) -> bool {
-        suspicion.confirmed.len() < self.wanted_confirmations() && suspicion.asks < ASKS
-    }
-
-    fn plan_suspicions(&mut self) {
-        let held = self.suspicions.held.values();
-        let next = held.map(|suspicion| match self.asks(suspicion) {
-            true => self.due(suspicion).min(suspicion.ask),
-            false => self.due(suspicion),
+    fn arm(&self, rt: &mut Runtime, timeout: Timeout) {
+        let held = self.held.values();
+        let next = held.map(|suspicion| match timeout.needs_witnesses(suspicion) {
+            true => timeout.deadline(suspicion).min(suspicion.ask),
+            false => timeout.deadline(suspicion),
         });
         if let Some(next) = next.min() {
-            self.schedule.replace(next, Timer::Suspicion);
+            rt.schedule.replace(next, Timer::Suspicion);
         }
     }
 
-    /// Ends suspicions whose time is over, and asks others about the rest.
-    pub(crate) fn look_at_suspicions(&mut self) {
-        let now = self.now;
-        let held = self.suspicions.held.values();
-        let over: Vec<_> = held
-            .filter(|suspicion| self.due(suspicion) <= now)
-            .map(|suspicion| suspicion.identity.node)
-            .collect();
-        for node in over {
-            let Some(suspicion) = self.suspicions.held.remove(&node) else {
-                continue;
-            };
-            let (fired, wanted) = self.swim.fire(suspicion.timer);
-            match fired {
-                Fired::Declared => self.stats.declared += 1,
-                Fired::Refuted => {
-                    self.stats.suspicions_refuted += 1;
-                    // It was heard by others at least.
-                    self.table.prove(node);
-                }
-                Fired::Plain => {}
+    /// Removes the suspicions that have timed out. Returns each suspect with the timer that declares it dead.
+    pub fn expire(
+        &mut self,
+        now: Instant,
+        timeout: Timeout,
+    ) -> Vec<(Identity, foca::Timer<Identity>)> {
+        let mut expired = Vec::new();
+        self.held.retain(|_, suspicion| {
+            let is_due = timeout.deadline(suspicion) <= now;
+            if is_due {
+                expired.push((suspicion.identity, suspicion.timer.clone()));
             }
-            self.absorb(wanted);
-            if fired == Fired::Declared {
-                self.tell_dead(suspicion.identity);
-            }
-        }
-        let held = self.suspicions.held.values();
-        let doubtful: Vec<_> = held
-            .filter(|suspicion| suspicion.ask <= now && self.asks(suspicion))
-            .map(|suspicion| (suspicion.identity, suspicion.incarnation))
-            .collect();
-        let pause = self.timing.jury * 2 * self.health.factor();
-        for (identity, incarnation) in doubtful {
-            if let Some(suspicion) = self.suspicions.held.get_mut(&identity.node) {
+            !is_due
+        });
+        expired
+    }
+
+    /// Requests confirmations for the suspicions that lack them, and sets the timer.
+    pub fn ask_witnesses(&mut self, rt: &mut Runtime, table: &Table, health: Health) {
+        let timeout = Timeout::new(&rt.timing, table, health);
+        for suspicion in self.held.values_mut() {
+            if suspicion.ask <= rt.now && timeout.needs_witnesses(suspicion) {
                 suspicion.asks += 1;
-                suspicion.ask = now + pause;
-            }
-            if self.table.stands(&identity, incarnation) {
-                self.ask_jury(identity, incarnation, true);
+                suspicion.ask = rt.now + rt.timing.jury * 2 * health.factor();
+                if table.stands(&suspicion.identity, suspicion.incarnation) {
+                    witness::ask(rt, table, suspicion.identity, suspicion.incarnation, true);
+                }
             }
         }
-        self.plan_suspicions();
+        self.arm(rt, timeout);
     }
 }
 

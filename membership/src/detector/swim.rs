@@ -12,8 +12,7 @@ use bytes::Bytes;
 use foca::{AccumulatingRuntime, Foca, Member, NoCustomBroadcast, OwnedNotification, State};
 use shoal_api::{Dice, NodeId, Plant, Plants};
 
-use crate::wire::codec::{SwimCodec, SwimPacket};
-use crate::wire::identity::Identity;
+use crate::wire::{Identity, SwimCodec, SwimPacket};
 
 /// Our dice as `foca` wants them.
 #[derive(Debug)]
@@ -274,7 +273,7 @@ mod tests {
     use foca::{Header, Message};
 
     use super::*;
-    use crate::config::timing::Timing;
+    use crate::config::Timing;
     use crate::wire::identity::tests::identity;
 
     /// A node that pinged another in vain and suspects it.

@@ -1,294 +1,176 @@
-//! Opinions: before a member is suspected, and while it is, a few others are asked whether they can
-//! reach it.
+//! Suspicion confirmation: before and during a suspicion, a few witnesses try to reach the target.
 //!
 //! ```text
-//! accuser: doubt ─► juror: call ─► the doubted
-//!                   juror ◄─ here ─ the doubted          the accuser is told: here
-//!                   juror: nothing, three times           the accuser is told: confirmed
+//! requester: doubt ─► witness: call ─► target
+//!                     witness ◄─ here ─ target           the requester receives: here
+//!                     three calls are unanswered         the requester receives: confirm
 //! ```
 //!
-//! A call of a suspect says that it is suspected, and at which incarnation, so the suspect is the
-//! first to hear of it, and its answer is its refutation. A round has a number that only its
-//! accuser knows, so an answer that is late or that somebody recorded counts for nothing.
+//! A call to a suspect carries the suspicion and its incarnation, so the suspect learns of it first and refutes it
+//! in the answer. The requester draws a nonce per round, so a late or replayed answer cannot complete a probe.
 //!
-//! Who was asked to ping a member for another (SWIM's indirect probe) says so, too, when there is
-//! no answer: then the asker knows that it was heard. *Source*: Lifeguard (nack, buddy).
+//! The relay of an indirect ping sends a nack if the target is silent, which shows the requester that its own
+//! network works. Source: Lifeguard (nack, buddy system).
 
 use std::net::SocketAddr;
 
-use foca::{Member, State};
 use shoal_api::{Instant, NodeId};
 
+use super::Health;
 use crate::limits;
-use crate::machine::{Membership, Phase};
-use crate::runtime::schedule::Timer;
-use crate::runtime::streams::Via;
-use crate::wire::identity::Identity;
-use crate::wire::message::{kind, wire};
+use crate::members::Table;
+use crate::runtime::{Runtime, Timer};
+use crate::wire::{Doubt, Identity, Report, kind, proto};
 
-/// Members that are asked in one round.
-const JURORS: usize = 5;
-/// Calls of one juror before it says that there is no answer.
+/// Members asked per round.
+const WITNESSES: usize = 5;
+/// Unanswered calls after which a witness confirms.
 const CALLS: u32 = 3;
-/// A juror of a worse health score keeps its opinion to itself.
-const FIT: u32 = 3;
+/// A witness with a higher local health score does not confirm, because the fault may be its own.
+const MAX_SCORE: u32 = 3;
 
-/// What another member asked this one to find out.
+/// Asks random members to check `identity`. Returns the round that their reports will carry.
+pub(super) fn ask(
+    rt: &mut Runtime,
+    table: &Table,
+    identity: Identity,
+    incarnation: u16,
+    suspected: bool,
+) -> u32 {
+    let round = (rt.dice.next_u64() as u32).max(1);
+    let doubt = proto::Doubt {
+        identity: identity.to_bytes(),
+        incarnation: u32::from(incarnation),
+        suspected,
+        round,
+    };
+    let mut witnesses = table.choose_up(WITNESSES + 1, &mut rt.dice);
+    witnesses.retain(|witness| witness.node != identity.node);
+    witnesses.truncate(WITNESSES);
+    for witness in witnesses {
+        rt.send_message(witness.address(), kind::DOUBT, &doubt);
+    }
+    round
+}
+
 #[derive(Clone, Debug)]
-enum Errand {
-    /// Whether the doubted can be reached.
-    Juror {
-        accuser: SocketAddr,
-        doubted: Identity,
-        incarnation: u16,
-        suspected: bool,
-        round: u32,
+enum Request {
+    Check {
+        requester: SocketAddr,
+        doubt: Doubt,
         calls: u32,
     },
-    /// An indirect ping.
+    /// An indirect ping, which `foca` sends. It is tracked only for the nack.
     Relay {
-        asker: Identity,
+        requester: Identity,
         target: NodeId,
         number: u8,
     },
 }
 
-/// Errands that are not done, in the order in which they came. At most [`limits::ERRANDS`]; more
-/// are not taken, which others see as a lost datagram.
+/// The checks and indirect pings that this node performs for other members.
 #[derive(Debug, Default)]
-pub(crate) struct Errands {
-    open: Vec<(Instant, Errand)>,
+pub(crate) struct Witness {
+    /// Each with its deadline. Beyond [`limits::ERRANDS`], a request is ignored as if its datagram had been lost.
+    open: Vec<(Instant, Request)>,
 }
 
-impl Errands {
-    fn add(&mut self, due: Instant, errand: Errand) -> bool {
-        let fits = self.open.len() < limits::ERRANDS;
-        if fits {
-            self.open.push((due, errand));
+impl Witness {
+    /// Starts a check for another member.
+    pub fn on_doubt(&mut self, rt: &mut Runtime, requester: SocketAddr, doubt: Doubt) {
+        if self.open.len() < limits::ERRANDS {
+            self.call(rt, requester, doubt, 1);
+            self.arm(rt);
         }
-        fits
     }
 
-    pub fn clear(&mut self) {
-        self.open.clear();
-    }
-}
-
-impl Membership {
-    /// Asks a few members about one, and says by which number their answers are known.
-    pub(crate) fn ask_jury(&mut self, doubted: Identity, incarnation: u16, suspected: bool) -> u32 {
-        let round = (self.dice.next_u64() as u32).max(1);
-        let doubt = wire::Doubt {
-            identity: doubted.to_bytes(),
-            incarnation: u32::from(incarnation),
-            suspected,
-            round,
+    fn call(&mut self, rt: &mut Runtime, requester: SocketAddr, doubt: Doubt, calls: u32) {
+        debug_assert!(calls <= CALLS && self.open.len() < limits::ERRANDS);
+        let to = doubt.identity.address();
+        rt.send_message(to, kind::CALL, &proto::Doubt::from(doubt));
+        let check = Request::Check {
+            requester,
+            doubt,
+            calls,
         };
-        let mut jurors = self.choose_up(JURORS + 1);
-        jurors.retain(|juror| juror.node != doubted.node);
-        jurors.truncate(JURORS);
-        for juror in jurors {
-            self.send_message(juror.address(), kind::DOUBT, &doubt);
-        }
-        round
+        self.open.push((rt.now + rt.timing.jury / CALLS, check));
     }
 
-    /// Another member doubts that one lives.
-    pub(crate) fn take_doubt(
-        &mut self,
-        via: Via,
-        doubted: Identity,
-        incarnation: u16,
-        suspected: bool,
-        round: u32,
-    ) {
-        if doubted.node == self.config.id {
-            self.answer_call(via, doubted, incarnation, suspected, round);
-            return;
-        }
-        let errand = Errand::Juror {
-            accuser: via.address(),
-            doubted,
-            incarnation,
-            suspected,
-            round,
-            calls: 1,
-        };
-        let due = self.now + self.timing.jury / CALLS;
-        if self.errands.add(due, errand) {
-            self.call(doubted, incarnation, suspected, round);
-            self.plan_errands();
-        }
-    }
-
-    fn call(&mut self, doubted: Identity, incarnation: u16, suspected: bool, round: u32) {
-        let call = wire::Doubt {
-            identity: doubted.to_bytes(),
-            incarnation: u32::from(incarnation),
-            suspected,
-            round,
-        };
-        self.send_message(doubted.address(), kind::CALL, &call);
-    }
-
-    /// Somebody asks whether this node is there, and may say that it is suspected.
-    pub(crate) fn answer_call(
-        &mut self,
-        via: Via,
-        doubted: Identity,
-        incarnation: u16,
-        suspected: bool,
-        round: u32,
-    ) {
-        if self.phase != Phase::Running || doubted.node != self.config.id {
-            return;
-        }
-        if suspected {
-            self.refute(doubted, incarnation);
-        }
-        let me = self.table.me();
-        let here = wire::Here {
-            identity: me.identity().to_bytes(),
-            incarnation: u32::from(me.incarnation),
-            round,
-        };
-        self.send_message(via, kind::HERE, &here);
-    }
-
-    /// A member says that it is there, itself or through a juror.
-    pub(crate) fn take_here(&mut self, via: Via, identity: Identity, incarnation: u16, round: u32) {
-        let known = self.table.get(identity.node).is_some();
-        if identity.node == self.config.id || !(known || self.takes_stranger(via)) {
-            return;
-        }
-        if !known {
-            self.make_room(1);
-        }
-        if !self.table.fits(identity.node) {
-            self.stats.updates_skipped += 1;
-            return;
-        }
-        let called = round == self.call_number(identity.node, identity.generation);
-        let forgotten = called && self.table.take_back(&identity);
-        self.hear(Member::new(identity, incarnation, State::Alive), true);
-        if called {
-            self.note_present(identity.node);
-        }
-        if forgotten {
-            // The others forgot it, too: they believe what it says once it knows.
-            self.tell_dead(identity);
-        }
-        if round == 0 {
-            return;
-        }
-        let mut accusers = Vec::new();
-        self.errands.open.retain(|(_, errand)| match errand {
-            Errand::Juror {
-                accuser,
-                doubted,
-                round: asked,
-                ..
-            } if *asked == round && doubted.node == identity.node => {
-                accusers.push(*accuser);
+    /// Forwards a target's answer to the members that asked for it.
+    pub fn on_reached(&mut self, rt: &mut Runtime, report: Report) {
+        self.open.retain(|(_, request)| match request {
+            Request::Check {
+                requester, doubt, ..
+            } if doubt.round == report.round && doubt.identity.node == report.identity.node => {
+                let here = proto::Here::new(report.identity, report.incarnation, report.round);
+                rt.send_message(*requester, kind::HERE, &here);
                 false
             }
-            Errand::Juror { .. } | Errand::Relay { .. } => true,
+            Request::Check { .. } | Request::Relay { .. } => true,
         });
-        let here = wire::Here {
-            identity: identity.to_bytes(),
-            incarnation: u32::from(incarnation),
-            round,
-        };
-        for accuser in accusers {
-            self.send_message(accuser, kind::HERE, &here);
-        }
-        self.vouch(identity, incarnation, round);
     }
 
-    /// A member is pinged for another.
-    pub(crate) fn remember_relay(&mut self, asker: Identity, target: Identity, number: u8) {
-        // Most of the time that the asker waits; the rest is for the way back.
-        let due = self.now + self.timing.indirect * 4 / 5;
-        let errand = Errand::Relay {
-            asker,
-            target: target.node,
-            number,
-        };
-        if self.errands.add(due, errand) {
-            self.plan_errands();
-        }
-    }
-
-    /// It answered.
-    pub(crate) fn forget_relay(&mut self, asking: NodeId, answered: NodeId, answer: u8) {
-        self.errands.open.retain(|(_, errand)| match errand {
-            Errand::Relay {
-                asker,
+    /// Schedules the nack for an indirect ping.
+    pub fn on_ping_req(
+        &mut self,
+        rt: &mut Runtime,
+        requester: Identity,
+        target: NodeId,
+        number: u8,
+    ) {
+        if self.open.len() < limits::ERRANDS {
+            // The last fifth of the requester's timeout is left for the nack to arrive.
+            let due = rt.now + rt.timing.indirect * 4 / 5;
+            let relay = Request::Relay {
+                requester,
                 target,
                 number,
-            } => !(asker.node == asking && *target == answered && *number == answer),
-            Errand::Juror { .. } => true,
+            };
+            self.open.push((due, relay));
+            self.arm(rt);
+        }
+    }
+
+    /// Cancels the nack for an indirect ping that `from` has answered.
+    pub fn on_indirect_ack(&mut self, to: NodeId, from: NodeId, acked: u8) {
+        self.open.retain(|(_, request)| {
+            !matches!(request, Request::Relay { requester, target, number }
+                if requester.node == to && *target == from && *number == acked)
         });
     }
 
-    fn plan_errands(&mut self) {
-        if let Some(next) = self.errands.open.iter().map(|(due, _)| *due).min() {
-            self.schedule.replace(next, Timer::Errand);
+    fn arm(&self, rt: &mut Runtime) {
+        if let Some(next) = self.open.iter().map(|(due, _)| *due).min() {
+            rt.schedule.replace(next, Timer::Errand);
         }
     }
 
-    /// Calls again, or says that there was no answer.
-    pub(crate) fn run_errands(&mut self) {
-        let now = self.now;
-        let all = std::mem::take(&mut self.errands.open);
-        let (due, later): (Vec<_>, Vec<_>) = all.into_iter().partition(|(due, _)| *due <= now);
-        self.errands.open = later;
-        for (_, errand) in due {
-            self.run_errand(errand);
-        }
-        self.plan_errands();
-    }
-
-    fn run_errand(&mut self, errand: Errand) {
-        match errand {
-            Errand::Relay { asker, number, .. } => self.send_nack(asker.address(), number),
-            Errand::Juror {
-                accuser,
-                doubted,
-                incarnation,
-                suspected,
-                round,
-                calls,
-            } if calls < CALLS => {
-                self.call(doubted, incarnation, suspected, round);
-                let errand = Errand::Juror {
-                    accuser,
-                    doubted,
-                    incarnation,
-                    suspected,
-                    round,
-                    calls: calls + 1,
-                };
-                let _room = self
-                    .errands
-                    .add(self.now + self.timing.jury / CALLS, errand);
-            }
-            Errand::Juror {
-                accuser,
-                doubted,
-                incarnation,
-                round,
-                ..
-            } => {
-                if self.health.score() <= FIT {
-                    let confirmed = wire::Here {
-                        identity: doubted.to_bytes(),
-                        incarnation: u32::from(incarnation),
-                        round,
-                    };
-                    self.send_message(accuser, kind::CONFIRM, &confirmed);
+    /// Repeats calls, and reports the targets that stayed silent.
+    pub fn on_timer(&mut self, rt: &mut Runtime, health: Health) {
+        let due: Vec<_> = self.open.extract_if(.., |(at, _)| *at <= rt.now).collect();
+        for (_, request) in due {
+            match request {
+                Request::Relay {
+                    requester, number, ..
+                } => {
+                    let number = u32::from(number);
+                    rt.send_message(requester.address(), kind::NACK, &proto::Nack { number });
+                }
+                Request::Check {
+                    requester,
+                    doubt,
+                    calls,
+                } => {
+                    if calls < CALLS {
+                        self.call(rt, requester, doubt, calls + 1);
+                    } else if health.score() <= MAX_SCORE {
+                        let report =
+                            proto::Here::new(doubt.identity, doubt.incarnation, doubt.round);
+                        rt.send_message(requester, kind::CONFIRM, &report);
+                    }
                 }
             }
         }
+        self.arm(rt);
     }
 }

@@ -7,17 +7,17 @@ use bytes::Bytes;
 use prost::Message;
 use shoal_api::NodeId;
 
+use super::Membership;
 use crate::io::Output;
 use crate::limits;
-use crate::machine::{Membership, Phase};
-use crate::runtime::schedule::Timer;
-use crate::wire::message::{Life, kind, wire};
+use crate::runtime::{Phase, Timer};
+use crate::wire::{Life, kind, proto};
 
 impl Membership {
     /// Sends to the member's last known address, whatever its status. If the member is unknown, the seeds are asked
     /// again soon: a site that boots while it is split forms separate groups.
-    pub(crate) fn send_direct(&mut self, to: NodeId, bytes: Bytes) {
-        let sendable = self.phase != Phase::Ended
+    pub(super) fn send_direct(&mut self, to: NodeId, bytes: Bytes) {
+        let sendable = self.rt.phase != Phase::Ended
             && to != self.config.id
             && bytes.len() <= limits::DIRECT_BYTES;
         if !sendable {
@@ -25,22 +25,22 @@ impl Membership {
         }
         let Some(row) = self.table.get(to) else {
             if !self.seeds.is_empty() {
-                (self.schedule).hasten(self.now + self.timing.join, Timer::Join);
+                (self.rt.schedule).hasten(self.rt.now + self.rt.timing.join, Timer::Join);
             }
             return;
         };
         let address = row.member().gossip;
-        let direct = wire::Direct {
+        let direct = proto::Direct {
             to: Some(row.life().into()),
             bytes,
         };
         debug_assert!(direct.encoded_len() <= limits::DIRECT_BYTES + limits::LIFE_BYTES + 5);
-        self.send_message(address, kind::DIRECT, &direct);
+        self.rt.send_message(address, kind::DIRECT, &direct);
     }
 
-    pub(crate) fn take_direct(&mut self, from: NodeId, to: Life, bytes: Bytes) {
+    pub(super) fn take_direct(&mut self, from: NodeId, to: Life, bytes: Bytes) {
         if to.node == self.config.id && to.generation == self.config.generation {
-            self.outputs.push_back(Output::Direct { from, bytes });
+            self.rt.emit(Output::Direct { from, bytes });
         }
     }
 }

@@ -1,57 +1,38 @@
-//! The machine: one node's view of the gossip, its inputs, its deadlines and what it says.
+//! The state machine: its public interface, and the dispatch of inputs and timers.
 //!
-//! How datagrams are read, how it joins and leaves, how it pulls and synchronises stand in files of
-//! their own, each with its part of [`Membership`].
+//! Each part owns its state. The files here hold the steps that span parts, mostly because they call `foca`,
+//! whose effects reach the table, the detector and the network (see `swim`).
 
-pub(crate) mod direct;
-pub(crate) mod receive;
-pub(crate) mod send;
+mod detect;
+mod direct;
+mod join;
+mod leave;
+mod members;
+mod merge;
+mod receive;
+mod send;
+mod swim;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+#[cfg(test)]
+mod tests;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use foca::State;
-use shoal_api::member::{Member, MemberEvent, MemberStatus};
-use shoal_api::{Dice, Generation, Instant, NodeId, Timestamp};
+use shoal_api::member::Member;
+use shoal_api::{Dice, Instant, NodeId, Timestamp};
 
-use crate::admission::challenge::Doorstep;
-use crate::admission::join_gate::Entering;
-use crate::admission::rate_limit::Strangers;
-use crate::admission::replay::Heard;
-use crate::broadcast::{Clocks, Talk};
-use crate::config::timing::{self, Timing};
-use crate::config::{Config, ConfigError, NodeTags};
-use crate::coordinates::Vivaldi;
-use crate::detector::bulk_probe::RollCall;
-use crate::detector::health::Health;
-use crate::detector::probe::Probe;
-use crate::detector::suspicion::Suspicions;
-use crate::detector::swim::{Swim, Wanted};
-use crate::detector::witness::Errands;
+use crate::admission::{Challenges, JoinGate, RateLimiter, ReplayFilter, Seeds};
+use crate::broadcast::Broadcaster;
+use crate::config::{Config, ConfigError};
+use crate::coordinates::{Coordinate, Vivaldi};
+use crate::detector::{BulkProbe, Health, Prober, Suspicions, Swim, Witness};
 use crate::io::{Input, Output};
-use crate::limits;
-use crate::members::notices::{News, Topic};
-use crate::members::table::{Row, Table};
-use crate::runtime::schedule::{Schedule, Timer};
-use crate::runtime::streams::{Streams, Via};
-use crate::stats::{DropReason, Stats};
-use crate::wire::envelope::Seal;
-use crate::wire::identity::Identity;
-use crate::wire::keyring::KeyId;
-
-/// Where the node stands itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// Joining or joined.
-    Running,
-    /// It tells everyone that it is about to leave.
-    Leaving,
-    /// It has left, and tells everyone so.
-    Lingering,
-    /// It left or was superseded, and is silent.
-    Ended,
-}
+use crate::members::{Fetcher, NameClaim, Notices, Table};
+use crate::runtime::{Phase, Runtime, Timer, Via};
+use crate::stats::Stats;
+use crate::sync::PushPull;
+use crate::wire::{Clocks, Identity, KeyId};
 
 /// One node's view of the gossip.
 ///
@@ -63,57 +44,40 @@ pub(crate) enum Phase {
 /// has SWIM's identity; an ended machine has no deadline.
 #[derive(Debug)]
 pub struct Membership {
-    pub(crate) config: Config,
-    pub(crate) timing: Timing,
-    pub(crate) seal: Seal,
-    pub(crate) heard: Heard,
-    pub(crate) entering: Entering,
-    pub(crate) doorstep: Doorstep,
-    pub(crate) swim: Swim,
-    pub(crate) table: Table,
-    pub(crate) news: News,
-    pub(crate) talk: Talk,
-    pub(crate) schedule: Schedule,
-    pub(crate) dice: Dice,
-    pub(crate) now: Instant,
-    /// What this node's clock said, and when.
-    pub(crate) calendar: Option<(Instant, Timestamp)>,
-    pub(crate) phase: Phase,
-    pub(crate) seeds: Vec<SocketAddr>,
-    /// Seeds that have not answered since they were given last, and how often they are asked soon again.
-    pub(crate) unanswered: BTreeMap<SocketAddr, u32>,
-    /// Of the last two rounds of asking seeds.
-    pub(crate) challenges: [u64; 2],
-    pub(crate) name_holder: Option<NodeId>,
-    /// Nodes whose rows may have a wish.
-    pub(crate) wishing: BTreeSet<NodeId>,
-    /// When the first of their wishes is due, or earlier.
-    pub(crate) pull_due: Instant,
-    pub(crate) quick_syncs: u32,
-    /// Rounds of asking seeds since one said who it is.
-    pub(crate) asked_in_vain: u32,
-    /// Another member lived after the last step.
-    pub(crate) in_company: bool,
-    pub(crate) strangers: Strangers,
-    /// By which key what is being read was sealed.
-    pub(crate) opened_with: Option<KeyId>,
-    /// By which key the latest datagram was sealed that this node has no key for.
-    pub(crate) foreign_key: Option<KeyId>,
-    pub(crate) probe: Option<Probe>,
-    pub(crate) health: Health,
-    pub(crate) suspicions: Suspicions,
-    pub(crate) roll_call: RollCall,
-    pub(crate) errands: Errands,
-    pub(crate) vivaldi: Vivaldi,
-    /// Who just answered a ping, and how long it took.
-    pub(crate) measured: Option<(NodeId, Duration)>,
-    pub(crate) streams: Streams,
-    /// Whose frame is being handled, and how it came.
-    pub(crate) answering: Option<(NodeId, Via)>,
-    /// Transmissions that SWIM is set to.
+    config: Config,
+    rt: Runtime,
+
+    table: Table,
+    fetcher: Fetcher,
+    name: NameClaim,
+    notices: Notices,
+
+    seeds: Seeds,
+    replays: ReplayFilter,
+    gate: JoinGate,
+    challenges: Challenges,
+    limiter: RateLimiter,
+
+    swim: Swim,
+    prober: Prober,
+    health: Health,
+    suspicions: Suspicions,
+    bulk_probe: BulkProbe,
+    witness: Witness,
+
+    push_pull: PushPull,
+    broadcaster: Broadcaster,
+    vivaldi: Vivaldi,
+
+    inbound: receive::Inbound,
+    /// The latest wall-clock reading, and when it was taken.
+    calendar: Option<(Instant, Timestamp)>,
+    /// The key of the latest packet that was dropped because the keyring lacks it.
+    foreign_key: Option<KeyId>,
+    /// Whether another member was up after the previous step.
+    was_joined: bool,
+    /// The retransmit limit in `foca`'s current configuration.
     transmissions: u8,
-    pub(crate) outputs: VecDeque<Output>,
-    pub(crate) stats: Stats,
     left: bool,
 }
 
@@ -124,75 +88,53 @@ impl Membership {
     /// [`ConfigError`] when the configuration cannot work; nothing was made.
     pub fn new(config: Config, now: Instant) -> Result<Membership, ConfigError> {
         config.check()?;
-        let timing = Timing::new(&config);
-        let identity = Identity {
-            node: config.id,
-            generation: config.generation,
-            renewal: 0,
-            place: config.gossip.into(),
-        };
+        let identity = Identity::new(config.id, config.generation, config.gossip);
         let dice = Dice::new(config.seed);
-        let swim = Swim::new(identity, timing.foca(1), dice.child("swim"), config.plants);
         let tags = config.tags.get().clone();
-        let mut machine = Membership {
-            seal: Seal::new(config.label.clone(), config.secrecy.clone(), config.entropy),
-            heard: Heard::default(),
-            entering: Entering::default(),
-            doorstep: Doorstep::new(dice.child("doorstep")),
-            swim,
-            table: Table::new(now, identity, config.name.clone(), tags),
-            news: News::default(),
-            talk: Talk::new(config.clocks, config.replay_events),
-            schedule: Schedule::default(),
-            dice: dice.child("choices"),
-            now,
-            calendar: None,
-            phase: Phase::Running,
-            seeds: Vec::new(),
-            unanswered: BTreeMap::new(),
-            challenges: [0; 2],
-            name_holder: None,
-            wishing: BTreeSet::new(),
-            pull_due: now,
-            quick_syncs: 0,
-            asked_in_vain: 0,
-            in_company: false,
-            strangers: Strangers::default(),
-            opened_with: None,
-            foreign_key: None,
-            probe: None,
+        let table = Table::new(now, identity, config.name.clone(), tags);
+        let mut rt = Runtime::new(&config, now, table.me().life(), dice.child("choices"));
+        rt.set_timer(Timer::Reconnect, rt.timing.reconnect);
+        rt.set_timer(Timer::Sync, rt.timing.sync);
+        rt.set_timer(Timer::Reap, rt.timing.reap);
+        let foca = rt.timing.foca(1);
+        Ok(Membership {
+            table,
+            fetcher: Fetcher::default(),
+            name: NameClaim::default(),
+            notices: Notices::default(),
+            seeds: Seeds::default(),
+            replays: ReplayFilter::default(),
+            gate: JoinGate::default(),
+            challenges: Challenges::new(dice.child("doorstep")),
+            limiter: RateLimiter::default(),
+            swim: Swim::new(identity, foca, dice.child("swim"), config.plants),
+            prober: Prober::default(),
             health: Health::default(),
             suspicions: Suspicions::default(),
-            roll_call: RollCall::default(),
-            errands: Errands::default(),
+            bulk_probe: BulkProbe::default(),
+            witness: Witness::default(),
+            push_pull: PushPull::default(),
+            broadcaster: Broadcaster::new(config.clocks, config.replay_events),
             vivaldi: Vivaldi::default(),
-            measured: None,
-            streams: Streams::default(),
-            answering: None,
-            transmissions: timing.transmissions(1),
-            outputs: VecDeque::new(),
-            stats: Stats::default(),
+            inbound: receive::Inbound::default(),
+            calendar: None,
+            foreign_key: None,
+            was_joined: false,
+            transmissions: rt.timing.transmissions(1),
             left: false,
-            timing,
+            rt,
             config,
-        };
-        for (timer, time) in [
-            (Timer::Reconnect, machine.timing.reconnect),
-            (Timer::Sync, machine.timing.sync),
-            (Timer::Reap, machine.timing.reap),
-        ] {
-            machine.set_timer(timer, time);
-        }
-        Ok(machine)
+        })
     }
 
     /// Takes one input at its time; a time before the last one counts as the last one. Outputs wait
     /// in [`Membership::poll_output`].
     pub fn step(&mut self, now: Instant, input: Input) {
-        self.now = self.now.max(now);
+        let (rt, table) = (&mut self.rt, &self.table);
+        rt.now = rt.now.max(now);
         match input {
             Input::Wake => self.wake(),
-            Input::Calendar(time) => self.calendar = Some((self.now, time)),
+            Input::Calendar(time) => self.calendar = Some((self.rt.now, time)),
             Input::Datagram { from, bytes } => self.receive(Via::Datagram(from), &bytes),
             Input::Frame {
                 stream,
@@ -204,13 +146,15 @@ impl Membership {
             Input::Leave => self.begin_leaving(),
             Input::SetTags(tags) => self.set_tags(tags),
             Input::SetSecrecy(secrecy) => self.set_secrecy(secrecy),
-            Input::TellEvent(body) => self.tell_event(body),
-            Input::Ask { token, request } => self.ask(token, request),
-            Input::Answer { query, body } => self.answer_query(query, body),
+            Input::TellEvent(body) => self.broadcaster.publish(rt, table, body),
+            Input::Ask { token, request } => self.broadcaster.ask(rt, table, token, &request),
+            Input::Answer { query, body } => {
+                self.broadcaster.queries.answer(rt, table, query, body)
+            }
             Input::Direct { to, bytes } => self.send_direct(to, bytes),
             Input::Remove { node, prune } => self.remove_member(node, prune),
         }
-        if self.phase != Phase::Ended {
+        if self.rt.phase != Phase::Ended {
             self.settle();
         }
         self.assert_sound();
@@ -218,12 +162,12 @@ impl Membership {
 
     /// The next thing to do, in order; poll until there is none before the next step.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.rt.poll_output()
     }
 
     /// When to wake the machine, if nothing happens before. None once it is silent.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.schedule.next()
+        self.rt.schedule.next()
     }
 
     /// All members by node id, this node and the gone ones too.
@@ -243,13 +187,12 @@ impl Membership {
 
     /// How many members this node holds for living, itself too.
     pub fn living(&self) -> usize {
-        self.size()
+        self.table.living()
     }
 
     /// How often the seeds were asked in vain, and who they are, while this node is alone.
     pub fn silent_seeds(&self) -> Option<(u32, &[SocketAddr])> {
-        let alone = self.asked_in_vain > 0 && !self.seeds.is_empty() && !self.is_joined();
-        alone.then_some((self.asked_in_vain, &self.seeds))
+        self.seeds.silent().filter(|_| !self.is_joined())
     }
 
     /// The key that others seal with and this node lacks, as far as it was sent anything while it is alone.
@@ -259,7 +202,7 @@ impl Membership {
 
     /// Whether another living member is known.
     pub fn is_joined(&self) -> bool {
-        self.table.others_up() > 0
+        self.table.is_joined()
     }
 
     /// Whether leaving is complete.
@@ -269,28 +212,26 @@ impl Membership {
 
     /// The living node that holds this node's name, if one is known.
     pub fn name_holder(&self) -> Option<NodeId> {
-        self.name_holder
+        self.name.holder()
     }
 
     /// The living node to which this node's name is lost, by what is known now. A member loses it only to a
     /// member with a lower id: who is outside does not get in by that name.
     pub fn name_lost_to(&self) -> Option<NodeId> {
-        let holder = self.name_holder?;
-        if !self.is_joined() {
-            return Some(holder);
-        }
-        let (name, me) = (&self.config.name, self.config.id);
-        self.table.holder_of(name, me).filter(|other| *other < me)
+        self.name.lost_to(&self.table)
     }
 
     /// How far this node has heard of events and queries, and said what it heard.
     pub fn clocks(&self) -> Clocks {
-        self.talk.heard()
+        Clocks {
+            event: self.broadcaster.events.delivered(),
+            query: self.broadcaster.queries.clock(),
+        }
     }
 
     /// Pieces of news and broadcasts that wait to be spread.
     pub fn queued(&self) -> (usize, usize) {
-        (self.news.len(), self.talk.queue.len())
+        (self.notices.len(), self.broadcaster.queue.len())
     }
 
     /// Updates of members that wait to be spread.
@@ -300,39 +241,59 @@ impl Membership {
 
     /// Queries of this node's own that wait for answers, and queries that it may answer.
     pub fn queries_open(&self) -> (usize, usize) {
-        self.talk.queries_open()
+        self.broadcaster.queries.counts()
     }
 
     /// The counters.
     pub fn stats(&self) -> &Stats {
-        &self.stats
+        &self.rt.stats
+    }
+
+    /// The round trip time between two members, as their coordinates tell it; none while one of
+    /// them is not known. *Source*: Serf.
+    pub fn rtt(&self, a: NodeId, b: NodeId) -> Option<Duration> {
+        Some(self.coordinate(a)?.distance(self.coordinate(b)?))
+    }
+
+    /// The network coordinate of this node, or the latest one that another member reported.
+    pub fn coordinate(&self, node: NodeId) -> Option<&Coordinate> {
+        match node == self.config.id {
+            true => Some(self.vivaldi.coordinate()),
+            false => self.table.get(node)?.coordinate(),
+        }
+    }
+
+    /// This node's health score: 0 is healthy, 7 is worst.
+    pub fn health(&self) -> u32 {
+        self.health.score()
     }
 
     fn wake(&mut self) {
-        let due = self.schedule.next().unwrap_or(self.now);
-        let late = self.now.since(due);
-        if late >= self.timing.probe_period / 2 {
+        let due = self.rt.schedule.next().unwrap_or(self.rt.now);
+        let late = self.rt.now.since(due);
+        if late >= self.rt.timing.probe_period / 2 {
             // This process stood still: what it waited for may have come and gone meanwhile, so
             // the others get that time on top before anyone is blamed.
-            self.stats.stalls += 1;
+            self.rt.stats.stalls += 1;
             self.health.worsen(1);
-            self.schedule.postpone_swim(late);
+            self.rt.schedule.postpone_swim(late);
             self.suspicions.postpone(late);
-            self.roll_call.begin_anew();
+            self.bulk_probe.restart();
         }
-        while let Some(timer) = self.schedule.take_due(self.now) {
+        while let Some(timer) = self.rt.schedule.take_due(self.rt.now) {
+            let (rt, table) = (&mut self.rt, &self.table);
             match timer {
                 Timer::Swim(timer) => self.fire_swim(timer),
-                Timer::Join => self.ask_seeds(),
+                Timer::Join => self.seeds.on_timer(rt, table),
                 Timer::Gossip => self.gossip(),
                 Timer::Reconnect => self.reconnect(),
-                Timer::Jury => self.third_stage(),
+                Timer::Jury => self.prober.third_stage(rt, table, self.health, &self.swim),
                 Timer::Suspicion => self.look_at_suspicions(),
                 Timer::RollCall => self.call_roll(),
-                Timer::Errand => self.run_errands(),
-                Timer::Sync => self.sync(),
+                Timer::Errand => self.witness.on_timer(rt, self.health),
+                Timer::Sync => self.push_pull.on_timer(rt, table, &self.broadcaster),
                 Timer::Pull => {}
-                Timer::Talk => self.tend_talk(),
+                Timer::Talk => self.broadcaster.on_timer(rt, table),
                 Timer::Reap => self.reap(),
                 Timer::Leave => self.leave(),
                 Timer::Ended => self.end_leaving(),
@@ -340,320 +301,40 @@ impl Membership {
         }
     }
 
-    fn fire_swim(&mut self, timer: foca::Timer<Identity>) {
-        let probed = match &timer {
-            foca::Timer::SendIndirectProbe { probed_id, .. } => Some(*probed_id),
-            foca::Timer::ProbeRandomMember(_)
-            | foca::Timer::ChangeSuspectToDown { .. }
-            | foca::Timer::PeriodicAnnounce(_)
-            | foca::Timer::PeriodicAnnounceDown(_)
-            | foca::Timer::PeriodicGossip(_)
-            | foca::Timer::RemoveDown(_) => None,
-        };
-        let (_fired, wanted) = self.swim.fire(timer);
-        self.absorb(wanted);
-        if let Some(probed) = probed {
-            self.second_stage(&probed);
+    /// Reacts to the state that a step has left: sends due fetches, and adapts to the size of the cluster.
+    fn settle(&mut self) {
+        if self.gate.is_overdue(self.rt.now) {
+            self.open_gate();
         }
-    }
-
-    /// What is done once after each step: pulls that became due, and settings that follow the size.
-    pub(crate) fn settle(&mut self) {
-        self.enter_if_late();
-        self.pull();
-        if self.table.others_up() == 0 {
+        self.fetcher.send_due(&mut self.rt, &mut self.table);
+        let is_joined = self.is_joined();
+        if !is_joined {
             self.table.doubt_deaths();
         }
-        self.note_company();
-        if self.wants_gossip() && matches!(self.phase, Phase::Running | Phase::Leaving) {
-            let time = timing::jittered(&mut self.dice, self.timing.gossip_first());
-            self.schedule.ensure(self.now + time, Timer::Gossip);
+        if self.was_joined && !is_joined {
+            let delay = self.rt.timing.join;
+            self.seeds.retry(&mut self.rt, delay);
+        } else if is_joined && !self.was_joined {
+            self.limiter.open(self.rt.now);
         }
-        let transmissions = self.timing.transmissions(self.size());
+        self.was_joined = is_joined;
+        if self.wants_gossip() && matches!(self.rt.phase, Phase::Running | Phase::Leaving) {
+            let soon = self.rt.after(self.rt.timing.gossip_first());
+            self.rt.schedule.ensure(soon, Timer::Gossip);
+        }
+        let transmissions = self.rt.timing.transmissions(self.living());
         if transmissions != self.transmissions {
             self.transmissions = transmissions;
-            self.swim.set_config(self.timing.foca(self.size()));
+            self.swim.set_config(self.rt.timing.foca(self.living()));
         }
-    }
-
-    /// Living members, this node too.
-    pub(crate) fn size(&self) -> usize {
-        self.table.others_up() + 1
-    }
-
-    /// Sets a timer of the machine's own, with jitter.
-    pub(crate) fn set_timer(&mut self, timer: Timer, time: Duration) {
-        let time = timing::jittered(&mut self.dice, time);
-        self.schedule.set(self.now + time, timer);
-    }
-
-    /// Takes over what a call made SWIM want: its news first, then its timers and datagrams.
-    pub(crate) fn absorb(&mut self, wanted: Wanted) {
-        if wanted.renewed {
-            self.stats.renewals += 1;
-            let identity = self.swim.identity();
-            let me = self.table.me_mut();
-            me.set_identity(identity);
-            me.incarnation = 0;
-            self.table.doubt_deaths();
-        }
-        self.reconcile(wanted.touched);
-        for (timer, delay) in wanted.timers {
-            self.plan_swim(timer, delay, wanted.connected);
-        }
-        for (to, bytes) in wanted.sends {
-            self.send_swim(to, &bytes);
-        }
-    }
-
-    /// Plans one of SWIM's own timers: this node's bad health makes all of its probes longer.
-    fn plan_swim(&mut self, timer: foca::Timer<Identity>, delay: Duration, connected: bool) {
-        let factor = self.health.factor();
-        let delay = match timer {
-            foca::Timer::SendIndirectProbe { .. } => delay * factor,
-            foca::Timer::ChangeSuspectToDown {
-                member_id,
-                incarnation,
-                ..
-            } => {
-                let confirmed = self.confirmations(&member_id);
-                self.suspect(timer, member_id, incarnation, confirmed);
-                self.consider_roll_call();
-                return;
-            }
-            foca::Timer::ProbeRandomMember(_)
-            | foca::Timer::PeriodicAnnounce(_)
-            | foca::Timer::PeriodicAnnounceDown(_)
-            | foca::Timer::PeriodicGossip(_)
-            | foca::Timer::RemoveDown(_) => match connected {
-                // Nodes that start as one shall not probe as one.
-                true => delay.mul_f64(self.dice.below(1_000) as f64 / 1_000.0),
-                false => timing::jittered(&mut self.dice, delay * factor),
-            },
-        };
-        self.schedule.set(self.now + delay, Timer::Swim(timer));
-    }
-
-    fn reconcile(&mut self, touched: Vec<NodeId>) {
-        if touched.is_empty() {
-            return;
-        }
-        for member in self.swim.states(touched) {
-            let identity = *member.id();
-            if identity.node == self.config.id {
-                continue;
-            }
-            let known = self.table.get(identity.node).is_some();
-            if !known && member.state() == State::Down && self.table.was_pruned(&identity) {
-                self.swim.forget(identity);
-                continue;
-            }
-            let event =
-                self.table
-                    .observe(self.now, identity, member.incarnation(), member.state());
-            if let Some(event) = event {
-                self.say(event);
-            }
-        }
-    }
-
-    /// Says what changed, and does what follows from it.
-    pub(crate) fn say(&mut self, event: MemberEvent) {
-        match &event {
-            MemberEvent::Joined(member) => {
-                let node = member.id;
-                self.wish(node, 1, None);
-                self.check_name(node);
-            }
-            MemberEvent::StatusChanged(member) => {
-                let gone = matches!(member.status, MemberStatus::Failed | MemberStatus::Left);
-                if gone && self.name_holder == Some(member.id) {
-                    self.name_holder = None;
-                }
-            }
-            MemberEvent::Updated(member) => {
-                let node = member.id;
-                self.check_name(node);
-            }
-            MemberEvent::Reaped(_) => {}
-        }
-        self.outputs.push_back(Output::Event(event));
-    }
-
-    /// Two living nodes with one name: the lower node id keeps it. (A seed refuses a newcomer
-    /// before it comes to that; this decides when both came at once, or a partition heals.)
-    fn check_name(&mut self, node: NodeId) {
-        let row = self.table.get(node).expect("it was just heard of");
-        let same = row.is_up()
-            && node != self.config.id
-            && row.member().name.as_ref() == Some(&self.config.name);
-        if !same {
-            if self.name_holder == Some(node) {
-                self.name_holder = None;
-            }
-            return;
-        }
-        self.stats.name_conflicts += 1;
-        if node < self.config.id {
-            self.refuse_name(node);
-        } else if self.name_holder == Some(node) {
-            // A seed said so while this node was alone.
-            self.name_holder = None;
-        }
-    }
-
-    pub(crate) fn refuse_name(&mut self, holder: NodeId) {
-        if self.name_holder.replace(holder) != Some(holder) {
-            self.outputs.push_back(Output::NameRefused {
-                name: self.config.name.clone(),
-                holder,
-            });
-        }
-    }
-
-    /// Whether that identity shows that this node's life is over: another process has a newer one,
-    /// or the same one with an address that wins.
-    pub(crate) fn supersedes(&self, other: &Identity) -> bool {
-        let mine = self.swim.identity();
-        other.node == mine.node
-            && (other.generation > mine.generation
-                || (other.generation == mine.generation && other.place > mine.place))
-    }
-
-    pub(crate) fn end_superseded(&mut self, by: Generation) {
-        self.silence();
-        self.outputs.push_back(Output::Superseded { by });
-    }
-
-    fn silence(&mut self) {
-        self.phase = Phase::Ended;
-        self.schedule.clear();
-        self.suspicions.clear();
-        self.errands.clear();
-    }
-
-    fn set_tags(&mut self, tags: NodeTags) {
-        let tags = tags.into_tags();
-        let me = self.table.me_mut();
-        if me.member().tags == tags || self.phase == Phase::Ended {
-            return;
-        }
-        me.member_mut().tags = tags;
-        me.version += 1;
-        let (member, life) = (me.member().clone(), me.life());
-        self.outputs
-            .push_back(Output::Event(MemberEvent::Updated(member)));
-        self.spread(Topic::Version, life);
-    }
-
-    fn begin_leaving(&mut self) {
-        if self.phase != Phase::Running {
-            return;
-        }
-        self.phase = Phase::Leaving;
-        let now = self.now;
-        let life = self.table.me().life();
-        let event = self.table.set_leaving(now, life);
-        self.outputs
-            .push_back(Output::Event(event.expect("it was not leaving before")));
-        self.spread(Topic::Leaving, life);
-        self.gossip_once();
-        let alone = self.table.others_up() == 0;
-        let time = if alone {
-            Duration::ZERO
-        } else {
-            self.timing.leave_spread
-        };
-        self.schedule.set(now + time, Timer::Leave);
-    }
-
-    fn leave(&mut self) {
-        self.phase = Phase::Lingering;
-        let me = self.table.me_mut();
-        me.state = State::Down;
-        me.member_mut().status = MemberStatus::Left;
-        let member = me.member().clone();
-        self.outputs
-            .push_back(Output::Event(MemberEvent::StatusChanged(member)));
-        let wanted = self.swim.leave();
-        self.absorb(wanted);
-        if self.table.others_up() == 0 {
-            self.end_leaving();
-        } else {
-            self.schedule
-                .set(self.now + self.timing.leave_linger, Timer::Ended);
-            self.schedule
-                .hasten(self.now + self.timing.gossip, Timer::Gossip);
-        }
-    }
-
-    fn end_leaving(&mut self) {
-        self.silence();
-        self.left = true;
-        self.outputs.push_back(Output::Left);
-    }
-
-    fn reap(&mut self) {
-        if self.table.has_gone() {
-            let gone = self.table.others().filter(|row| !row.is_up());
-            let over = gone
-                .filter(|row| row.age(self.now) >= self.keep(row.member().status, row.is_brief()));
-            for identity in over.map(Row::identity).collect::<Vec<_>>() {
-                self.forget(identity);
-            }
-        }
-        self.sweep_doorstep();
-        if self.is_joined() {
-            // Both are members: that is seen for as long as it lasts. Who is outside may be gone by now.
-            self.name_holder = self.name_lost_to();
-            self.stats.name_conflicts += u64::from(self.name_holder.is_some());
-        }
-        self.set_timer(Timer::Reap, self.timing.reap);
-    }
-
-    /// How long a member is remembered that has this status; not for long if it was hardly there.
-    pub(crate) fn keep(&self, status: MemberStatus, is_brief: bool) -> Duration {
-        let keep = match status {
-            MemberStatus::Failed => self.config.keep_failed,
-            MemberStatus::Left => self.config.keep_left,
-            MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving => {
-                return Duration::MAX;
-            }
-        };
-        match is_brief {
-            true => keep.min(limits::BRIEF_KEPT),
-            false => keep,
-        }
-    }
-
-    /// Forgets a member that is gone.
-    fn forget(&mut self, identity: Identity) {
-        self.table.remove(identity.node);
-        self.swim.forget(identity);
-        self.vivaldi.forget(identity.node);
-        self.say(MemberEvent::Reaped(identity.node));
-    }
-
-    /// Makes room for so many more members that live, as far as others are gone.
-    pub(crate) fn make_room(&mut self, count: usize) {
-        while self.table.len() + count > limits::MEMBERS {
-            let Some(first) = self.table.dispensable(self.now) else {
-                return;
-            };
-            self.forget(first);
-            self.stats.members_displaced += 1;
-        }
-    }
-
-    pub(crate) fn drop_datagram(&mut self, reason: DropReason) {
-        self.stats.count_drop(reason);
     }
 
     fn assert_sound(&self) {
         if cfg!(debug_assertions) {
             self.table.assert_sound();
         }
+        debug_assert_eq!(self.table.me().life(), self.rt.me());
         assert_eq!(self.table.me().identity(), self.swim.identity());
-        assert!(self.phase != Phase::Ended || self.schedule.next().is_none());
+        assert!(self.rt.phase != Phase::Ended || self.rt.schedule.next().is_none());
     }
 }

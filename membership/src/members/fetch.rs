@@ -1,28 +1,51 @@
-//! Pulling what nodes tell about themselves, point to point, from who is known to hold it.
+//! Fetches the metadata of members point to point, and answers such requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use shoal_api::{Instant, NodeId};
 
+use super::Table;
+use super::table::Wish;
 use crate::limits;
-use crate::machine::Membership;
-use crate::members::table::Wish;
-use crate::runtime::schedule::Timer;
-use crate::runtime::streams::Via;
-use crate::wire::identity::Identity;
-use crate::wire::message::{Life, kind, wire};
+use crate::runtime::{Runtime, Timer, Via};
+use crate::wire::{Identity, Life, kind, proto};
 
 /// Tries in quick order, before the time between them doubles.
 const QUICK_TRIES: u32 = 4;
 /// Doublings of the time between two tries.
 const DOUBLINGS: u32 = 6;
 
-impl Membership {
-    /// Notes that a version should be pulled; it is asked for before the step ends.
-    pub(crate) fn wish(&mut self, node: NodeId, version: u64, source: Option<SocketAddr>) {
-        let now = self.now;
-        let Some(row) = self.table.get_mut(node) else {
+/// Schedules the requests. The retry state of each is in the member's row.
+#[derive(Debug, Default)]
+pub(crate) struct Fetcher {
+    /// Includes every node whose row has a pending fetch.
+    pending: BTreeSet<NodeId>,
+    /// No fetch is due before this time.
+    due: Instant,
+}
+
+impl Fetcher {
+    /// Requests the version that `holder` advertises, if it is newer than the local one.
+    pub fn on_version(&mut self, rt: &Runtime, table: &mut Table, life: Life, holder: SocketAddr) {
+        let newer = table.get(life.node).is_some_and(|row| {
+            row.is_up() && row.member().generation == life.generation && row.version < life.version
+        });
+        if newer && life.node != rt.me().node {
+            self.request(rt.now, table, life.node, life.version, Some(holder));
+        }
+    }
+
+    /// Marks a version for fetching. The request is sent at the end of the step.
+    pub fn request(
+        &mut self,
+        now: Instant,
+        table: &mut Table,
+        node: NodeId,
+        version: u64,
+        source: Option<SocketAddr>,
+    ) {
+        let Some(row) = table.get_mut(node) else {
             return;
         };
         let wished = row.wish().is_some_and(|wish| wish.version >= version);
@@ -35,30 +58,33 @@ impl Membership {
             tries: 0,
             source,
         });
-        self.wishing.insert(node);
-        self.pull_due = now;
+        self.pending.insert(node);
+        self.due = now;
     }
 
-    /// Asks for what is due: first whoever said to hold it, then the node itself, then by turns
-    /// the node and a random member.
-    pub(crate) fn pull(&mut self) {
-        if self.wishing.is_empty() || self.now < self.pull_due {
+    /// Sends the requests that are due. The first attempt goes to the advertiser; later ones alternate between a
+    /// random member and the node itself.
+    pub fn send_due(&mut self, rt: &mut Runtime, table: &mut Table) {
+        if self.pending.is_empty() || rt.now < self.due {
             return;
         }
-        let random = self.choose_up(1).first().map(Identity::address);
-        let mut asks: BTreeMap<SocketAddr, Vec<wire::Life>> = BTreeMap::new();
+        let random = table
+            .choose_up(1, &mut rt.dice)
+            .first()
+            .map(Identity::address);
+        let mut asks: BTreeMap<SocketAddr, Vec<proto::Life>> = BTreeMap::new();
         let mut next = Instant::NEVER;
-        let now = self.now;
-        let nodes: Vec<_> = self.wishing.iter().copied().collect();
+        let now = rt.now;
+        let nodes: Vec<_> = self.pending.iter().copied().collect();
         for node in nodes {
-            let Some(row) = self.table.get_mut(node) else {
-                self.wishing.remove(&node);
+            let Some(row) = table.get_mut(node) else {
+                self.pending.remove(&node);
                 continue;
             };
             let (up, address, life) = (row.is_up(), row.member().gossip, row.life());
             let Some(wish) = row.wish_mut().filter(|_| up) else {
                 row.drop_wish();
-                self.wishing.remove(&node);
+                self.pending.remove(&node);
                 continue;
             };
             if wish.due <= now {
@@ -71,30 +97,30 @@ impl Membership {
                 let doublings = wish.tries.saturating_sub(QUICK_TRIES).min(DOUBLINGS);
                 if asked.len() < limits::PULLS_PER_DATAGRAM {
                     asked.push(Life { version: 0, ..life }.into());
-                    wish.due = now + self.timing.pull * (1 << doublings);
+                    wish.due = now + rt.timing.pull * (1 << doublings);
                     wish.tries += 1;
                 } else {
-                    wish.due = now + self.timing.pull;
+                    wish.due = now + rt.timing.pull;
                 }
             }
             next = next.min(wish.due);
         }
         for (to, nodes) in asks {
-            self.stats.pulls += 1;
-            self.send_message(to, kind::PULL, &wire::Pull { nodes });
+            rt.stats.pulls += 1;
+            rt.send_message(to, kind::PULL, &proto::Pull { nodes });
         }
-        self.pull_due = next;
-        if !self.wishing.is_empty() {
-            self.schedule.hasten(next, Timer::Pull);
+        self.due = next;
+        if !self.pending.is_empty() {
+            rt.schedule.hasten(next, Timer::Pull);
         }
     }
 
-    /// Sends what this node holds of what was asked for.
-    pub(crate) fn answer_pull(&mut self, to: Via, nodes: &[NodeId]) {
+    /// Answers a request with the metadata that this node has.
+    pub fn answer(rt: &mut Runtime, table: &Table, to: Via, nodes: &[NodeId]) {
         let metas: Vec<_> = (nodes.iter())
-            .filter_map(|node| self.table.get(*node)?.meta())
-            .map(|meta| wire::Meta::from(&meta))
+            .filter_map(|node| table.get(*node)?.meta())
+            .map(|meta| proto::Meta::from(&meta))
             .collect();
-        self.send_packed(to, kind::META, limits::PULL_REPLY_DATAGRAMS, metas);
+        rt.send_packed(to, kind::META, limits::PULL_REPLY_DATAGRAMS, metas);
     }
 }

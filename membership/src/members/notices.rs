@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use shoal_api::NodeId;
 
+use super::Table;
 use crate::limits;
-use crate::wire::message::{Life, wire};
+use crate::runtime::{Runtime, Timer};
+use crate::wire::{Life, Writer, kind, proto};
 
 /// What kind of news it is; with the node it is the key, so that newer news replaces older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +28,7 @@ struct Piece {
 /// The queue. At most [`limits::NEWS`] pieces; beyond it the one that was sent most often is
 /// dropped, since others have most likely heard it.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct Notices {
     pieces: BTreeMap<Key, Piece>,
     /// All pieces, those that have the most left to be sent first.
     order: BTreeSet<(Reverse<u32>, Key)>,
@@ -34,9 +36,28 @@ pub(crate) struct News {
 
 type Key = (Topic, NodeId);
 
-impl News {
+impl Notices {
+    /// Queues a notice, and makes sure that a gossip round follows.
+    pub fn spread(&mut self, rt: &mut Runtime, table: &Table, topic: Topic, life: Life) {
+        let times = u32::from(rt.timing.transmissions(table.living()));
+        if self.add(topic, life, times) {
+            rt.stats.news_dropped += 1;
+        }
+        let soon = rt.after(rt.timing.gossip_first());
+        rt.schedule.ensure(soon, Timer::Gossip);
+    }
+
+    /// Piggybacks the notices that fit. Returns whether any did.
+    pub fn piggyback(&mut self, writer: &mut Writer) -> bool {
+        let news = self.take(writer.room());
+        if let Some(news) = &news {
+            writer.message(kind::NEWS, news);
+        }
+        news.is_some()
+    }
+
     /// Adds a piece to be sent that many times. True if another was dropped for it.
-    pub fn add(&mut self, topic: Topic, life: Life, times: u32) -> bool {
+    fn add(&mut self, topic: Topic, life: Life, times: u32) -> bool {
         let key = (topic, life.node);
         let mut dropped = false;
         if self.pieces.len() >= limits::NEWS && !self.pieces.contains_key(&key) {
@@ -47,6 +68,7 @@ impl News {
         self.remove(key);
         self.pieces.insert(key, Piece { life, left: times });
         self.order.insert((Reverse(times), key));
+        debug_assert_eq!(self.order.len(), self.pieces.len());
         dropped
     }
 
@@ -65,13 +87,13 @@ impl News {
     }
 
     /// The freshest pieces that fit into that many bytes, each counted as sent once.
-    pub fn take(&mut self, room: usize) -> Option<wire::News> {
+    pub fn take(&mut self, room: usize) -> Option<proto::News> {
         let fit = room / (limits::LIFE_BYTES + 2);
         if fit == 0 || self.pieces.is_empty() {
             return None;
         }
         let freshest: Vec<Key> = self.order.iter().take(fit).map(|(_, key)| *key).collect();
-        let mut news = wire::News::default();
+        let mut news = proto::News::default();
         for key in freshest {
             let Piece { life, left } = self.pieces[&key];
             match key.0 {
@@ -106,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_freshest_goes_first_and_each_ends() {
-        let mut news = News::default();
+        let mut news = Notices::default();
         news.add(Topic::Version, life(1), 1);
         news.add(Topic::Version, life(2), 3);
         let one = limits::LIFE_BYTES + 2;
@@ -122,7 +144,7 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded() {
-        let mut news = News::default();
+        let mut news = Notices::default();
         let mut dropped = 0;
         for node in 1..=limits::NEWS as u128 + 10 {
             dropped += usize::from(news.add(Topic::Leaving, life(node), 5));

@@ -12,14 +12,12 @@
 
 use foca::{Member, State};
 
-use crate::machine::{Membership, Phase};
-use crate::members::table::Row;
-use crate::wire::codec::SwimPacket;
-use crate::wire::identity::Identity;
+use super::Row;
+use crate::wire::Identity;
 
 /// What to do with what was heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Weight {
+pub(crate) enum Weight {
     /// It is known, or stale.
     Nothing,
     /// SWIM should hear it.
@@ -28,7 +26,8 @@ enum Weight {
     Back,
 }
 
-fn weigh(row: &Row, heard: &Member<Identity>) -> Weight {
+/// Compares an update with the row of the same node. `foca` decides between different identities.
+pub(crate) fn weigh(row: &Row, heard: &Member<Identity>) -> Weight {
     if row.identity() != *heard.id() {
         return Weight::News;
     }
@@ -49,86 +48,12 @@ fn weigh(row: &Row, heard: &Member<Identity>) -> Weight {
     if news { Weight::News } else { Weight::Nothing }
 }
 
-impl Membership {
-    /// Whether SWIM should be told; a member that is back is made ready for it.
-    fn admit_heard(&mut self, heard: &Member<Identity>) -> bool {
-        let Some(row) = self.table.get(heard.id().node) else {
-            let (incarnation, state) = (heard.incarnation(), heard.state());
-            return !self.table.is_forgotten(heard.id(), incarnation, state);
-        };
-        match weigh(row, heard) {
-            Weight::Nothing => false,
-            Weight::News => true,
-            Weight::Back => {
-                let identity = row.identity();
-                self.stats.revived += 1;
-                self.swim.forget(identity);
-                true
-            }
-        }
-    }
-
-    /// Takes what was heard about another member outside of SWIM's packets.
-    pub(crate) fn hear(&mut self, heard: Member<Identity>, spread: bool) {
-        if heard.id().node != self.config.id && self.admit_heard(&heard) {
-            let wanted = self.swim.apply(heard, spread);
-            self.absorb(wanted);
-        }
-    }
-
-    /// Takes out of a packet what is no news. False if its sender is dead here, and does not know:
-    /// then nothing of it counts.
-    pub(crate) fn weigh_packet(&mut self, packet: &mut SwimPacket) -> bool {
-        let src = packet.header.src;
-        let alive = Member::new(src, packet.header.src_incarnation, State::Alive);
-        let dead = (self.table.get(src.node))
-            .is_some_and(|row| row.state == State::Down && row.identity() == src);
-        if dead && !self.admit_heard(&alive) {
-            self.tell_dead(src);
-            return false;
-        }
-        let updates = std::mem::take(&mut packet.updates);
-        let mut own = None;
-        for update in updates {
-            if update.id().node == self.config.id {
-                own = own.max(self.accusation(&update));
-            } else if self.admit_heard(&update) {
-                packet.updates.push(update);
-            }
-        }
-        if let Some(incarnation) = own {
-            self.refute(self.swim.identity(), incarnation);
-        }
-        true
-    }
-
-    /// The incarnation at which others suspect this node, or hold it for dead, if it matters.
-    fn accusation(&self, update: &Member<Identity>) -> Option<u16> {
-        let me = self.table.me();
-        let mine = *update.id() == me.identity() && update.incarnation() >= me.incarnation;
-        match update.state() {
-            State::Alive => None,
-            State::Suspect | State::Down => mine.then_some(update.incarnation()),
-        }
-    }
-
-    /// Others suspect this node, or hold it for dead: it says that it lives, if its incarnation
-    /// does not say so already.
-    pub(crate) fn refute(&mut self, accused: Identity, incarnation: u16) {
-        let me = self.table.me();
-        let news = accused == me.identity() && incarnation >= me.incarnation;
-        if !news || self.phase != Phase::Running {
-            return;
-        }
-        self.stats.refutations += 1;
-        self.health.worsen(1);
-        let renews = incarnation == u16::MAX;
-        if !renews {
-            self.table.me_mut().incarnation = incarnation + 1;
-        }
-        let suspect = Member::new(accused, incarnation, State::Suspect);
-        let wanted = self.swim.apply(suspect, true);
-        self.absorb(wanted);
+/// The incarnation at which `update` suspects this node or declares it dead, unless that is already refuted.
+pub(crate) fn accusation(me: &Row, update: &Member<Identity>) -> Option<u16> {
+    let mine = *update.id() == me.identity() && update.incarnation() >= me.incarnation;
+    match update.state() {
+        State::Alive => None,
+        State::Suspect | State::Down => mine.then_some(update.incarnation()),
     }
 }
 
@@ -138,7 +63,7 @@ mod tests {
     use shoal_api::{Instant, Name, NodeId};
 
     use super::*;
-    use crate::members::table::Table;
+    use crate::members::Table;
     use crate::wire::identity::tests::identity;
 
     const NOW: Instant = Instant::from_nanos(5);

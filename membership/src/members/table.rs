@@ -13,8 +13,8 @@ use shoal_api::{Dice, Instant, Name, NodeId};
 
 use crate::coordinates::Coordinate;
 use crate::limits;
-use crate::wire::identity::Identity;
-use crate::wire::message::{Entry, Life, Meta};
+use crate::runtime::Runtime;
+use crate::wire::{Entry, Identity, Life, Meta, kind, proto};
 
 /// A wish for what a node tells about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,15 +163,6 @@ impl Row {
         }
     }
 
-    /// When it was last told that it is held for dead.
-    pub fn told(&self) -> Option<Instant> {
-        self.rest.as_ref()?.told
-    }
-
-    pub fn set_told(&mut self, now: Instant) {
-        self.rest_mut().told = Some(now);
-    }
-
     /// Where it was when it last answered a probe.
     pub fn coordinate(&self) -> Option<&Coordinate> {
         self.rest.as_ref()?.coordinate.as_ref()
@@ -318,6 +309,16 @@ impl Table {
         self.rows.get_mut(&self.me).expect("the node knows itself")
     }
 
+    /// This node's name.
+    pub fn name(&self) -> &Name {
+        (self.me().member.name.as_ref()).expect("the local row has a name")
+    }
+
+    /// The row of exactly this identity, if it is up.
+    pub fn get_up(&self, identity: &Identity) -> Option<&Row> {
+        (self.get(identity.node)).filter(|row| row.is_up() && row.identity() == *identity)
+    }
+
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.rows.values()
     }
@@ -333,9 +334,14 @@ impl Table {
         others.map(|(_, row)| row)
     }
 
-    /// Members that are up, this node apart.
-    pub fn others_up(&self) -> usize {
-        self.living.len()
+    /// The number of other members that are up, plus one for this node. Timeouts scale with it.
+    pub fn living(&self) -> usize {
+        self.living.len() + 1
+    }
+
+    /// Whether another member is up.
+    pub fn is_joined(&self) -> bool {
+        !self.living.is_empty()
     }
 
     /// Whether a member of that id is in the table or would fit.
@@ -565,10 +571,30 @@ impl Table {
 
     /// Whether that very suspicion stands.
     pub fn stands(&self, identity: &Identity, incarnation: u16) -> bool {
-        let row = self.rows.get(&identity.node);
-        row.is_some_and(|row| {
-            row.identity() == *identity && row.incarnation == incarnation && row.is_suspect()
-        })
+        (self.get_up(identity))
+            .is_some_and(|row| row.incarnation == incarnation && row.is_suspect())
+    }
+
+    /// Notifies a member that it is considered dead, so that it can refute. At most once per probe period.
+    pub fn tell_dead(&mut self, rt: &mut Runtime, identity: Identity) {
+        let Some(row) = self.get_mut(identity.node) else {
+            return;
+        };
+        let notified = &mut row.rest_mut().told;
+        if notified.is_some_and(|at| rt.now.since(at) < rt.timing.probe_period) {
+            return;
+        }
+        *notified = Some(rt.now);
+        let incarnation = match row.identity() == identity {
+            true => row.incarnation,
+            false => 0,
+        };
+        let rumour = proto::Rumour {
+            identity: identity.to_bytes(),
+            incarnation: u32::from(incarnation),
+            gone: true,
+        };
+        rt.send_message(identity.address(), kind::RUMOUR, &rumour);
     }
 
     /// That many random living others, or all.

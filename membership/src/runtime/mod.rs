@@ -1,4 +1,185 @@
-//! Timers and streams.
+//! The effects that the protocol's parts can have: sending packets, setting timers and emitting outputs.
+//!
+//! [`Runtime`] plays the role of `foca`'s trait of that name. It knows nothing about other members.
 
-pub(crate) mod schedule;
-pub(crate) mod streams;
+mod schedule;
+mod streams;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use prost::Message;
+use shoal_api::{Dice, Instant};
+
+use self::schedule::Schedule;
+use self::streams::Streams;
+use crate::config::{Config, Timing, jittered};
+use crate::io::Output;
+use crate::limits;
+use crate::stats::{Stats, Traffic};
+use crate::wire::{Carrier, Life, Seal, Writer, kind, proto};
+
+pub(crate) use schedule::Timer;
+pub(crate) use streams::{Purpose, Via};
+
+/// Where the node stands itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Joining or joined.
+    Running,
+    /// It tells everyone that it is about to leave.
+    Leaving,
+    /// It has left, and tells everyone so.
+    Lingering,
+    /// It left or was superseded, and is silent.
+    Ended,
+}
+
+/// The time, the RNG and the outbound side of one node.
+#[derive(Debug)]
+pub(crate) struct Runtime {
+    /// The time of the current step. It never decreases.
+    pub now: Instant,
+    pub phase: Phase,
+    pub timing: Timing,
+    pub dice: Dice,
+    pub schedule: Schedule,
+    pub stats: Stats,
+    pub seal: Seal,
+    /// The deadline of [`Timer::Talk`].
+    pub broadcast_due: Instant,
+    me: Life,
+    streams: Streams,
+    outputs: VecDeque<Output>,
+}
+
+impl Runtime {
+    pub fn new(config: &Config, now: Instant, me: Life, dice: Dice) -> Runtime {
+        Runtime {
+            now,
+            phase: Phase::Running,
+            timing: Timing::new(config),
+            dice,
+            schedule: Schedule::default(),
+            stats: Stats::default(),
+            seal: Seal::new(config.label.clone(), config.secrecy.clone(), config.entropy),
+            broadcast_due: Instant::NEVER,
+            me,
+            streams: Streams::default(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// This node, as the first section of each outbound packet names it.
+    pub fn me(&self) -> Life {
+        self.me
+    }
+
+    /// Advertises a new metadata version in all further packets.
+    pub fn set_version(&mut self, version: u64) {
+        debug_assert!(version > self.me.version);
+        self.me.version = version;
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.phase == Phase::Running
+    }
+
+    pub fn emit(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// The outputs that the shell has not polled yet.
+    pub fn outputs(&self) -> &VecDeque<Output> {
+        &self.outputs
+    }
+
+    /// The instant `delay` from now, plus jitter.
+    pub fn after(&mut self, delay: Duration) -> Instant {
+        self.now + jittered(&mut self.dice, delay)
+    }
+
+    /// Sets a timer, with jitter.
+    pub fn set_timer(&mut self, timer: Timer, delay: Duration) {
+        let at = self.after(delay);
+        self.schedule.set(at, timer);
+    }
+
+    /// Makes [`Timer::Talk`] fire no later than `at`.
+    pub fn wake_broadcast(&mut self, at: Instant) {
+        if at < self.broadcast_due {
+            self.broadcast_due = at;
+            self.schedule.hasten(at, Timer::Talk);
+        }
+    }
+
+    /// Starts a packet with its sender section.
+    pub fn writer(&self, carrier: Carrier) -> Writer {
+        let mut writer = Writer::new(&self.seal, carrier);
+        writer.message(kind::SENDER, &proto::Life::from(self.me));
+        writer
+    }
+
+    /// Finishes a packet and emits it.
+    pub fn send(&mut self, via: Via, traffic: Traffic, writer: Writer) {
+        let bytes = writer.finish(&mut self.seal);
+        match via {
+            Via::Datagram(to) => {
+                self.stats.count_sent(traffic, bytes.len());
+                self.emit(Output::Datagram { to, bytes });
+            }
+            Via::Stream(stream, _) => {
+                self.stats.count_sent(Traffic::Stream, bytes.len());
+                self.emit(Output::Frame { stream, bytes });
+            }
+        }
+    }
+
+    /// Sends one section.
+    pub fn send_message(&mut self, to: impl Into<Via>, kind: u8, message: &impl Message) {
+        let via = to.into();
+        let mut writer = self.writer(via.carrier());
+        writer.message(kind, message);
+        self.send(via, Traffic::of(kind), writer);
+    }
+
+    /// Sends as many messages as fit a number of datagrams, or one stream, as the repeated field 1 of a section.
+    pub fn send_packed<M: Message>(
+        &mut self,
+        to: impl Into<Via>,
+        kind: u8,
+        datagrams: usize,
+        messages: impl IntoIterator<Item = M>,
+    ) {
+        let via = to.into();
+        let most = match via {
+            Via::Datagram(_) => datagrams,
+            Via::Stream(..) => limits::STREAM_FRAMES,
+        };
+        let mut sent = 0;
+        let mut writer = self.writer(via.carrier());
+        let mut body = Vec::new();
+        for message in messages {
+            let length = prost::encoding::message::encoded_len(1, &message);
+            if body.len() + length > writer.room() {
+                writer.section(kind, &body);
+                body.clear();
+                let full = std::mem::replace(&mut writer, self.writer(via.carrier()));
+                self.send(via, Traffic::of(kind), full);
+                sent += 1;
+                if sent == most {
+                    return;
+                }
+            }
+            prost::encoding::message::encode(1, &message, &mut body);
+        }
+        if !body.is_empty() {
+            writer.section(kind, &body);
+            self.send(via, Traffic::of(kind), writer);
+        }
+    }
+}

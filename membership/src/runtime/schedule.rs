@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api::Instant;
 
-use crate::wire::identity::Identity;
+use crate::wire::Identity;
 
 /// What is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,39 +54,35 @@ impl Schedule {
         self.timers.insert((at, self.set), timer);
     }
 
+    fn find(&self, timer: &Timer) -> Option<(Instant, u64)> {
+        let found = self.timers.iter().find(|(_, other)| *other == timer);
+        found.map(|(key, _)| *key)
+    }
+
     /// Moves an own timer to that time if it is later or not set.
     pub fn hasten(&mut self, at: Instant, timer: Timer) {
-        let found = self.timers.iter().find(|(_, other)| **other == timer);
-        match found.map(|(key, _)| *key) {
-            Some(key) if key.0 <= at => {}
-            Some(key) => {
-                self.timers.remove(&key);
-                self.set(at, timer);
-            }
-            None => self.set(at, timer),
+        if self.find(&timer).is_none_or(|(due, _)| due > at) {
+            self.replace(at, timer);
         }
     }
 
     /// Moves a timer to that time if it is set for later.
     pub fn advance(&mut self, at: Instant, timer: Timer) {
-        let found = self.timers.iter().find(|(_, other)| **other == timer);
-        if let Some(key) = found.map(|(key, _)| *key).filter(|key| key.0 > at) {
-            self.timers.remove(&key);
-            self.set(at, timer);
+        if self.find(&timer).is_some_and(|(due, _)| due > at) {
+            self.replace(at, timer);
         }
     }
 
     /// Sets an own timer if it is not set.
     pub fn ensure(&mut self, at: Instant, timer: Timer) {
-        if !self.timers.values().any(|other| *other == timer) {
+        if self.find(&timer).is_none() {
             self.set(at, timer);
         }
     }
 
     /// Moves an own timer to that time, or sets it.
     pub fn replace(&mut self, at: Instant, timer: Timer) {
-        let found = self.timers.iter().find(|(_, other)| **other == timer);
-        if let Some(key) = found.map(|(key, _)| *key) {
+        if let Some(key) = self.find(&timer) {
             self.timers.remove(&key);
         }
         self.set(at, timer);

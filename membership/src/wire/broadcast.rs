@@ -8,13 +8,12 @@ use bytes::Bytes;
 use prost::Message;
 use shoal_api::{Name, NodeId};
 
+use super::proto::Life;
+use super::{
+    EventBody, EventName, Filter, Identity, LamportTime, Part, QueryKey, QueryOptions,
+    QueryRequest, UserEvent,
+};
 use crate::limits;
-use crate::wire::identity::Identity;
-use crate::wire::lamport::LamportTime;
-use crate::wire::message::Part;
-use crate::wire::message::wire::Life;
-use crate::wire::query::{Filter, QueryKey, QueryOptions, QueryRequest};
-use crate::wire::user_event::{EventBody, EventName, UserEvent};
 
 /// A broadcast as it came: its bytes go on as they are, and what they say, if this node knows it.
 #[derive(Clone, Debug)]
@@ -145,7 +144,7 @@ pub(crate) struct Query {
     #[prost(string, repeated, tag = "5")]
     pub nodes: Vec<String>,
     #[prost(message, repeated, tag = "6")]
-    pub tags: Vec<crate::wire::message::wire::Tag>,
+    pub tags: Vec<super::proto::Tag>,
     #[prost(bytes = "bytes", tag = "7")]
     pub origin: Bytes,
     #[prost(bool, tag = "8")]
@@ -168,7 +167,7 @@ impl Query {
                 .map(|name| name.as_str().to_owned())
                 .collect(),
             tags: tags
-                .map(|(key, value)| crate::wire::message::wire::Tag {
+                .map(|(key, value)| super::proto::Tag {
                     key: key.to_string(),
                     value: value.to_string(),
                 })
@@ -341,11 +340,20 @@ impl Events {
 
 /// A node, with nothing said of its life.
 pub(crate) fn node(node: NodeId) -> Life {
-    Life::from(crate::wire::message::Life {
-        node,
-        generation: shoal_api::Generation(0),
-        version: 0,
-    })
+    super::Life::unversioned(node, shoal_api::Generation(0)).into()
+}
+
+/// Encodes the broadcast that removes a departed member.
+pub(crate) fn removal(identity: Identity, prune: bool) -> Bytes {
+    let removal = Removal {
+        identity: identity.to_bytes(),
+        prune,
+    };
+    let broadcast = Broadcast {
+        removal: Some(removal),
+        ..Broadcast::default()
+    };
+    broadcast.encode_to_vec().into()
 }
 
 fn key(ltime: u64, id: u64) -> QueryKey {

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
 use thiserror::Error;
 
-use crate::wire::identity::Identity;
+use super::Identity;
 
 /// Why a SWIM packet cannot be read or written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -83,6 +83,23 @@ pub(crate) struct SwimPacket {
 }
 
 impl SwimPacket {
+    /// A packet without updates.
+    pub fn bare(
+        src: Identity,
+        src_incarnation: u16,
+        dst: Identity,
+        message: Message<Identity>,
+    ) -> SwimPacket {
+        let header = Header {
+            src,
+            src_incarnation,
+            dst,
+            message,
+        };
+        let updates = Vec::new();
+        SwimPacket { header, updates }
+    }
+
     /// Reads a packet that fills the slice; nothing if any byte of it is wrong or left over.
     pub fn decode(mut bytes: &[u8]) -> Option<SwimPacket> {
         let header = get_header(&mut bytes)?;
@@ -112,22 +129,26 @@ impl SwimPacket {
 
     /// Everyone that the packet names, the source first.
     pub fn identities(&self) -> impl Iterator<Item = &Identity> {
-        let named = match &self.header.message {
-            Message::PingReq { target: id, .. }
-            | Message::IndirectPing { origin: id, .. }
-            | Message::IndirectAck { target: id, .. }
-            | Message::ForwardedAck { origin: id, .. } => Some(id),
-            Message::Ping(_)
-            | Message::Ack(_)
-            | Message::Announce
-            | Message::Feed
-            | Message::Gossip
-            | Message::Broadcast
-            | Message::TurnUndead => None,
-        };
         std::iter::once(&self.header.src)
-            .chain(named)
+            .chain(third_party(&self.header.message))
             .chain(self.updates.iter().map(Member::id))
+    }
+}
+
+/// The member that a message of an indirect probe names besides its source and destination.
+pub(crate) fn third_party(message: &Message<Identity>) -> Option<&Identity> {
+    match message {
+        Message::PingReq { target: id, .. }
+        | Message::IndirectPing { origin: id, .. }
+        | Message::IndirectAck { target: id, .. }
+        | Message::ForwardedAck { origin: id, .. } => Some(id),
+        Message::Ping(_)
+        | Message::Ack(_)
+        | Message::Announce
+        | Message::Feed
+        | Message::Gossip
+        | Message::Broadcast
+        | Message::TurnUndead => None,
     }
 }
 
@@ -139,17 +160,9 @@ fn carries_updates(message: &Message<Identity>) -> bool {
 }
 
 fn header_len(header: &Header<Identity>) -> usize {
-    let message = match &header.message {
-        Message::Ping(_) | Message::Ack(_) => 1,
-        Message::PingReq { target: id, .. }
-        | Message::IndirectPing { origin: id, .. }
-        | Message::IndirectAck { target: id, .. }
-        | Message::ForwardedAck { origin: id, .. } => id.encoded_len() + 1,
-        Message::Announce
-        | Message::Feed
-        | Message::Gossip
-        | Message::Broadcast
-        | Message::TurnUndead => 0,
+    let message = match third_party(&header.message) {
+        Some(id) => id.encoded_len() + 1,
+        None => usize::from(matches!(header.message, Message::Ping(_) | Message::Ack(_))),
     };
     header.src.encoded_len() + 2 + header.dst.encoded_len() + 1 + message
 }

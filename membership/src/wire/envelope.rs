@@ -20,13 +20,16 @@
 //! datagrams, 16 months at 100 a second). A million lives under one key make that less likely than
 //! one in ten million; and a copied disk, which repeats node id and generation, draws other bits.
 
+use std::fmt;
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
+use thiserror::Error;
 
-use crate::config::Label;
+use super::{Key, KeyId, Secrecy};
 use crate::limits;
 use crate::stats::DropReason;
-use crate::wire::keyring::{Key, KeyId, Secrecy};
 
 const VERSION: u8 = 1;
 const NO_FLAGS: u8 = 0;
@@ -39,6 +42,43 @@ const CHECKED_HEAD_BYTES: usize = KEY_HEAD_BYTES + 4;
 const PLAIN_HEAD_BYTES: usize = CHECKED_HEAD_BYTES + 4;
 const _: () = assert!(SEALED_HEAD_BYTES + TAG_BYTES == limits::ENVELOPE_BYTES);
 const _: () = assert!(PLAIN_HEAD_BYTES <= limits::ENVELOPE_BYTES);
+
+/// Why a cluster label is refused. Nothing changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("cluster label has {bytes} bytes, at most {limit} are allowed", limit = limits::LABEL_BYTES)]
+pub struct LabelError {
+    bytes: usize,
+}
+
+/// Which gossip a datagram belongs to: nodes with another label do not hear each other.
+///
+/// At most [`limits::LABEL_BYTES`] bytes; may be empty. Not a secret. Source: memberlist's label.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Label(Arc<str>);
+
+impl Label {
+    /// Takes the text if it is short enough.
+    ///
+    /// # Errors
+    /// [`LabelError`] when it is too long.
+    pub fn new(text: &str) -> Result<Label, LabelError> {
+        if text.len() > limits::LABEL_BYTES {
+            return Err(LabelError { bytes: text.len() });
+        }
+        Ok(Label(Arc::from(text)))
+    }
+
+    /// The text itself.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Label {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Label({:?})", &*self.0)
+    }
+}
 
 /// What carries sections, which says how long the whole may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -327,12 +367,7 @@ impl Writer {
             self.room()
         );
         self.buffer.put_u8(kind);
-        let mut length = body.len();
-        while length >= 0x80 {
-            self.buffer.put_u8((length & 0x7f) as u8 | 0x80);
-            length >>= 7;
-        }
-        self.buffer.put_u8(length as u8);
+        prost::encoding::encode_varint(body.len() as u64, &mut self.buffer);
         self.buffer.put_slice(body);
         self.sections += 1;
     }
@@ -379,7 +414,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::keyring::{Keyring, Policy};
+    use crate::wire::{Keyring, Policy};
 
     fn plain(label: &str) -> Seal {
         let label = Label::new(label).expect("a short label");

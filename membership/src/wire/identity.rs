@@ -76,6 +76,22 @@ impl foca::Identity for Identity {
 }
 
 impl Identity {
+    /// The first identity of a generation.
+    pub fn new(node: NodeId, generation: Generation, address: SocketAddr) -> Identity {
+        Identity {
+            node,
+            generation,
+            renewal: 0,
+            place: address.into(),
+        }
+    }
+
+    /// Whether the process behind `other` must stop: this is the same node with a higher generation, or with the
+    /// same generation and a higher address.
+    pub fn supersedes(&self, other: &Identity) -> bool {
+        self.node == other.node && (self.generation, self.place) > (other.generation, other.place)
+    }
+
     /// Where it is reached.
     pub fn address(&self) -> SocketAddr {
         self.place.into()

@@ -10,10 +10,8 @@ use shoal_api::member::{Member, Tags};
 use shoal_api::{Instant, Name, NodeId};
 use thiserror::Error;
 
+use super::{EventError, EventName, LamportTime, proto};
 use crate::limits;
-use crate::wire::broadcast as wire;
-use crate::wire::lamport::LamportTime;
-use crate::wire::user_event::{EventError, EventName};
 
 /// Why the filter of a query, or of a list of members, is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -150,7 +148,7 @@ impl QueryRequest {
             payload,
             options,
         };
-        let bytes = wire::Query::of(&request).encoded_len();
+        let bytes = proto::Query::of(&request).encoded_len();
         if bytes > limits::QUERY_BYTES {
             return Err(QueryError::Length { bytes });
         }

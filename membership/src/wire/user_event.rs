@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 
+use super::LamportTime;
 use crate::limits;
-use crate::wire::lamport::LamportTime;
 
 /// Why an event or the name of a query is refused. Nothing was told to anybody.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

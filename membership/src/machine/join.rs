@@ -1,0 +1,133 @@
+//! The join handshake (hello, welcome, first sync), and reconnection to failed members.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use shoal_api::member::MemberStatus;
+use shoal_api::{Name, NodeId};
+
+use super::Membership;
+use crate::io::Output;
+use crate::members::{NameClaim, Row};
+use crate::runtime::{Timer, Via};
+use crate::sync;
+use crate::wire::{Identity, Life, Secrecy, kind, proto};
+
+impl Membership {
+    /// Adds seeds and asks them at once, and all others that are no members.
+    pub(super) fn join(&mut self, seeds: Vec<SocketAddr>) {
+        if !self.rt.is_running() {
+            return;
+        }
+        for seed in seeds {
+            if seed != self.config.gossip {
+                self.seeds.add(&mut self.rt, &self.table, seed);
+            }
+        }
+        if !self.seeds.is_empty() {
+            if self.table.len() == 1 {
+                self.gate.close();
+            }
+            self.rt.schedule.hasten(self.rt.now, Timer::Join);
+        }
+    }
+
+    /// Takes other keys. Whoever did not answer may do so by one of them.
+    pub(super) fn set_secrecy(&mut self, secrecy: Secrecy) {
+        self.rt.seal.set_secrecy(secrecy);
+        if !self.is_joined() {
+            self.seeds.retry(&mut self.rt, Duration::ZERO);
+        }
+    }
+
+    /// Says who this node is, or that the asker's name is taken.
+    pub(super) fn answer_hello(&mut self, to: Via, asker: &Identity, name: &Name, challenge: u64) {
+        if !self.rt.is_running() {
+            return;
+        }
+        self.broadcaster.events.history.settle();
+        if asker.node != self.config.id && *name == self.config.name {
+            self.rt.stats.name_conflicts += 1;
+        }
+        // Of two that are both outside the lower id has the name, or neither would get in.
+        let holder = (self.table.holder_of(name, asker.node))
+            .filter(|holder| *holder < asker.node || !self.gate.is_closed());
+        let welcome = proto::Welcome {
+            identity: self.swim.identity().to_bytes(),
+            challenge,
+            holder: holder.map(|node| Life::unversioned(node, self.config.generation).into()),
+            ..proto::Welcome::default()
+        };
+        self.rt.send_message(to, kind::WELCOME, &welcome);
+        if self.gate.should_ask_back(&self.rt) {
+            let hello = self.seeds.hello(&mut self.rt, &self.table);
+            self.rt.send_message(to, kind::HELLO, &hello);
+        }
+    }
+
+    /// A seed said who it is: announce to it and ask for all it knows.
+    pub(super) fn take_welcome(
+        &mut self,
+        from: Via,
+        seed: Identity,
+        challenge: u64,
+        holder: Option<NodeId>,
+    ) {
+        let rt = &mut self.rt;
+        if !rt.is_running() || !self.seeds.on_welcome(rt, from.address(), challenge) {
+            return;
+        }
+        if let Some(holder) = holder.filter(|holder| *holder != self.config.id) {
+            rt.stats.name_conflicts += 1;
+            self.name.refuse(rt, &self.table, holder);
+            rt.close_stream(from);
+            return;
+        }
+        if !self.table.is_joined() {
+            self.name = NameClaim::default();
+            self.limiter.open(rt.now);
+        }
+        // The hellos tried several keys. The welcome uses the seed's primary key, so this node adopts it.
+        self.foreign_key = None;
+        if let Some(key) = self.inbound.key
+            && rt.seal.prefer(key)
+        {
+            rt.emit(Output::SealsWith { key });
+        }
+        if !self.gate.is_open() {
+            // Only the seed's packets after this welcome are known to be fresh.
+            self.replays.begin(seed.node);
+        }
+        self.gate.on_welcome(rt, seed.node);
+        let wanted = self.swim.announce(seed);
+        self.absorb(wanted);
+        self.broadcaster.events.history.await_begin();
+        let (rt, table) = (&mut self.rt, &self.table);
+        match from {
+            Via::Datagram(address) => sync::open(rt, table, &self.broadcaster, address),
+            Via::Stream(..) => sync::send_digest(rt, table, &self.broadcaster, from),
+        }
+        self.push_pull.accelerate(rt);
+    }
+
+    /// Announces to a random failed member: if it lives, it hears that it is held for dead, and
+    /// says so.
+    pub(super) fn reconnect(&mut self) {
+        let failed: Vec<_> = match self.table.has_gone() {
+            true => (self.table.others())
+                .filter(|row| row.member().status == MemberStatus::Failed)
+                .map(Row::identity)
+                .collect(),
+            false => Vec::new(),
+        };
+        if !failed.is_empty() && self.rt.is_running() {
+            let chosen = failed[self.rt.dice.below(failed.len() as u64) as usize];
+            let wanted = self.swim.announce(chosen);
+            self.absorb(wanted);
+            self.table.tell_dead(&mut self.rt, chosen);
+            self.rt.stats.reconnects += 1;
+        }
+        self.rt
+            .set_timer(Timer::Reconnect, self.rt.timing.reconnect);
+    }
+}

@@ -1,0 +1,180 @@
+//! Changes to the member table outside SWIM: metadata, leave notices, reaping and an operator's removals.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use shoal_api::NodeId;
+use shoal_api::member::{Member, MemberEvent, MemberStatus};
+
+use super::Membership;
+use crate::io::Output;
+use crate::limits;
+use crate::members::{Row, Topic};
+use crate::runtime::{Phase, Timer};
+use crate::wire::{Identity, Life, Meta, NodeTags, proto};
+
+impl Membership {
+    /// Knows these members from the start, as if it had synchronised with who made them: a world of
+    /// thousands need not begin with all of them joining. Who is known already, or does not fit, is
+    /// passed over; nothing is told.
+    pub fn acquaint<'a>(&mut self, members: impl IntoIterator<Item = &'a Arc<Member>>) {
+        let room = limits::MEMBERS - self.table.len();
+        let new = members.into_iter().filter(|member| {
+            member.status == MemberStatus::Alive && self.table.get(member.id).is_none()
+        });
+        let new: Vec<_> = new.take(room).map(Arc::clone).collect();
+        self.table.acquaint(self.rt.now, &new);
+        let identities =
+            (new.iter()).map(|member| Identity::new(member.id, member.generation, member.gossip));
+        let wanted = self.swim.acquaint(identities);
+        self.absorb(wanted);
+        self.settle();
+    }
+
+    /// Emits a member event, after updating the metadata fetches and the name claim.
+    pub(super) fn say(&mut self, event: MemberEvent) {
+        let (rt, table) = (&mut self.rt, &mut self.table);
+        match &event {
+            MemberEvent::Joined(member) => {
+                self.fetcher.request(rt.now, table, member.id, 1, None);
+                self.name.check(rt, table, member.id);
+            }
+            MemberEvent::StatusChanged(member) => {
+                if matches!(member.status, MemberStatus::Failed | MemberStatus::Left) {
+                    self.name.release(member.id);
+                }
+            }
+            MemberEvent::Updated(member) => self.name.check(rt, table, member.id),
+            MemberEvent::Reaped(_) => {}
+        }
+        rt.emit(Output::Event(event));
+    }
+
+    pub(super) fn set_tags(&mut self, tags: NodeTags) {
+        let tags = tags.into_tags();
+        let me = self.table.me_mut();
+        if me.member().tags == tags || self.rt.phase == Phase::Ended {
+            return;
+        }
+        me.member_mut().tags = tags;
+        me.version += 1;
+        let (member, life) = (me.member().clone(), me.life());
+        self.rt.set_version(life.version);
+        self.rt.emit(Output::Event(MemberEvent::Updated(member)));
+        self.notices
+            .spread(&mut self.rt, &self.table, Topic::Version, life);
+    }
+
+    pub(super) fn take_news(&mut self, from: SocketAddr, held: Vec<Life>, leaving: Vec<Life>) {
+        for life in held.iter().chain(&leaving) {
+            if life.node == self.config.id && life.generation > self.config.generation {
+                self.end_superseded(life.generation);
+                return;
+            }
+        }
+        for life in leaving {
+            self.hear_leaving(life);
+        }
+        for life in held {
+            self.fetcher
+                .on_version(&self.rt, &mut self.table, life, from);
+        }
+    }
+
+    /// A life is leaving: told on, once.
+    pub(super) fn hear_leaving(&mut self, life: Life) {
+        if life.node == self.config.id {
+            return;
+        }
+        if let Some(event) = self.table.set_leaving(self.rt.now, life) {
+            self.say(event);
+            self.notices
+                .spread(&mut self.rt, &self.table, Topic::Leaving, life);
+        }
+    }
+
+    /// Takes what a node tells about itself, and tells that it is held here. Not the first of a life:
+    /// whoever hears of the life asks for that by itself, and of a whole cluster that starts or is met
+    /// there would be more to tell than there is.
+    pub(super) fn learn(&mut self, meta: &Meta) {
+        let first = (self.table.get(meta.life.node)).is_none_or(|row| row.version == 0);
+        if let Some(event) = self.table.set_meta(meta) {
+            self.say(event);
+            if !first {
+                self.notices
+                    .spread(&mut self.rt, &self.table, Topic::Version, meta.life);
+            }
+        }
+    }
+
+    /// Forgets the members whose retention has expired, and does the other periodic clean-up.
+    pub(super) fn reap(&mut self) {
+        if self.table.has_gone() {
+            let gone = self.table.others().filter(|row| !row.is_up());
+            let over = gone.filter(|row| {
+                row.age(self.rt.now) >= self.config.retention(row.member().status, row.is_brief())
+            });
+            for identity in over.map(Row::identity).collect::<Vec<_>>() {
+                self.forget(identity);
+            }
+        }
+        self.challenges.expire(&mut self.rt);
+        self.name.recheck(&mut self.rt, &self.table);
+        self.rt.set_timer(Timer::Reap, self.rt.timing.reap);
+    }
+
+    /// Forgets a member that is gone.
+    fn forget(&mut self, identity: Identity) {
+        self.table.remove(identity.node);
+        self.swim.forget(identity);
+        self.vivaldi.forget(identity.node);
+        self.say(MemberEvent::Reaped(identity.node));
+    }
+
+    /// Makes room for so many more members that live, as far as others are gone.
+    pub(super) fn make_room(&mut self, count: usize) {
+        while self.table.len() + count > limits::MEMBERS {
+            let Some(first) = self.table.dispensable(self.rt.now) else {
+                return;
+            };
+            self.forget(first);
+            self.rt.stats.members_displaced += 1;
+        }
+    }
+
+    /// Takes a gone member off the list: it counts as left, or is forgotten at once.
+    pub(super) fn remove_member(&mut self, node: NodeId, prune: bool) {
+        let Some(row) = self.table.get(node) else {
+            return;
+        };
+        let identity = row.identity();
+        if !self.rt.is_running() || !self.hear_removal(identity, prune) {
+            return;
+        }
+        let removal = proto::removal(identity, prune);
+        self.broadcaster
+            .queue
+            .spread(&mut self.rt, &self.table, removal);
+    }
+
+    /// Only who is gone, and has not come back under another identity since, is taken off. True if
+    /// it is worth passing on.
+    pub(super) fn hear_removal(&mut self, identity: Identity, prune: bool) -> bool {
+        let Some(row) = self.table.get(identity.node) else {
+            return prune && self.table.note_pruned(identity, 0);
+        };
+        if row.is_up() || row.identity() != identity {
+            return false;
+        }
+        if prune {
+            let incarnation = row.incarnation;
+            self.table.remove(identity.node);
+            self.table.note_pruned(identity, incarnation);
+            self.swim.forget(identity);
+            self.say(MemberEvent::Reaped(identity.node));
+            return true;
+        }
+        let event = self.table.set_removed(identity);
+        event.map(|event| self.say(event)).is_some()
+    }
+}

@@ -1,0 +1,140 @@
+//! Merges the entries of a state sync into the member table.
+//!
+//! A remote "alive" follows SWIM's rules. A remote "dead" for a member that is up here only raises a suspicion and
+//! notifies the member, which can refute it. A healed partition therefore fails no member a second time.
+
+use foca::{Member, State};
+use shoal_api::member::{MemberEvent, MemberStatus};
+
+use super::Membership;
+use crate::io::Output;
+use crate::runtime::{Phase, Via};
+use crate::wire::{Entry, Life, proto};
+
+impl Membership {
+    pub(super) fn take_entries(&mut self, via: Via, entries: Vec<Entry>) {
+        let before = self.rt.outputs().len();
+        for entry in entries {
+            if self.rt.phase == Phase::Ended {
+                return;
+            }
+            self.merge(via, &entry);
+        }
+        let changed = (self.rt.outputs().iter().skip(before))
+            .any(|output| matches!(output, Output::Event(_)));
+        if changed {
+            self.rt.stats.syncs_fruitful += 1;
+            self.push_pull.accelerate(&mut self.rt);
+        }
+    }
+
+    fn merge(&mut self, via: Via, entry: &Entry) {
+        let identity = entry.identity;
+        if identity.node == self.config.id {
+            if identity.supersedes(&self.swim.identity()) {
+                self.end_superseded(identity.generation);
+            } else if entry.gone {
+                self.refute(identity, entry.incarnation);
+            }
+            return;
+        }
+        let stranger = self.table.get(identity.node).is_none();
+        if stranger && !self.table.was_pruned(&identity) && !self.limiter.admit(&mut self.rt, via) {
+            return;
+        }
+        if !entry.gone && !self.table.fits(identity.node) {
+            self.make_room(1);
+        }
+        if !self.table.fits(identity.node) {
+            self.rt.stats.updates_skipped += 1;
+            return;
+        }
+        let row = self.table.get(identity.node);
+        let is_newer = row.is_some_and(|row| entry.incarnation > row.incarnation);
+        let known = row.map(|row| (row.identity(), row.is_up()));
+        match known {
+            None if entry.gone && self.table.was_pruned(&identity) => {
+                // The peer has missed the prune.
+                let removal = proto::removal(identity, true);
+                self.broadcaster
+                    .queue
+                    .spread(&mut self.rt, &self.table, removal);
+            }
+            None if entry.gone => self.remember(entry),
+            None => self.hear_alive(entry),
+            Some((held, _)) if identity < held => return,
+            Some((held, up)) => match (entry.gone, up) {
+                (true, true) => self.hear_gone(entry),
+                (true, false) if identity > held => {
+                    self.hear(Member::new(identity, entry.incarnation, State::Down), false);
+                }
+                (false, false) if identity == held && !is_newer => {
+                    self.table.tell_dead(&mut self.rt, identity);
+                }
+                (true, false) => {}
+                (false, true | false) => self.hear_alive(entry),
+            },
+        }
+        if entry.leaving {
+            self.hear_leaving(Life::unversioned(identity.node, identity.generation));
+        }
+        if entry.removed
+            && let Some(event) = self.table.set_removed(identity)
+        {
+            self.say(event);
+        }
+        if let Some(meta) = &entry.meta {
+            self.learn(meta);
+        }
+    }
+
+    /// A gone member that is not known here: remembered as long as the others still do.
+    fn remember(&mut self, entry: &Entry) {
+        let status = match entry.leaving || entry.removed {
+            true => MemberStatus::Left,
+            false => MemberStatus::Failed,
+        };
+        if entry.age >= self.config.retention(status, entry.brief) {
+            return;
+        }
+        let mut event = self.table.remember(self.rt.now, entry);
+        // With its name, which is what people know it by.
+        if let Some(MemberEvent::Updated(member)) =
+            (entry.meta.as_ref()).and_then(|meta| self.table.set_meta(meta))
+        {
+            event = MemberEvent::StatusChanged(member);
+        }
+        self.say(event);
+        let down = Member::new(entry.identity, entry.incarnation, State::Down);
+        let wanted = self.swim.apply(down, false);
+        self.absorb(wanted);
+    }
+
+    fn hear_alive(&mut self, entry: &Entry) {
+        let alive = Member::new(entry.identity, entry.incarnation, State::Alive);
+        // Others of this side hold it for dead, too, so they must hear that it is back.
+        let back = (self.table.get(entry.identity.node)).is_some_and(|row| !row.is_up());
+        self.hear(alive, back);
+    }
+
+    /// Another holds a member for dead that lives here.
+    fn hear_gone(&mut self, entry: &Entry) {
+        let identity = entry.identity;
+        if entry.leaving {
+            self.hear_leaving(Life::unversioned(identity.node, identity.generation));
+            self.hear(Member::new(identity, u16::MAX, State::Down), true);
+            return;
+        }
+        let row = self.table.get(identity.node).expect("it lives here");
+        let same = row.identity() == identity;
+        if same && (row.is_suspect() || row.incarnation > entry.incarnation) {
+            return;
+        }
+        let incarnation = match same {
+            true => row.incarnation,
+            false => entry.incarnation,
+        };
+        self.table.tell_dead(&mut self.rt, identity);
+        self.accuse(identity, incarnation);
+    }
+}

@@ -1,0 +1,222 @@
+//! Drives `foca`: filters the packets and updates that it receives, and applies its effects.
+
+use std::time::Duration;
+
+use foca::{Member, Message, State};
+use shoal_api::NodeId;
+
+use super::Membership;
+use crate::config::jittered;
+use crate::detector::{BulkProbe, Timeout, Wanted};
+use crate::limits;
+use crate::members::precedence::{self, Weight};
+use crate::runtime::{Timer, Via};
+use crate::stats::DropReason;
+use crate::wire::{Identity, SwimPacket};
+
+impl Membership {
+    pub(super) fn take_swim(&mut self, via: Via, mut packet: SwimPacket) {
+        let me = self.swim.identity();
+        if let Some(other) = packet.identities().find(|id| id.supersedes(&me)) {
+            let by = other.generation;
+            self.end_superseded(by);
+            return;
+        }
+        if matches!(packet.header.message, Message::TurnUndead) {
+            // No member of this version says so; its word for it has an incarnation.
+            self.refute(packet.header.dst, self.table.me().incarnation);
+            return;
+        }
+        // Accept a packet for an older identity of this node. Otherwise two nodes that renew at the same time would
+        // ignore each other permanently.
+        if packet.header.dst.node == me.node {
+            packet.header.dst = packet.header.dst.max(me);
+        }
+        if !self.weigh_packet(&mut packet) {
+            return;
+        }
+        let src = packet.header.src;
+        if self.table.get(src.node).is_none() && !self.limiter.admit(&mut self.rt, via) {
+            self.rt.stats.count_drop(DropReason::Strangers);
+            return;
+        }
+        self.track_probes(via, &packet);
+        self.fit(via, &mut packet);
+        let (accepted, mut wanted) = self.swim.receive(&packet);
+        if !accepted {
+            self.rt.stats.count_drop(DropReason::Refused);
+        }
+        // Most packets say nothing new of their sender, and looking it up costs a walk through all.
+        let known = (self.table.get_up(&src))
+            .is_some_and(|row| row.incarnation >= packet.header.src_incarnation);
+        if !known {
+            wanted.touched.push(src.node);
+        }
+        self.absorb(wanted);
+    }
+
+    /// Leaves out of a packet who is one stranger too many, and who does not fit the table. Who lives goes
+    /// before who is gone.
+    fn fit(&mut self, via: Via, packet: &mut SwimPacket) {
+        packet.updates.retain(|update| {
+            self.table.get(update.id().node).is_some() || self.limiter.admit(&mut self.rt, via)
+        });
+        let sender = usize::from(self.table.get(packet.header.src.node).is_none());
+        let strangers = (packet.updates.iter())
+            .filter(|update| self.table.get(update.id().node).is_none())
+            .filter(|update| update.state() != State::Down);
+        let living = strangers.count();
+        self.make_room(sender + living);
+        let room = limits::MEMBERS.saturating_sub(self.table.len() + sender);
+        let mut rooms = (room, room.saturating_sub(living));
+        let before = packet.updates.len();
+        packet.updates.retain(|update| {
+            if self.table.get(update.id().node).is_some() {
+                return true;
+            }
+            let room = match update.state() {
+                State::Alive | State::Suspect => &mut rooms.0,
+                State::Down => &mut rooms.1,
+            };
+            let fits = *room > 0;
+            *room = room.saturating_sub(1);
+            fits
+        });
+        self.rt.stats.updates_skipped += (before - packet.updates.len()) as u64;
+    }
+
+    /// Whether SWIM should be told; a member that is back is made ready for it.
+    fn admit_heard(&mut self, heard: &Member<Identity>) -> bool {
+        let Some(row) = self.table.get(heard.id().node) else {
+            let (incarnation, state) = (heard.incarnation(), heard.state());
+            return !self.table.is_forgotten(heard.id(), incarnation, state);
+        };
+        match precedence::weigh(row, heard) {
+            Weight::Nothing => false,
+            Weight::News => true,
+            Weight::Back => {
+                let identity = row.identity();
+                self.rt.stats.revived += 1;
+                self.swim.forget(identity);
+                true
+            }
+        }
+    }
+
+    /// Takes what was heard about another member outside of SWIM's packets.
+    pub(super) fn hear(&mut self, heard: Member<Identity>, spread: bool) {
+        if heard.id().node != self.config.id && self.admit_heard(&heard) {
+            let wanted = self.swim.apply(heard, spread);
+            self.absorb(wanted);
+        }
+    }
+
+    /// Takes out of a packet what is no news. False if its sender is dead here, and does not know:
+    /// then nothing of it counts.
+    fn weigh_packet(&mut self, packet: &mut SwimPacket) -> bool {
+        let src = packet.header.src;
+        let alive = Member::new(src, packet.header.src_incarnation, State::Alive);
+        let dead = (self.table.get(src.node))
+            .is_some_and(|row| row.state == State::Down && row.identity() == src);
+        if dead && !self.admit_heard(&alive) {
+            self.table.tell_dead(&mut self.rt, src);
+            return false;
+        }
+        let updates = std::mem::take(&mut packet.updates);
+        let mut own = None;
+        for update in updates {
+            if update.id().node == self.config.id {
+                own = own.max(precedence::accusation(self.table.me(), &update));
+            } else if self.admit_heard(&update) {
+                packet.updates.push(update);
+            }
+        }
+        if let Some(incarnation) = own {
+            self.refute(self.swim.identity(), incarnation);
+        }
+        true
+    }
+
+    pub(super) fn fire_swim(&mut self, timer: foca::Timer<Identity>) {
+        let (_fired, wanted) = self.swim.fire(timer.clone());
+        self.absorb(wanted);
+        if let foca::Timer::SendIndirectProbe { probed_id, .. } = timer {
+            (self.prober).second_stage(&mut self.rt, self.table.me(), self.health, &probed_id);
+        }
+    }
+
+    /// Takes over what a call made SWIM want: its news first, then its timers and datagrams.
+    pub(super) fn absorb(&mut self, wanted: Wanted) {
+        if wanted.renewed {
+            self.rt.stats.renewals += 1;
+            let identity = self.swim.identity();
+            let me = self.table.me_mut();
+            me.set_identity(identity);
+            me.incarnation = 0;
+            self.table.doubt_deaths();
+        }
+        self.reconcile(wanted.touched);
+        for (timer, delay) in wanted.timers {
+            self.plan_swim(timer, delay, wanted.connected);
+        }
+        for (to, bytes) in wanted.sends {
+            self.send_swim(to, &bytes);
+        }
+    }
+
+    /// Plans one of SWIM's own timers: this node's bad health makes all of its probes longer.
+    fn plan_swim(&mut self, timer: foca::Timer<Identity>, delay: Duration, connected: bool) {
+        let factor = self.health.factor();
+        let delay = match timer {
+            foca::Timer::SendIndirectProbe { .. } => delay * factor,
+            foca::Timer::ChangeSuspectToDown {
+                member_id,
+                incarnation,
+                ..
+            } => {
+                let rt = &mut self.rt;
+                let confirmed = self.prober.confirmations(&member_id);
+                let timeout = Timeout::new(&rt.timing, &self.table, self.health);
+                (self.suspicions).raise(rt, timeout, timer, member_id, incarnation, confirmed);
+                BulkProbe::start_if_needed(rt, &self.table, &self.suspicions);
+                return;
+            }
+            foca::Timer::ProbeRandomMember(_)
+            | foca::Timer::PeriodicAnnounce(_)
+            | foca::Timer::PeriodicAnnounceDown(_)
+            | foca::Timer::PeriodicGossip(_)
+            | foca::Timer::RemoveDown(_) => match connected {
+                // Nodes that start as one shall not probe as one.
+                true => delay.mul_f64(self.rt.dice.below(1_000) as f64 / 1_000.0),
+                false => jittered(&mut self.rt.dice, delay * factor),
+            },
+        };
+        self.rt
+            .schedule
+            .set(self.rt.now + delay, Timer::Swim(timer));
+    }
+
+    /// Copies `foca`'s state of these nodes into the table.
+    fn reconcile(&mut self, touched: Vec<NodeId>) {
+        if touched.is_empty() {
+            return;
+        }
+        for member in self.swim.states(touched) {
+            let identity = *member.id();
+            if identity.node == self.config.id {
+                continue;
+            }
+            let known = self.table.get(identity.node).is_some();
+            if !known && member.state() == State::Down && self.table.was_pruned(&identity) {
+                self.swim.forget(identity);
+                continue;
+            }
+            let event =
+                self.table
+                    .observe(self.rt.now, identity, member.incarnation(), member.state());
+            if let Some(event) = event {
+                self.say(event);
+            }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Tests of one machine that is fed crafted packets.
+
+use bytes::Bytes;
+use foca::{Header, Member, Message, State};
+use shoal_api::member::Tags;
+use shoal_api::{Generation, Instant, Name, NodeId};
+
+use super::Membership;
+use crate::config::Config;
+use crate::io::Input;
+use crate::limits;
+use crate::stats::DropReason;
+use crate::wire::identity::tests::identity;
+use crate::wire::{
+    Carrier, EventBody, Heard, Identity, Label, Life, Meta, Part, SwimPacket, Writer, kind, proto,
+};
+
+fn machine() -> Membership {
+    let config = Config::new(
+        NodeId(1),
+        Generation(1),
+        Name::new("me").expect("a name"),
+        Label::new("").expect("a label"),
+        "10.0.0.1:1".parse().expect("an address"),
+        1,
+    );
+    Membership::new(config, Instant::ZERO).expect("a good configuration")
+}
+
+fn gossip(machine: &mut Membership, from: Identity, named: &[Identity]) -> Bytes {
+    let updates = named.iter().map(|id| Member::alive(*id)).collect();
+    gossip_of(machine, from, updates)
+}
+
+fn gossip_of(machine: &mut Membership, from: Identity, updates: Vec<Member<Identity>>) -> Bytes {
+    let packet = SwimPacket {
+        header: Header {
+            src: from,
+            src_incarnation: 0,
+            dst: machine.swim.identity(),
+            message: Message::Gossip,
+        },
+        updates,
+    };
+    let mut writer = Writer::new(&machine.rt.seal, Carrier::Datagram);
+    let life = Life {
+        node: from.node,
+        generation: from.generation,
+        version: 1,
+    };
+    writer.message(kind::SENDER, &proto::Life::from(life));
+    writer.section(kind::SWIM, &packet.encode());
+    writer.finish(&mut machine.rt.seal)
+}
+
+/// Makes somebody a member, so that what it says counts.
+fn meet(machine: &mut Membership, whom: Identity) {
+    machine.hear(Member::alive(whom), false);
+    while machine.poll_output().is_some() {}
+}
+
+fn feed(machine: &mut Membership, bytes: Bytes) {
+    let from = "10.0.0.2:1".parse().expect("an address");
+    machine.step(Instant::ZERO, Input::Datagram { from, bytes });
+    while machine.poll_output().is_some() {}
+}
+
+#[test]
+fn the_table_is_bounded() {
+    let mut machine = machine();
+    let named = |node: u128| identity(node, 1, 0, "10.0.0.3:1");
+    let sender = identity(2, 1, 0, "10.0.0.2:1");
+    meet(&mut machine, sender);
+    let beyond = limits::MEMBERS as u128 + 40;
+    for first in (3..beyond).step_by(30) {
+        let some: Vec<_> = (first..first + 30).map(named).collect();
+        let bytes = gossip(&mut machine, sender, &some);
+        feed(&mut machine, bytes);
+    }
+    assert_eq!(machine.members().count(), limits::MEMBERS);
+    assert!(machine.stats().updates_skipped > 0);
+    let stranger = gossip(&mut machine, named(u128::MAX), &[]);
+    feed(&mut machine, stranger);
+    assert_eq!(machine.stats().dropped(DropReason::Full), 1);
+}
+
+#[test]
+fn who_lives_takes_the_place_of_who_is_gone_for_longest() {
+    let mut machine = machine();
+    let named = |node: u128| identity(node, 1, 0, "10.0.0.3:1");
+    let sender = identity(2, 1, 0, "10.0.0.2:1");
+    let from = "10.0.0.2:1".parse().expect("an address");
+    meet(&mut machine, sender);
+    // Number 3 is gone for longest, then 4, and so on.
+    for first in (3..=limits::MEMBERS as u128).step_by(30) {
+        let some: Vec<_> = (first..(first + 30).min(limits::MEMBERS as u128 + 1))
+            .map(|node| Member::new(named(node), 0, State::Down))
+            .collect();
+        let bytes = gossip_of(&mut machine, sender, some);
+        let now = Instant::from_nanos(first as u64);
+        machine.step(now, Input::Datagram { from, bytes });
+        while machine.poll_output().is_some() {}
+    }
+    assert_eq!(machine.members().count(), limits::MEMBERS);
+    let gone = Member::new(named(1 << 70), 0, State::Down);
+    let bytes = gossip_of(&mut machine, sender, vec![gone]);
+    feed(&mut machine, bytes);
+    assert_eq!(
+        machine.stats().updates_skipped,
+        1,
+        "one gone is like another"
+    );
+    let strangers = gossip(&mut machine, sender, &[named(1 << 71), named(1 << 72)]);
+    feed(&mut machine, strangers);
+    assert_eq!(machine.members().count(), limits::MEMBERS);
+    assert_eq!(machine.living(), 4);
+    assert_eq!(machine.stats().members_displaced, 2);
+    assert!(machine.member(NodeId(100)).is_some());
+}
+
+#[test]
+fn what_a_stranger_says_counts_once_it_has_answered() {
+    let mut machine = machine();
+    let (stranger, other) = (
+        identity(2, 1, 0, "10.0.0.2:1"),
+        identity(3, 1, 0, "10.0.0.3:1"),
+    );
+    let bytes = gossip(&mut machine, stranger, &[other]);
+    feed(&mut machine, bytes);
+    assert_eq!(machine.members().count(), 1);
+    let number = machine.challenges.nonce(stranger.node, stranger.generation);
+    for (round, members) in [(number ^ 1, 1), (number, 3)] {
+        let mut writer = Writer::new(&machine.rt.seal, Carrier::Datagram);
+        let life = Life {
+            node: stranger.node,
+            generation: stranger.generation,
+            version: 1,
+        };
+        writer.message(kind::SENDER, &proto::Life::from(life));
+        let here = proto::Here {
+            identity: stranger.to_bytes(),
+            incarnation: 0,
+            round,
+        };
+        writer.message(kind::HERE, &here);
+        let bytes = writer.finish(&mut machine.rt.seal);
+        feed(&mut machine, bytes);
+        assert_eq!(machine.members().count(), members);
+    }
+}
+
+#[test]
+fn a_higher_id_that_is_back_does_not_keep_the_name() {
+    let mut machine = machine();
+    let two = identity(2, 1, 0, "10.0.0.2:1");
+    meet(&mut machine, two);
+    let meta = Meta {
+        life: Life {
+            node: two.node,
+            generation: two.generation,
+            version: 1,
+        },
+        name: machine.config.name.clone(),
+        tags: Tags::new(),
+    };
+    machine.learn(&meta);
+    machine.hear(Member::new(two, 0, State::Down), false);
+    machine
+        .name
+        .refuse(&mut machine.rt, &machine.table, two.node);
+    machine.hear(Member::new(two, 1, State::Alive), false);
+    assert!(machine.is_joined());
+    assert_eq!(machine.name_holder(), None);
+}
+
+#[test]
+fn a_newer_life_of_this_node_ends_it() {
+    for how in 0..2 {
+        let mut machine = machine();
+        let newer = identity(1, 2, 0, "10.0.0.9:1");
+        let bytes = match how {
+            0 => gossip(&mut machine, newer, &[]),
+            _ => gossip(&mut machine, identity(2, 1, 0, "10.0.0.2:1"), &[newer]),
+        };
+        feed(&mut machine, bytes);
+        assert_eq!(machine.next_deadline(), None);
+        let again = gossip(&mut machine, identity(3, 1, 0, "10.0.0.3:1"), &[]);
+        feed(&mut machine, again);
+        assert_eq!(machine.stats().dropped(DropReason::Ended), 1);
+    }
+}
+
+fn heard(item: &[u8]) -> Option<Vec<Heard>> {
+    let items = vec![Bytes::copy_from_slice(item)];
+    let section = proto::Broadcasts { items };
+    match section.check()? {
+        Part::Broadcasts(heard) => Some(heard),
+        other => panic!("{other:?} is none"),
+    }
+}
+
+#[test]
+fn what_a_newer_version_broadcasts_is_passed_on_once() {
+    let mut machine = machine();
+    // Field 15 of a broadcast, which no version knows, with three bytes.
+    let item = [0x7a, 3, 1, 2, 3];
+    machine.take_broadcasts(heard(&item).expect("it reads"));
+    machine.take_broadcasts(heard(&item).expect("it reads"));
+    assert_eq!(machine.queued().1, 1);
+    assert_eq!(machine.stats().broadcasts_known, 1);
+    let bodies = machine.broadcaster.queue.take(100, 1);
+    assert!(bodies[0].ends_with(&item), "as it came");
+    for number in 0..limits::UNKNOWN_KEPT as u16 + 10 {
+        let [high, low] = number.to_be_bytes();
+        let item = [0x7a, 2, high, low];
+        machine.take_broadcasts(heard(&item).expect("it reads"));
+    }
+    assert_eq!(
+        machine.broadcaster.queue.unknown_len(),
+        limits::UNKNOWN_KEPT
+    );
+}
+
+#[test]
+fn what_says_two_things_or_too_much_is_malformed() {
+    for bad in [
+        &[][..],
+        &[0x7a, 9],
+        &[0x0a, 0, 0x12, 0],
+        &vec![0; limits::BROADCAST_BYTES + 1],
+    ] {
+        assert!(heard(bad).is_none(), "{bad:?}");
+    }
+}
+
+#[test]
+fn a_time_that_cannot_be_is_refused() {
+    let mut machine = machine();
+    let name = crate::EventName::new("x").expect("a name");
+    let body = EventBody::new(name, Bytes::new(), false).expect("short");
+    let far = body.at(crate::LamportTime(u64::MAX));
+    assert!(!machine.broadcaster.events.on_gossip(&mut machine.rt, far));
+    assert_eq!(machine.stats().broadcasts_refused, 1);
+    assert_eq!(machine.clocks(), crate::Clocks::default());
+}
