@@ -1,5 +1,5 @@
-//! What a datagram costs: written and read, sealed and in plain text, as small as a probe and as long as
-//! a datagram may be.
+//! The cost of writing and reading an envelope, encrypted and in plaintext, at the size of a probe and of a
+//! full datagram.
 //!
 //! `cargo bench -p shoal-membership --features fuzzing --bench envelope`
 

@@ -1,10 +1,9 @@
-//! Network coordinates: each node places itself so that distances are round trip times.
+//! Network coordinates, in which the distance between two nodes estimates their round-trip time.
 //!
-//! Eight dimensions, a height for the way to the network, and an adjustment for what space cannot
-//! say. A node moves a little with each probe that is answered by datagram.
+//! A coordinate has eight Euclidean dimensions, a height for the access link, and an adjustment for
+//! non-Euclidean error. Each probe that is answered directly by datagram updates it.
 //!
-//! *Source*: Vivaldi (Dabek et al. 2004) and what Serf made of it: the numbers are Serf's, times are
-//! in seconds.
+//! Source: Vivaldi (Dabek et al. 2004), with Serf's extensions and constants. Times are in seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +15,17 @@ use crate::limits;
 
 const DIMENSIONS: usize = 8;
 const ERROR_MOST: f64 = 1.5;
-/// How much one measurement counts for the error, and for the place.
+/// The weight of one sample in the error and in the position: Vivaldi's `ce` and `cc`.
 const ERROR_SHARE: f64 = 0.25;
 const PLACE_SHARE: f64 = 0.25;
 const HEIGHT_LEAST: f64 = 10e-6;
 const ADJUSTMENTS: usize = 20;
 const TRIPS: usize = 3;
-/// How weakly the origin pulls, so that the whole does not drift.
+/// Scales the pull towards the origin, which prevents drift. A higher value pulls less.
 const GRAVITY: f64 = 150.0;
 const NEARLY_ZERO: f64 = 1e-6;
 
-/// Where a node is.
+/// A node's Vivaldi coordinate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Coordinate {
     /// The position, in seconds.
@@ -50,7 +49,7 @@ impl Default for Coordinate {
     }
 }
 
-/// The largest number that is sent, in microseconds: 24 bits with a sign.
+/// The largest encodable value: a signed 24-bit number of microseconds.
 const MICROS_MOST: i32 = (1 << 23) - 1;
 
 fn put_micros(buffer: &mut impl BufMut, seconds: f64) {
@@ -64,8 +63,8 @@ fn get_micros(buffer: &mut impl Buf) -> Option<f64> {
 }
 
 impl Coordinate {
-    /// Its binary form: places, height and adjustment in microseconds of 24 bits, and the error in
-    /// ten-thousandths of 16 bits.
+    /// Encodes position, height and adjustment as 24-bit microseconds, and the error as 16-bit
+    /// ten-thousandths.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut buffer = Vec::with_capacity(limits::COORDINATE_BYTES);
         for place in self.place {
@@ -78,7 +77,7 @@ impl Coordinate {
         buffer
     }
 
-    /// Reads one that fills the slice; nothing if it is out of range.
+    /// Returns `None` if the length or a value is out of range.
     pub fn decode(mut bytes: &[u8]) -> Option<Coordinate> {
         if bytes.len() != limits::COORDINATE_BYTES {
             return None;
@@ -106,12 +105,12 @@ impl Coordinate {
         if adjusted > 0.0 { adjusted } else { raw }
     }
 
-    /// The round trip time between the two.
+    /// The estimated round-trip time.
     pub fn distance(&self, other: &Coordinate) -> Duration {
         Duration::from_secs_f64(self.seconds(other))
     }
 
-    /// Moves away from another place by so much (towards it if negative).
+    /// Moves `force` seconds away from `from`, or towards it if `force` is negative.
     fn push(&mut self, force: f64, from: &Coordinate, dice: &mut Dice) {
         let mut away = [0.0; DIMENSIONS];
         for (way, (here, there)) in away.iter_mut().zip(self.place.iter().zip(&from.place)) {
@@ -120,7 +119,7 @@ impl Coordinate {
         let mut length = norm(&away);
         let apart = length > NEARLY_ZERO;
         if !apart {
-            // Two at one place go apart in any direction.
+            // Coincident nodes separate in a random direction.
             for way in &mut away {
                 *way = dice.below(2_001) as f64 / 1_000.0 - 1.0;
             }
@@ -145,11 +144,11 @@ fn norm(way: &[f64]) -> f64 {
     way.iter().map(|x| x * x).sum::<f64>().sqrt()
 }
 
-/// This node's coordinate, and what it was made of.
+/// This node's coordinate and its recent samples.
 #[derive(Debug, Default)]
 pub(crate) struct Vivaldi {
     own: Coordinate,
-    /// The last round trips to each member: the median counts, so that one slow answer does not.
+    /// The latest round-trip times per member. Their median filters out a single slow answer.
     trips: BTreeMap<NodeId, Vec<f64>>,
     adjustments: Vec<f64>,
     turn: usize,
@@ -160,7 +159,6 @@ impl Vivaldi {
         &self.own
     }
 
-    /// Forgets a member.
     pub fn forget(&mut self, node: NodeId) {
         self.trips.remove(&node);
     }
@@ -176,7 +174,7 @@ impl Vivaldi {
         sorted[sorted.len() / 2]
     }
 
-    /// Takes one measurement.
+    /// Applies one round-trip sample.
     pub fn update(&mut self, node: NodeId, other: &Coordinate, trip: Duration, dice: &mut Dice) {
         let trip = self.median(node, trip.as_secs_f64()).max(NEARLY_ZERO);
         let mut own = self.own.clone();
@@ -199,7 +197,7 @@ impl Vivaldi {
         let origin = Coordinate::default();
         let pull = (origin.seconds(&own) / GRAVITY).powi(2);
         own.push(-pull, &origin, dice);
-        // What a liar sent must not break this node's own place.
+        // A malicious coordinate must not corrupt the local one.
         self.own = if own.is_finite() {
             own
         } else {
@@ -213,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn round_trip_and_every_cut() {
+    fn round_trips_and_rejects_every_truncation() {
         let mut coordinate = Coordinate::default();
         coordinate.place[3] = -0.012_345;
         coordinate.height = 0.000_5;
@@ -227,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn distances_become_round_trips() {
+    fn distances_converge_to_round_trip_times() {
         // Two sites, 1 ms inside and 40 ms between.
         let trip = |a: usize, b: usize| match a % 2 == b % 2 {
             true => Duration::from_millis(1),

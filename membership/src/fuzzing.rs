@@ -1,7 +1,7 @@
-//! Targets of the fuzzer: datagrams as they arrive, and sections in envelopes that are right, of
-//! datagrams and of streams, fed to a whole machine.
+//! Fuzz targets that feed a whole machine with raw datagrams, or with arbitrary sections in valid
+//! envelopes.
 //!
-//! Each says whether anything was accepted, and panics if a promise is broken. The machine checks its
+//! Each returns whether any input was accepted, and panics if a limit is exceeded. The machine checks its
 //! own invariants after each step.
 
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::{
     QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,
 };
 
-/// Types of sections from that of broadcasts on.
+/// The number of section types for events and queries, starting at `kind::BROADCASTS`.
 const TALK_KINDS: u8 = 6;
 
 fn name(number: u8) -> Name {
@@ -29,7 +29,7 @@ fn address(number: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, number], 7946))
 }
 
-/// A key that all have.
+/// All nodes share one key.
 fn secrecy(policy: Policy) -> Secrecy {
     let key = Keyring::new(Key::new([7; 32]));
     Secrecy::new(policy, Some(key)).expect("there is a key")
@@ -52,14 +52,14 @@ fn label() -> Label {
     Label::new("shoal").expect("a label")
 }
 
-/// A machine that is fed, with what it answers held to the limits.
+/// The machine under test. Its outputs are checked against the limits.
 struct Fed {
     machine: Membership,
     now: Instant,
 }
 
 impl Fed {
-    /// Node 1, which knows node 2, and takes what is sealed and what is not.
+    /// Node 1, which knows node 2 and accepts both encrypted and plaintext packets.
     fn new() -> Fed {
         let mut fed = Fed {
             machine: machine(1, Policy::Incoming),
@@ -75,7 +75,7 @@ impl Fed {
         self.step(Input::Datagram { from, bytes });
     }
 
-    /// Lets time pass, with whatever becomes due.
+    /// Advances the time, and fires the timers that are due.
     fn wait(&mut self, time: Duration) {
         self.now = self.now + time;
         for _ in 0..8 {
@@ -98,7 +98,7 @@ impl Fed {
         assert!(sent <= 64, "one step sends {sent} datagrams");
     }
 
-    /// What was received and not dropped.
+    /// The number of packets received and not dropped.
     fn accepted(&self) -> u64 {
         let stats = self.machine.stats();
         stats.received_total() - stats.dropped_total()
@@ -112,13 +112,13 @@ struct Recorded {
     frames: Vec<Bytes>,
 }
 
-/// What node 2 sends node 1 by datagrams while it joins through it, in order.
+/// The datagrams that node 2 sends while it joins through node 1, in order.
 fn recorded() -> &'static [(SocketAddr, Bytes)] {
     static RECORDED: OnceLock<Vec<(SocketAddr, Bytes)>> = OnceLock::new();
     RECORDED.get_or_init(|| record(Policy::Incoming).datagrams)
 }
 
-/// Both live for two seconds, and tell and ask each other something in the middle.
+/// Runs both nodes for two seconds. After one second, each sends an event and a query.
 fn record(policy: Policy) -> Recorded {
     let (mut one, mut two) = (machine(1, policy), machine(2, policy));
     let seeds = vec![address(1)];
@@ -149,7 +149,7 @@ fn record(policy: Policy) -> Recorded {
     recorded
 }
 
-/// Hands the other machine what it is sent. Both call a stream by the same number.
+/// Delivers an output to the other machine. Both ends of a stream use the same number.
 fn carry(from: u8, output: Output, to: &mut Membership, now: Instant) {
     let from = address(from);
     if let Output::Datagram { bytes, .. } = output {
@@ -168,7 +168,7 @@ fn carry(from: u8, output: Output, to: &mut Membership, now: Instant) {
     }
 }
 
-/// Something to ask all, with acknowledgements.
+/// A query for all members, with acknowledgements.
 fn question() -> QueryRequest {
     let options = QueryOptions {
         tags: vec![("a".into(), "[0-9]*".into())],
@@ -188,7 +188,7 @@ fn talk_to_all(machine: &mut Membership, now: Instant) {
     machine.step(now, Input::Ask { token, request });
 }
 
-/// One datagram as it arrives.
+/// Fuzzes one raw datagram.
 pub fn datagram(input: &[u8]) -> bool {
     let mut fed = Fed::new();
     let before = fed.accepted();
@@ -198,7 +198,7 @@ pub fn datagram(input: &[u8]) -> bool {
     accepted
 }
 
-/// Datagrams that a node sends, plain and sealed.
+/// Seeds for [`datagram`], both plaintext and encrypted.
 pub fn datagrams() -> Vec<Vec<u8>> {
     let sent = |policy| {
         let recorded = record(policy).datagrams;
@@ -211,8 +211,8 @@ pub fn datagrams() -> Vec<Vec<u8>> {
     [sent(Policy::Incoming), sent(Policy::Required)].concat()
 }
 
-/// Several sets of sections, each after who sends it and a length of two bytes, big end first, and each
-/// in an envelope of its own.
+/// Fuzzes the sections of datagrams. Each chunk of the input gets a valid envelope, and its first byte
+/// selects the source address and a delay.
 pub fn sections(input: &[u8]) -> bool {
     let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
     let mut fed = Fed::new();
@@ -226,7 +226,7 @@ pub fn sections(input: &[u8]) -> bool {
     fed.accepted() > before
 }
 
-/// The pieces of an input: a byte, and as many as a length of two bytes says, big end first.
+/// Splits the input into chunks: a selector byte, a big-endian 16-bit length, and a body.
 fn pieces(mut input: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (head, rest) = input.split_first_chunk::<3>()?;
@@ -242,8 +242,8 @@ fn piece(head: u8, body: &[u8]) -> Vec<u8> {
     [&[head][..], &length.to_be_bytes(), body].concat()
 }
 
-/// Bodies of the sections of events, queries, answers and what is compared of them, each after its
-/// type. The machine has asked a query itself.
+/// Fuzzes the section bodies of events, queries, answers and event digests while a local query is open. The
+/// first byte of each chunk selects the section type.
 pub fn talk(input: &[u8]) -> bool {
     let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
     let mut fed = Fed::new();
@@ -263,7 +263,10 @@ pub fn talk(input: &[u8]) -> bool {
         fed.take(address(2), writer.finish(&mut seal));
         let machine = &fed.machine;
         let most = machine.clocks().event.max(machine.clocks().query);
-        assert!(most.0 < u64::MAX / 2, "nobody uses up all times");
+        assert!(
+            most.0 < u64::MAX / 2,
+            "the Lamport clocks are not exhausted"
+        );
         assert!(machine.queued().1 <= limits::BROADCASTS);
         let (asked, open) = machine.queries_open();
         assert!(asked <= limits::QUERIES_ASKED && open <= limits::QUERIES_OPEN);
@@ -272,7 +275,7 @@ pub fn talk(input: &[u8]) -> bool {
     fed.accepted() > before
 }
 
-/// What nodes say to each other of events and queries, one by one and all in one.
+/// Seeds for [`talk`]: recorded sections, separately and concatenated.
 pub fn talk_sent() -> Vec<Vec<u8>> {
     let sections = opened(Carrier::Datagram, recorded().iter().map(|(_, bytes)| bytes));
     let talk = (sections.iter().flatten())
@@ -286,8 +289,8 @@ pub fn talk_sent() -> Vec<Vec<u8>> {
     all
 }
 
-/// Sections of frames, each frame after the stream that it comes on, in envelopes that are right. A
-/// frame without sections ends its stream.
+/// Fuzzes the sections of stream frames. The first byte of each chunk selects the stream, and an empty
+/// chunk closes it.
 pub fn frames(input: &[u8]) -> bool {
     let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
     let mut fed = Fed::new();
@@ -315,7 +318,7 @@ pub fn frames(input: &[u8]) -> bool {
     fed.accepted() > before
 }
 
-/// The sections of frames that a node sends, one by one and all in one.
+/// Seeds for [`frames`]: recorded frames, separately and concatenated.
 pub fn frames_sent() -> Vec<Vec<u8>> {
     let recorded = record(Policy::Incoming).frames;
     let mut all: Vec<_> = opened(Carrier::Frame, &recorded)
@@ -328,7 +331,7 @@ pub fn frames_sent() -> Vec<Vec<u8>> {
     all
 }
 
-/// Datagrams or frames taken apart.
+/// Splits packets into their sections.
 fn opened<'a>(carrier: Carrier, all: impl IntoIterator<Item = &'a Bytes>) -> Vec<Vec<Section>> {
     let seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
     let open = |bytes| seal.open(carrier, bytes).expect("a node's own").sections;
@@ -345,7 +348,7 @@ fn written(sections: &[Section]) -> Vec<u8> {
     bytes
 }
 
-/// The sections of what a node sends, one by one and all in one.
+/// Seeds for [`sections`]: recorded datagrams, separately and concatenated.
 pub fn sections_sent() -> Vec<Vec<u8>> {
     let sent = opened(Carrier::Datagram, recorded().iter().map(|(_, bytes)| bytes));
     let mut all: Vec<_> = sent
@@ -361,7 +364,7 @@ pub fn sections_sent() -> Vec<Vec<u8>> {
     all
 }
 
-/// A label and a key, for measuring what the envelope costs.
+/// Exposes the envelope to the benchmark.
 #[derive(Debug)]
 pub struct Envelope {
     seal: Seal,
@@ -369,7 +372,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// One that seals, or leaves what it holds in plain text, with a body of so many bytes.
+    /// An encrypted or plaintext envelope with a body of `bytes` bytes.
     pub fn new(sealed: bool, bytes: usize) -> Envelope {
         let policy = match sealed {
             true => Policy::Required,
@@ -388,7 +391,7 @@ impl Envelope {
         writer.finish(&mut self.seal)
     }
 
-    /// Reads one.
+    /// Returns whether a datagram is valid.
     pub fn read(&self, datagram: &Bytes) -> bool {
         self.seal.open(Carrier::Datagram, datagram).is_ok()
     }

@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out of it.
+//! The inputs and outputs of the state machine.
 
 use std::net::SocketAddr;
 
@@ -11,76 +11,61 @@ use crate::wire::{
     Reply, Secrecy, UserEvent,
 };
 
-/// A stream, as the machine and its holder name it to each other.
+/// Identifies a stream between the machine and its shell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StreamId {
-    /// The machine wished for it; numbers rise and are never used again.
+    /// Outbound. The machine assigns increasing numbers.
     Opened(u64),
-    /// Another node opened it; the holder gives the number, never the same again.
+    /// Inbound. The shell assigns the number, and never reuses it.
     Accepted(u64),
 }
 
-/// Something that happens to a member.
+/// An input of [`crate::Membership::step`].
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The deadline passed. Datagrams that wait should be given first, as they may refute what
-    /// the deadline would decide.
+    /// The deadline has passed. The shell should deliver pending datagrams first, because they may hold an
+    /// ack or a refutation.
     Wake,
-    /// What this node's clock says at this step; until the next of these it runs as the monotonic one does. It is
-    /// told to whoever probes this node, and decides nothing here.
+    /// The wall-clock time at this step, extrapolated until the next reading. It is only reported in acks.
     Calendar(Timestamp),
     /// A datagram arrived.
     Datagram {
-        /// Where it came from; answers go back there.
+        /// The source address, to which replies go.
         from: SocketAddr,
-        /// All of it.
         bytes: Bytes,
     },
     /// A frame arrived on a stream, in the order in which it was sent.
     Frame {
-        /// The stream; one that another node opened is known by its first frame.
+        /// An inbound stream is announced by its first frame.
         stream: StreamId,
         /// The other end's address.
         from: SocketAddr,
-        /// All of it, at most [`crate::limits::FRAME_BYTES`].
+        /// At most [`crate::limits::FRAME_BYTES`].
         bytes: Bytes,
     },
-    /// A stream ended, could not be opened, or took too long. Nothing more comes or goes on it.
-    Closed {
-        /// The stream.
-        stream: StreamId,
-    },
-    /// Join through any of these, and keep trying until it works. Addresses are added to those of
-    /// earlier joins; the own address is ignored. Seeds that are no members are asked again from
-    /// time to time, so that clusters that were formed apart find each other.
-    Join {
-        /// Where living members may be.
-        seeds: Vec<SocketAddr>,
-    },
-    /// Leave in good order. Final for this life: [`Output::Left`] follows within about two seconds.
+    /// A stream was closed, could not be opened, or timed out. No further frames follow.
+    Closed { stream: StreamId },
+    /// Adds seeds, and retries until a join succeeds. This node's own address is ignored. Seeds that are
+    /// not members are retried periodically, so that clusters that formed separately merge.
+    Join { seeds: Vec<SocketAddr> },
+    /// Leaves gracefully, which is final for this generation. [`Output::Left`] follows within about two
+    /// seconds in the LAN profile.
     Leave,
-    /// Tell something else about this node.
+    /// Replaces this node's tags.
     SetTags(NodeTags),
-    /// Seal and open with these keys from here on.
+    /// Replaces the encryption policy and the keys.
     SetSecrecy(Secrecy),
-    /// Tell all members, this node too, an event. Nothing happens while this node leaves.
+    /// Broadcasts a user event to all members, including this node. It is ignored while this node leaves.
     TellEvent(EventBody),
-    /// Ask members, this node too if it is meant. What comes back is said as [`Output::Reply`],
-    /// the end as [`Output::QueryEnded`], each with the token.
+    /// Queries the matching members, which may include this node. Each [`Output::Reply`] and the final
+    /// [`Output::QueryEnded`] carry the token.
     Ask {
-        /// By which the shell knows it again; no two queries that are open share one.
+        /// Must be unique among the open queries.
         token: QueryToken,
-        /// What to ask, and whom.
         request: QueryRequest,
     },
-    /// Answer a query that was said as [`Output::Query`]. Only the first answer counts, and none
-    /// after its deadline.
-    Answer {
-        /// Which query.
-        query: QueryKey,
-        /// The answer.
-        body: AnswerBody,
-    },
+    /// Answers an [`Output::Query`]. Only the first answer before the deadline is sent.
+    Answer { query: QueryKey, body: AnswerBody },
     /// Send one datagram to a member, even a failed one. It is dropped if the member is unknown.
     Direct {
         /// The receiver.
@@ -88,44 +73,36 @@ pub enum Input {
         /// At most [`crate::limits::DIRECT_BYTES`].
         bytes: Bytes,
     },
-    /// Take a member that failed off the list, everywhere: it counts as left from here on, or is
-    /// forgotten at once. Nothing happens to one that lives.
+    /// Marks a failed member as left on all nodes, like Serf's `force-leave`. A live member is not
+    /// affected.
     Remove {
-        /// Which member.
         node: NodeId,
-        /// Forget it at once.
+        /// Also removes the member from the table immediately.
         prune: bool,
     },
 }
 
-/// Something that a member wants done or known.
+/// An action for the shell to perform, or a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send it; losing it is harmless.
+    /// Send a datagram. The protocol tolerates its loss.
     Datagram {
-        /// Where to.
         to: SocketAddr,
         /// At most [`crate::limits::DATAGRAM_BYTES`].
         bytes: Bytes,
     },
-    /// Open a stream and send the frames that follow on it. If that fails, or ends, say
-    /// [`Input::Closed`].
-    Open {
-        /// Its name, new.
-        stream: StreamId,
-        /// Where to.
-        to: SocketAddr,
-    },
-    /// Send a frame on a stream, in this order; losing it is harmless if the stream ends with it.
+    /// Open a stream for the frames that follow. Report its failure or end with [`Input::Closed`].
+    Open { stream: StreamId, to: SocketAddr },
+    /// Send a frame, in order. A frame may be lost only if its stream ends there.
     Frame {
-        /// The stream; of one that has ended meanwhile the frame is dropped.
+        /// If the stream has ended, drop the frame.
         stream: StreamId,
         /// At most [`crate::limits::FRAME_BYTES`].
         bytes: Bytes,
     },
-    /// End a stream after what was said on it so far is sent. It is not spoken of again.
+    /// Close a stream after its pending frames are sent. No further output refers to it.
     Close {
-        /// The stream, one that the machine opened.
+        /// Always an outbound stream.
         stream: StreamId,
     },
     /// A member sent this node a direct datagram.
@@ -137,60 +114,32 @@ pub enum Output {
     },
     /// The list of members changed.
     Event(MemberEvent),
-    /// What the clock of a member says at this step, give or take half a round trip. Said once for each probe that is
-    /// answered at once.
-    Time {
-        /// Whose.
-        node: NodeId,
-        /// What.
-        time: Timestamp,
-    },
-    /// A user event, told by this node or another. Each is said once, in the order of logical times:
-    /// what came early has waited for those before it, for four rounds of gossip at most. One that
-    /// was missed for longer comes late.
+    /// A member's wall-clock time at this step, accurate to half a round trip. Emitted for each probe that
+    /// is answered directly.
+    Time { node: NodeId, time: Timestamp },
+    /// A user event from any node. Each is delivered once, in Lamport order. An event waits at most four
+    /// gossip rounds for earlier ones; one that is missing for longer is delivered out of order.
     UserEvent(UserEvent),
-    /// This node is asked; it may answer until the deadline, or not at all.
+    /// A query for this node. Answering is optional.
     Query(Query),
-    /// Something came back of a query of this node's own.
-    Reply {
-        /// Which query.
-        token: QueryToken,
-        /// What, from whom.
-        reply: Reply,
-    },
-    /// A query of this node's own is over: no more replies come.
-    QueryEnded {
-        /// Which query.
-        token: QueryToken,
-        /// Why.
-        end: QueryEnd,
-    },
-    /// One of those to join through answered, once for each time that it was given.
-    SeedAnswered {
-        /// As it was given.
-        seed: SocketAddr,
-    },
-    /// Whom this node joins through seals with that key, which this node has and did not seal with: it does
-    /// from here on. Keep it so, as [`Input::SetSecrecy`] says again which one is the primary one.
-    SealsWith {
-        /// Which one.
-        key: KeyId,
-    },
-    /// Another living node holds this node's name. While it joins, it stays outside and asks
-    /// again; a node that is inside already goes on, and should be given another name. Said once
-    /// per holder.
-    NameRefused {
-        /// The name.
-        name: Name,
-        /// Who holds it.
-        holder: NodeId,
-    },
-    /// Another process runs with this node's id and a newer life (or, with the same life, with an
-    /// address that wins): this one is silent from here on and should end.
+    /// A reply to a local query.
+    Reply { token: QueryToken, reply: Reply },
+    /// A local query has ended, and no more replies follow.
+    QueryEnded { token: QueryToken, end: QueryEnd },
+    /// A seed answered. Emitted once for each [`Input::Join`] that names it.
+    SeedAnswered { seed: SocketAddr },
+    /// This node has adopted its seed's primary key, which it already had as a secondary key. The shell
+    /// must record that, because the next [`Input::SetSecrecy`] sets the primary key again.
+    SealsWith { key: KeyId },
+    /// Another live node has this node's name. A joining node stays out of the cluster and retries. A
+    /// member keeps running, and should be renamed. Emitted once per holder.
+    NameRefused { name: Name, holder: NodeId },
+    /// Another process has this node's id with a higher generation, or with the same generation and a
+    /// higher address. The machine has stopped, and the process should exit.
     Superseded {
-        /// The life of the other.
+        /// The other process's generation.
         by: Generation,
     },
-    /// Leaving is complete; the machine is silent from here on.
+    /// The leave is complete, and the machine has stopped.
     Left,
 }

@@ -1,4 +1,4 @@
-//! What the machine counts. The shell exports it; nothing here is read to decide anything.
+//! Counters that the shell exports as metrics. No protocol decision reads them.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ pub enum DropReason {
     Short,
     /// Longer than a datagram may be.
     Long,
-    /// A version of the envelope that this node does not speak.
+    /// An unsupported envelope version.
     Version,
     /// A flag that this node does not know.
     Flags,
     /// Encrypted with a key that this node does not have.
     Key,
-    /// Of another cluster.
+    /// The label of another cluster.
     Label,
-    /// Damaged.
+    /// A plaintext packet is corrupt.
     Checksum,
-    /// Its sections do not add up.
+    /// The section framing is invalid.
     Sections,
-    /// It does not say who sent it.
+    /// The sender section is missing, repeated or invalid.
     Sender,
     /// A section of a known type has a body that is malformed or out of bounds.
     Body,
@@ -31,27 +31,27 @@ pub enum DropReason {
     Refused,
     /// This node is the sender.
     Own,
-    /// From an older life of a node that has a newer one.
+    /// From a superseded generation of a node.
     OldLife,
     /// From a node that does not fit the table.
     Full,
     /// This node has left or was superseded.
     Ended,
-    /// Not encrypted, and this node takes encrypted ones only.
+    /// Plaintext, which the policy rejects.
     Plain,
-    /// It does not open with the key that it names: forged, damaged, or of another cluster.
+    /// Authentication failed: the packet is forged, corrupt, or from another cluster.
     Forged,
-    /// Heard before, or so old that it may have been.
+    /// A replay, or older than the replay window.
     Replayed,
-    /// Before this node had heard who is gone, and too much of it waited already.
+    /// The buffer for packets that arrive before the first sync is full.
     Early,
-    /// From a node that is not known and does not answer, or whose address told of too many such nodes
-    /// lately.
+    /// From an unknown node that did not answer its challenge, or whose address exceeded the rate limit on
+    /// new members.
     Strangers,
 }
 
 impl DropReason {
-    /// All of them, in order.
+    /// In order of declaration.
     pub const ALL: [DropReason; 21] = [
         DropReason::Short,
         DropReason::Long,
@@ -76,7 +76,7 @@ impl DropReason {
         DropReason::Strangers,
     ];
 
-    /// The word for it, as a metric's label.
+    /// The value of the metric label.
     pub fn as_str(self) -> &'static str {
         match self {
             DropReason::Short => "short",
@@ -104,31 +104,31 @@ impl DropReason {
     }
 }
 
-/// What a datagram is mainly for, by its first section.
+/// The class of a packet, by its first section after the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Traffic {
-    /// Pings, their answers, and those through others.
+    /// Direct and indirect pings, acks and nacks.
     Probe,
-    /// Updates and news, sent for their own sake.
+    /// Updates and notices that are not piggybacked.
     Gossip,
-    /// Doubts, calls and what they bring.
+    /// Witness requests, calls, their answers and rumours.
     Suspicion,
-    /// User events, queries and their answers.
+    /// User events, queries, replies and direct datagrams.
     Talk,
-    /// Joining, and looking for failed members.
+    /// Joins, and reconnections to failed members.
     Join,
-    /// Names and tags, pulled.
+    /// Metadata fetches.
     Meta,
-    /// Synchronising by datagrams.
+    /// State syncs over datagrams.
     Sync,
-    /// Frames of streams, whatever they say.
+    /// All stream frames.
     Stream,
-    /// What was not understood.
+    /// Dropped datagrams.
     Dropped,
 }
 
 impl Traffic {
-    /// All of them, in order.
+    /// In order of declaration.
     pub const ALL: [Traffic; 9] = [
         Traffic::Probe,
         Traffic::Gossip,
@@ -141,7 +141,7 @@ impl Traffic {
         Traffic::Dropped,
     ];
 
-    /// The word for it, as a metric's label.
+    /// The value of the metric label.
     pub fn as_str(self) -> &'static str {
         match self {
             Traffic::Probe => "probe",
@@ -160,9 +160,7 @@ impl Traffic {
 /// Datagrams or frames, and their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Volume {
-    /// How many.
     pub packets: u64,
-    /// How long together.
     pub bytes: u64,
 }
 
@@ -171,7 +169,7 @@ pub const TRIP_MICROS: [u64; 10] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 500_000,
 ];
 
-/// Counters since the machine was made. They only rise.
+/// Monotonic counters, starting at zero with the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     received: [Volume; Traffic::ALL.len()],
@@ -180,92 +178,91 @@ pub struct Stats {
     pub probes: u64,
     /// Probes that had no answer to the first ping in time.
     pub probes_indirect: u64,
-    /// Of these, tried by stream, too.
+    /// Indirect probes that also used a stream.
     pub probes_by_stream: u64,
     /// Probes that had no answer at all.
     pub probes_failed: u64,
-    /// Probes that only a juror answered for the member.
+    /// Probes in which only a witness reached the target.
     pub vouched: u64,
-    /// Pings that were answered directly, by how long that took: one count for each of
-    /// [`TRIP_MICROS`], and one for all that took longer.
+    /// A histogram of the round-trip times of direct pings, with the buckets of [`TRIP_MICROS`].
     pub trips: [u64; TRIP_MICROS.len() + 1],
-    /// Their times together, in microseconds.
+    /// The sum of those times.
     pub trip_micros: u64,
-    /// Times another member confirmed a suspicion of this node.
+    /// Confirmations of suspicions that this node raised.
     pub confirmations: u64,
-    /// Times this node said that it lives, since others suspected it or held it for dead.
+    /// Times this node refuted a suspicion or its own death.
     pub refutations: u64,
-    /// Members that were dead and turned out to live.
+    /// Dead members that turned out to be alive.
     pub revived: u64,
-    /// Failed members that this node looked for.
+    /// Attempts to reach a failed member.
     pub reconnects: u64,
-    /// Streams that the machine wanted opened.
+    /// Outbound streams requested.
     pub streams: u64,
-    /// Of these, ended before the machine ended them.
+    /// Outbound streams that ended before the machine closed them.
     pub streams_failed: u64,
-    /// Streams not even asked for, since too many were open.
+    /// Outbound streams not requested, because too many were open.
     pub streams_refused: u64,
     /// Sections of an unknown type, skipped.
     pub sections_skipped: u64,
-    /// News of members that did not fit the table, skipped.
+    /// Updates skipped because the table was full.
     pub updates_skipped: u64,
-    /// Members that were not known and not taken, since one address, or all together, told of too many.
+    /// Unknown members refused by the rate limit.
     pub strangers_refused: u64,
-    /// Members that were gone and made room for living ones in a full table.
+    /// Departed members evicted from a full table.
     pub members_displaced: u64,
-    /// Pieces of news dropped from a full queue.
+    /// Notices dropped from a full queue.
     pub news_dropped: u64,
     /// Seeds ignored because there were too many.
     pub seeds_ignored: u64,
     /// Probes of members that ended in a suspicion.
     pub suspicions: u64,
-    /// Suspicions that were refuted before their time was over, so that nothing was declared.
+    /// Suspicions refuted before their timeout.
     pub suspicions_refuted: u64,
     /// Members that this node itself declared dead.
     pub declared: u64,
-    /// Times this node took a new identity because others held it for dead.
+    /// Times this node took a new identity because its incarnation numbers ran out.
     pub renewals: u64,
-    /// Times the machine was woken much too late and gave the others that time on top.
+    /// Times the machine was woken at least half a probe period late.
     pub stalls: u64,
-    /// Pulls of what a node tells about itself, sent.
+    /// Metadata requests sent.
     pub pulls: u64,
-    /// Synchronisations started.
+    /// State syncs started.
     pub syncs: u64,
-    /// Synchronisations that brought something.
+    /// Batches of sync entries that changed the table.
     pub syncs_fruitful: u64,
-    /// Times another living node was seen with this node's name.
+    /// Times another live node was seen with this node's name.
     pub name_conflicts: u64,
-    /// Events that this node told.
+    /// User events that this node published.
     pub events_told: u64,
-    /// Events delivered, own ones too.
+    /// New events that were gossiped or published locally.
     pub events_heard: u64,
-    /// Events delivered that gossip had missed, and a synchronisation brought.
+    /// New events that gossip missed and a sync brought.
     pub events_caught_up: u64,
-    /// Events not delivered because they were told before this node joined.
+    /// Events not delivered because they precede this node's join.
     pub events_before: u64,
-    /// Queries that this node asked.
+    /// Queries that this node started.
     pub queries_asked: u64,
-    /// Queries heard, own ones too.
+    /// Distinct queries seen, including local ones.
     pub queries_heard: u64,
     /// Queries for this node that it left unanswered, because too many were open.
     pub queries_unanswered: u64,
     /// Answers that this node gave.
     pub answers_sent: u64,
-    /// Answers of this node's that came too late, or twice.
+    /// Local answers dropped as late or repeated.
     pub answers_late: u64,
-    /// Acknowledgements and answers sent once more because no receipt had come.
+    /// Replies retransmitted for lack of a receipt.
     pub replies_repeated: u64,
-    /// Answers of others passed on to who asked.
+    /// Replies relayed for other members.
     pub answers_relayed: u64,
-    /// Acknowledgements and answers to queries of this node's.
+    /// Acknowledgements and answers received for local queries.
     pub replies: u64,
-    /// Those that had come before.
+    /// Duplicate replies.
     pub replies_known: u64,
-    /// Those to queries that were over.
+    /// Replies to queries that had ended.
     pub replies_late: u64,
-    /// Broadcasts that came again.
+    /// Duplicate broadcasts.
     pub broadcasts_known: u64,
-    /// Broadcasts refused: too old, or of a time that cannot be.
+    /// Broadcasts whose Lamport time was too old or implausible.
     pub broadcasts_refused: u64,
     /// Broadcasts dropped from a full queue before they were spread.
     pub broadcasts_dropped: u64,
@@ -273,12 +270,10 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// What was given to the machine of that kind.
     pub fn received(&self, traffic: Traffic) -> Volume {
         self.received[traffic as usize]
     }
 
-    /// What the machine wanted sent of that kind.
     pub fn sent(&self, traffic: Traffic) -> Volume {
         self.sent[traffic as usize]
     }

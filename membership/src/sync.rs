@@ -60,7 +60,8 @@ pub(crate) fn send_digest(rt: &mut Runtime, table: &Table, broadcaster: &Broadca
     rt.stats.syncs += 1;
     let buckets = table.digest();
     let mut writer = rt.writer(to.carrier());
-    // The events first: whoever asked on a stream ends it once the entries have been exchanged.
+    // The event digest goes first, because the initiator closes the stream after the exchange of
+    // entries.
     writer.message(kind::EVENT_DIGEST, &broadcaster.digest(false));
     writer.message(kind::DIGEST, &proto::Digest { buckets });
     rt.send(to, Traffic::Sync, writer);
@@ -74,7 +75,7 @@ pub(crate) fn answer_digest(rt: &mut Runtime, table: &Table, to: Via, theirs: &[
     if differ != 0 {
         send_entries(rt, table, to, differ);
     }
-    // On a stream the want also says that this was all.
+    // On a stream, the want also marks the end of the entries.
     if differ != 0 || matches!(to, Via::Stream(..)) {
         rt.send_message(to, kind::WANT, &proto::Want { buckets: differ });
     }
@@ -87,8 +88,8 @@ pub(crate) fn answer_want(rt: &mut Runtime, table: &Table, to: Via, buckets: u64
     rt.close_stream(to);
 }
 
-/// Sends the entries of some buckets, from a random one on, so that a bound on one answer does
-/// not always cut off the same.
+/// Sends the entries of the buckets in a bitmap. It starts at a random bucket, so that the size limit
+/// does not always cut off the same entries.
 fn send_entries(rt: &mut Runtime, table: &Table, to: Via, buckets: u64) {
     let first = rt.dice.below(limits::SYNC_BUCKETS as u64) as usize;
     let turn = |row: &Row| {

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_life_has_a_number_of_its_own_that_stays() {
+    fn each_generation_has_its_own_stable_nonce() {
         let challenges = Challenges::new(Dice::new(1));
         let nonce = |node, generation| challenges.nonce(NodeId(node), Generation(generation));
         assert_eq!(nonce(2, 1), nonce(2, 1));

@@ -1,8 +1,8 @@
-//! How many members that were not known one address may tell of, and all addresses together: whoever has the
-//! key can make up any number of them.
+//! Limits the rate at which unknown members are admitted, per source address and in total, because a holder
+//! of the key can invent any number of them.
 //!
-//! A node that finds company knows nobody, so that it takes whatever it is told for a moment. Afterwards some
-//! join now and then, or a part of the cluster comes back; what is refused then is heard of again from others.
+//! A node that has just joined must learn the whole cluster, so the limit is suspended for
+//! [`limits::WELCOME`]. A real member that is refused later is learned again from another source.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,17 +13,17 @@ use shoal_api::Instant;
 use crate::limits;
 use crate::runtime::{Runtime, Via};
 
-/// What was taken of late. At most [`limits::STRANGER_SOURCES`] addresses.
+/// Leaky buckets for at most [`limits::STRANGER_SOURCES`] addresses, and one for their total.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimiter {
-    /// Until then everybody is taken.
+    /// The limit is suspended until this time.
     open: Instant,
-    /// For each address, when all that it told of will be forgiven: each takes a pause more.
+    /// When each bucket will be empty. Each admission adds one interval.
     sources: BTreeMap<IpAddr, Instant>,
     all: Instant,
 }
 
-/// Takes one more, if what is not forgiven is below the most.
+/// Adds one admission to a bucket, unless that exceeds the burst.
 fn take(forgiven: &mut Instant, now: Instant, pause: Duration, most: u32) -> bool {
     let next = now.max(*forgiven) + pause;
     let fits = next.since(now) <= pause * most;
@@ -34,7 +34,7 @@ fn take(forgiven: &mut Instant, now: Instant, pause: Duration, most: u32) -> boo
 }
 
 impl RateLimiter {
-    /// This node has found company.
+    /// Suspends the limit, because this node has just joined.
     pub fn open(&mut self, now: Instant) {
         self.open = now + limits::WELCOME;
     }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_takes_all_and_later_each_address_has_its_share() {
+    fn the_limit_per_address_starts_after_the_grace_period() {
         let mut limiter = RateLimiter::default();
         let start = Instant::from_nanos(7);
         limiter.open(start);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn all_addresses_together_have_a_share_and_few_are_remembered() {
+    fn the_total_rate_and_the_number_of_addresses_are_bounded() {
         let mut limiter = RateLimiter::default();
         let now = Instant::from_nanos(7);
         let each = 2;

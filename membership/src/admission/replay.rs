@@ -1,8 +1,7 @@
-//! What was heard of whom, so that a datagram that is sent again by somebody else has no effect.
+//! Replay protection with a sliding window per sender.
 //!
-//! Every sealed datagram carries a number that its sender's life counts up, proven by the seal. For
-//! each sender the newest number is kept, with a window of those before it: within it datagrams may
-//! overtake each other, and each counts once; what is older than the window is dropped.
+//! Each encrypted packet has an authenticated sequence number. Within the window, packets may arrive in any
+//! order and each is accepted once. Older packets are dropped.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +12,15 @@ use crate::wire::{Life, Number};
 
 const WORDS: usize = limits::REPLAY_WINDOW / 64;
 
-/// What was heard of all senders, at most [`limits::MEMBERS`] of them.
+/// The windows of at most [`limits::MEMBERS`] senders.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayFilter {
     senders: BTreeMap<NodeId, Window>,
 }
 
 impl ReplayFilter {
-    /// Takes note of a number; false if that one was heard before, or may have been. When there is
-    /// no room for one more sender, those that `keep` does not want are forgotten.
+    /// Records a sequence number. Returns false if it is a replay, or is too old to tell. A full filter
+    /// first evicts the senders that `keep` rejects.
     pub fn take(&mut self, sender: Life, number: Number, keep: impl Fn(NodeId) -> bool) -> bool {
         if let Some(window) = self.senders.get_mut(&sender.node) {
             return window.take(sender.generation, number);
@@ -36,7 +35,7 @@ impl ReplayFilter {
         true
     }
 
-    /// What was just heard of that sender is its first: all before counts as heard.
+    /// Treats all numbers up to the sender's newest as seen.
     pub fn begin(&mut self, sender: NodeId) {
         if let Some(window) = self.senders.get_mut(&sender) {
             window.bits = Some(Box::new([u64::MAX; WORDS]));
@@ -44,8 +43,8 @@ impl ReplayFilter {
     }
 }
 
-/// The numbers of one sender: the newest, and a bit for each that may still come, by its remainder. Among
-/// thousands most have said one thing only, and then there are no bits.
+/// The newest number of one sender, and a circular bitmap of those seen before it. The bitmap is allocated
+/// lazily, because in a large cluster most senders have sent only one packet.
 #[derive(Debug)]
 struct Window {
     generation: Generation,
@@ -75,8 +74,8 @@ impl Window {
         if generation < self.generation {
             return false;
         }
-        // Two processes of one life, such as of a copied disk, count apart from each other; which
-        // of them is to end is decided by their addresses, and until then both are heard.
+        // Two processes with the same generation, as from a copied disk, have unrelated counters. Both are
+        // accepted until the one with the higher address supersedes the other.
         if generation > self.generation || !number.is_of_the_run_of(self.newest) {
             *self = Window::new(generation, number);
             return true;
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn each_number_counts_once_in_any_order() {
+    fn each_number_is_accepted_once_in_any_order() {
         let mut heard = ReplayFilter::default();
         let numbers = [5_u128, 3, 4, 9, 1_000, 8, 999, 1_500, 600, 2_000_000];
         for number in numbers {
@@ -176,16 +175,19 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_begins_anew_and_an_old_one_is_not_heard() {
+    fn a_higher_generation_resets_the_window_and_a_lower_one_is_rejected() {
         let mut heard = ReplayFilter::default();
         assert!(heard.take(life(1, 1), Number(50), all));
         assert!(heard.take(life(1, 2), Number(10), all));
         assert!(!heard.take(life(1, 1), Number(51), all));
-        assert!(heard.take(life(2, 1), Number(10), all), "each has its own");
+        assert!(
+            heard.take(life(2, 1), Number(10), all),
+            "windows are per sender"
+        );
     }
 
     #[test]
-    fn what_was_before_the_beginning_is_not_heard() {
+    fn numbers_before_the_start_are_rejected() {
         let mut heard = ReplayFilter::default();
         assert!(heard.take(life(1, 1), Number(500), all));
         heard.begin(NodeId(1));

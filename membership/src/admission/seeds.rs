@@ -75,8 +75,8 @@ impl Seeds {
         }
         self.challenges = [rt.dice.next_u64(), self.challenges[0]];
         let hello = self.hello(rt, table);
-        // Where datagrams do not get through, a stream may; and where the key was changed while this node was
-        // away, another one of its own opens the door.
+        // After an unanswered round, also try a stream in case UDP is filtered, and the next key in case
+        // this node has missed a rotation.
         let by_stream = !table.is_joined() && self.asked_in_vain > 0;
         rt.seal.take_turn(self.asked_in_vain);
         self.asked_in_vain = self.asked_in_vain.saturating_add(1);

@@ -1,40 +1,40 @@
-//! The events that were heard lately: none is delivered twice, and who was away can be told them.
+//! Recent user events, retained for deduplication and for members that missed them.
 
 use std::collections::BTreeSet;
 
 use crate::limits;
 use crate::wire::{LamportTime, UserEvent};
 
-/// What became of an event that was heard.
+/// How a received event relates to the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hearing {
-    /// It is news, and to be delivered.
+    /// New, and to be delivered.
     New,
-    /// It is news, but of before this node joined.
+    /// New, but it precedes this node's join, so it is only forwarded.
     Before,
-    /// It was heard before.
+    /// A duplicate.
     Known,
-    /// It is so old that whether it was heard is forgotten.
+    /// Too old to check for duplication.
     Old,
 }
 
-/// At most [`limits::EVENTS_KEPT`], the newest.
+/// The newest [`limits::EVENTS_KEPT`] events, and the time from which this node delivers events.
 #[derive(Debug)]
 pub(crate) struct EventRing {
     kept: BTreeSet<UserEvent>,
-    /// What is older is refused.
+    /// Older events are refused.
     floor: LamportTime,
-    /// What is older is not delivered.
+    /// Older events are not delivered.
     first: LamportTime,
-    /// Whether `first` stands.
+    /// Whether `first` is final.
     begun: bool,
-    /// It asked whom it joins through how far that one is.
+    /// Whether this node waits for its seed's clock to set `first`.
     awaits: bool,
 }
 
 impl EventRing {
-    /// A ring of a node that has heard all up to a time, if it is not zero, and that wants to hear
-    /// what was told before it joined, or not.
+    /// `heard` is the saved clock, or zero for a new node. With `replay`, a new node also delivers events
+    /// from before its join.
     pub fn new(heard: LamportTime, replay: bool) -> EventRing {
         let restarted = heard > LamportTime(0);
         EventRing {
@@ -46,7 +46,7 @@ impl EventRing {
         }
     }
 
-    /// The node joins through somebody, and will be told how far that one is.
+    /// Waits for the seed's clock, unless the start of delivery is already fixed.
     pub fn await_begin(&mut self) {
         self.awaits = !self.begun;
     }
@@ -55,14 +55,13 @@ impl EventRing {
         self.awaits
     }
 
-    /// Others join through this node: it is where it is, and hears all that comes.
+    /// Fixes the start of delivery at its current value. A node does so when it acts as a seed.
     pub fn settle(&mut self) {
         self.begun = true;
         self.awaits = false;
     }
 
-    /// Whom this node joins through is that far: what was told until then is not for it, unless it
-    /// wants to hear all, or goes on where it was.
+    /// Starts delivery after the seed's clock, if this node was waiting for it.
     pub fn begin(&mut self, clock: LamportTime) {
         if self.awaits {
             self.settle();
@@ -78,7 +77,7 @@ impl EventRing {
             return Hearing::Known;
         }
         while self.kept.len() > limits::EVENTS_KEPT {
-            // All of the oldest time go, so that one number says what is forgotten.
+            // Evict all events with the oldest time, so that `floor` alone describes what is forgotten.
             let oldest = self.kept.first().expect("it is full").ltime;
             self.floor = LamportTime(oldest.0 + 1);
             self.kept.retain(|event| event.ltime > oldest);
@@ -90,7 +89,6 @@ impl EventRing {
         }
     }
 
-    /// The newest, at most so many.
     pub fn newest(&self, most: usize) -> impl Iterator<Item = &UserEvent> {
         self.kept.iter().rev().take(most)
     }
@@ -111,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn each_event_counts_once() {
+    fn duplicates_are_detected() {
         let mut ring = EventRing::new(LamportTime(0), true);
         let clock = LamportTime(3);
         assert_eq!(ring.hear(clock, &event(3, "a")), Hearing::New);
@@ -122,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_before_is_for_who_wants_it() {
+    fn earlier_events_are_delivered_only_on_replay_or_restart() {
         for (heard, replay, expected) in [
             (0, false, [Hearing::Before, Hearing::Before, Hearing::New]),
             (0, true, [Hearing::New, Hearing::New, Hearing::New]),
@@ -140,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_not_taken_for_news() {
+    fn an_evicted_event_is_not_new_again() {
         let mut ring = EventRing::new(LamportTime(0), true);
         let most = limits::EVENTS_KEPT as u64 + 3;
         let clock = LamportTime(most);

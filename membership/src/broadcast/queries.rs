@@ -19,7 +19,7 @@ use crate::wire::{
     QueryToken, Reply, kind, proto,
 };
 
-/// A query of this node's own.
+/// A query that this node started.
 #[derive(Debug)]
 struct Asked {
     token: QueryToken,
@@ -36,7 +36,7 @@ struct Open {
     deadline: Instant,
 }
 
-/// An acknowledgement or an answer that goes again until it is received.
+/// A reply that is retransmitted until its receipt arrives.
 #[derive(Debug)]
 struct Outgoing {
     part: AnswerPart,
@@ -230,7 +230,7 @@ impl Queries {
         let to = known.map_or(outgoing.origin.address(), |row| row.member().gossip);
         let answer = proto::Answer::from(&outgoing.part);
         rt.send_message(to, kind::ANSWER, &answer);
-        // A reply that did not arrive may do so by another road.
+        // A retransmission always uses a relay, in case the direct path is broken.
         let relays = match outgoing.tries {
             0 => outgoing.relay,
             _ => outgoing.relay.max(1),
@@ -250,7 +250,7 @@ impl Queries {
         outgoing.due = rt.after(wait);
     }
 
-    /// Passes an answer on to who asked, if that is a living member.
+    /// Forwards a reply to the query's originator, if that member is up.
     pub fn on_relay(&mut self, rt: &mut Runtime, table: &Table, to: NodeId, answer: &AnswerPart) {
         if to == rt.me().node {
             self.take_answer(rt, table, None, answer.clone());

@@ -1,5 +1,5 @@
-//! The queue of what is being spread: each piece rides a number of datagrams that grows with the
-//! cluster, the freshest first.
+//! The broadcast queue. Each item is transmitted a number of times that grows with the cluster, and the
+//! least often sent items go first.
 
 use std::collections::VecDeque;
 
@@ -9,19 +9,19 @@ use crate::limits;
 use crate::members::Table;
 use crate::runtime::{Runtime, Timer};
 
-/// Bytes in front of an item in a section: its field and its length.
+/// The protobuf key and length before each item in a section.
 const HEAD_BYTES: usize = 3;
 
 #[derive(Clone, Debug)]
 struct Piece {
     bytes: Bytes,
     left: u32,
-    /// Orders pieces that were sent as often: the newer first.
+    /// Breaks ties between items with equal remaining transmissions: the newer goes first.
     number: u64,
 }
 
-/// At most [`limits::BROADCASTS`] pieces; beyond it the one that was sent most often is dropped,
-/// since others have most likely heard it.
+/// At [`limits::BROADCASTS`] items, the most often sent one is dropped, because the other members most
+/// likely have it.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     pieces: Vec<Piece>,
@@ -60,7 +60,7 @@ impl Broadcasts {
         self.unknown.len()
     }
 
-    /// Adds a piece to be sent that many times. True if another was dropped for it.
+    /// Queues an item for `times` transmissions. Returns whether another was dropped.
     fn add(&mut self, bytes: Bytes, times: u32) -> bool {
         assert!(bytes.len() <= limits::BROADCAST_BYTES);
         self.added += 1;
@@ -88,13 +88,13 @@ impl Broadcasts {
         self.pieces.len()
     }
 
-    /// Whether a piece was added since somebody asked.
+    /// Whether an item was added since the previous call.
     pub fn has_grown(&mut self) -> bool {
         std::mem::take(&mut self.grown)
     }
 
-    /// The bodies of at most so many sections, of at most so many bytes each, for one receiver:
-    /// no piece stands twice in them, and each counts as sent once.
+    /// Packs up to `sections` bodies of at most `room` bytes for one receiver. Each item appears at most
+    /// once, which counts as one transmission.
     pub fn take(&mut self, room: usize, sections: usize) -> Vec<Vec<u8>> {
         self.pieces
             .sort_by(|a, b| b.left.cmp(&a.left).then(b.number.cmp(&a.number)));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn one_receiver_gets_each_piece_once() {
+    fn one_receiver_gets_each_item_once() {
         let mut queue = Broadcasts::default();
         for byte in 0..3 {
             queue.add(piece(byte, 600), 2);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_freshest_goes_first_and_small_ones_fill_up() {
+    fn the_least_sent_item_goes_first_and_small_ones_fill_the_rest() {
         let mut queue = Broadcasts::default();
         queue.add(piece(1, 100), 1);
         queue.add(piece(2, 600), 3);

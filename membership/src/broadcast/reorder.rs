@@ -1,8 +1,8 @@
-//! Events on their way to whoever acts on them, in the order of their logical times.
+//! Delivers user events in Lamport order.
 //!
-//! Gossip brings the newest first, and loses some for a while. Each teller counts on from the latest
-//! time that it has heard of, so a time without an event means one that is still to come: what is
-//! later waits for it, and not for long.
+//! Gossip sends the newest events first, and delays some. Each originator increments the latest time that
+//! it has seen, so a gap in the times means that an event is still in transit. Later events wait for it, up
+//! to a deadline.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +11,34 @@ use shoal_api::Instant;
 use crate::limits;
 use crate::wire::{LamportTime, UserEvent};
 
-/// At most [`limits::EVENTS_WAITING`]; beyond it the earliest goes on, whatever is missing before it.
+/// Beyond [`limits::EVENTS_WAITING`] events, the earliest is delivered despite a gap.
 ///
-/// Invariant: after [`Order::next`] gave nothing, all that waits is later than the time after `upto`.
+/// Invariant: after [`Order::next`] returns `None`, all buffered events are later than `upto + 1`.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
-    /// Nothing of until then is waited for.
+    /// Gaps up to this time do not block delivery.
     upto: LamportTime,
-    /// With how long each waits at most.
+    /// Each event with its delivery deadline.
     waiting: BTreeMap<UserEvent, Instant>,
 }
 
 impl Order {
-    /// Whatever is missing until then does not come, or is not for this node.
+    /// Stops waiting for events up to `upto`.
     pub fn skip(&mut self, upto: LamportTime) {
         self.upto = self.upto.max(upto);
     }
 
-    /// Takes an event that waits for earlier ones until then at most.
+    /// Buffers an event, at most until `until`.
     pub fn take(&mut self, event: UserEvent, until: Instant) {
         self.waiting.insert(event, until);
     }
 
-    /// The next event that need not wait any more.
+    /// The next deliverable event.
     pub fn next(&mut self, now: Instant) -> Option<UserEvent> {
         let first = self.waiting.first_key_value()?.0.ltime;
         let in_turn = first.0 <= self.upto.0.saturating_add(1);
         let full = self.waiting.len() > limits::EVENTS_WAITING;
-        // Who has waited for long enough takes those before it along.
+        // An event that reaches its deadline also releases all earlier ones.
         if !in_turn && !full && self.due().is_none_or(|due| due > now) {
             return None;
         }
@@ -46,12 +46,12 @@ impl Order {
         self.waiting.pop_first().map(|(event, _)| event)
     }
 
-    /// When one of them has waited for long enough.
+    /// The earliest delivery deadline.
     pub fn due(&self) -> Option<Instant> {
         self.waiting.values().copied().min()
     }
 
-    /// The earliest time of what waits.
+    /// The time of the earliest buffered event.
     pub fn first(&self) -> Option<LamportTime> {
         self.waiting.first_key_value().map(|(event, _)| event.ltime)
     }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn later_events_wait_for_earlier_ones_and_not_for_ever() {
+    fn events_wait_for_earlier_ones_until_their_deadline() {
         let mut order = Order::default();
         let now = Instant::ZERO;
         assert_eq!(given(&mut order, &[3, 2, 1], now), [1, 2, 3]);
@@ -93,14 +93,14 @@ mod tests {
         assert_eq!(
             given(&mut order, &[7], now),
             [7],
-            "late is better than never"
+            "a late event is still delivered"
         );
         order.skip(LamportTime(20));
         assert_eq!(given(&mut order, &[21], now), [21]);
     }
 
     #[test]
-    fn few_wait() {
+    fn the_buffer_is_bounded() {
         let mut order = Order::default();
         let all: Vec<u64> = (0..=limits::EVENTS_WAITING as u64)
             .map(|n| 2 * n + 5)

@@ -1,4 +1,4 @@
-//! What a node is told before it gossips: who it is, where it is reached, how patient it is.
+//! The gossip settings of a node: its identity, address and timing.
 
 mod timing;
 
@@ -20,13 +20,13 @@ pub enum ConfigError {
     /// The node id is all zeroes.
     #[error("node id is zero")]
     NoNode,
-    /// The generation is zero or has run out of the numbers that the gossip can carry.
+    /// The generation is zero or does not fit in 32 bits.
     #[error("generation {generation} is not between 1 and {limit}", limit = u32::MAX)]
     Generation { generation: Generation },
-    /// Nobody could reach that address.
+    /// The address is unspecified, or has port 0.
     #[error("gossip address {address} cannot be reached by other nodes")]
     Address { address: SocketAddr },
-    /// A time is zero.
+    /// A duration or a count is zero.
     #[error("{what} is zero")]
     Zero { what: &'static str },
     /// The stages of a probe do not fit the time between two probes.
@@ -39,44 +39,44 @@ pub enum ConfigError {
     },
 }
 
-/// How patient the gossip is: a trade of bandwidth and false alarms for speed.
+/// A timing preset. Faster detection costs bandwidth and false positives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// One site: probes every second, a death is known to all in 3 to 4 s among 50 members.
+    /// One site: probes every second. All of 50 members learn of a failure in 3 to 4 s.
     #[default]
     Lan,
-    /// Sites far apart: probes every 3 s, a death is known to all in about 10 s.
+    /// Distant sites: probes every 3 s. All members learn of a failure in about 10 s.
     Wan,
-    /// Loopback clusters for development: probes every half second, a death is known to all in
-    /// about 3 to 4 s, also on a machine that is busy.
+    /// Loopback clusters for development: probes every 500 ms. All members learn of a failure in 3 to 4 s,
+    /// even on a busy machine.
     Local,
 }
 
-/// What is other than the profile says. Members of one cluster may differ, but should not.
+/// Overrides of a [`Profile`]. All members should use the same values, but that is not required.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tuning {
-    /// Between two probes of this node. Shorter finds a crash sooner and costs traffic.
+    /// The time between probes. A shorter one detects a crash sooner and costs traffic.
     pub probe_interval: Option<Duration>,
-    /// How long each of a probe's three stages waits. Longer forgives slow members and networks.
+    /// The timeout of each of a probe's three stages. A longer one tolerates slow members and networks.
     pub probe_timeout: Option<Duration>,
-    /// The shortest time that a suspect has to refute, among up to 50 members; among more it grows
-    /// with their logarithm. Longer forgives longer pauses of a member.
+    /// The minimum suspicion timeout for up to 50 members; it grows logarithmically beyond that. A longer
+    /// one tolerates longer pauses of a member.
     pub suspicion: Option<Duration>,
-    /// Between rounds of gossip, while there is something to spread.
+    /// The time between gossip rounds, while updates are queued.
     pub gossip_interval: Option<Duration>,
-    /// Members that each round goes to.
+    /// The number of receivers per gossip round.
     pub gossip_fanout: Option<u32>,
-    /// Times that each node sends one piece of news, per tenfold size of the cluster. More bears more
+    /// Each node sends an update `retransmit * log10(members + 1)` times. A higher value tolerates more
     /// loss and costs traffic.
     pub retransmit: Option<u32>,
-    /// Between full synchronisations with a random member, among up to 32 members.
+    /// The time between state syncs with a random member, for up to 32 members.
     pub sync_interval: Option<Duration>,
-    /// Between looks for a random failed member.
+    /// The time between attempts to reach a random failed member.
     pub reconnect_interval: Option<Duration>,
 }
 
 impl Tuning {
-    /// Whether it makes sense together with the rest of a profile.
+    /// Validates the overrides in combination with `profile`.
     ///
     /// # Errors
     /// [`ConfigError`] names the first value that cannot work.
@@ -105,50 +105,44 @@ impl Tuning {
     }
 }
 
-/// How a node gossips. Fixed for the life of the machine, the tags apart.
+/// The settings of a [`crate::Membership`]. Only the tags and the keys can change later.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The node, never zero.
+    /// Never zero.
     pub id: NodeId,
-    /// Its life, 1 to `u32::MAX`: raised and synced before this machine is made.
+    /// 1 to `u32::MAX`. The caller must raise and persist it before each start.
     pub generation: Generation,
-    /// Its label among people.
+    /// Should be unique among the live members.
     pub name: Name,
-    /// The gossip it belongs to.
     pub label: Label,
-    /// The address where the others reach it by UDP; neither unspecified nor port 0.
+    /// The advertised address; neither unspecified nor port 0.
     pub gossip: SocketAddr,
-    /// What it tells about itself at first.
+    /// The initial tags.
     pub tags: NodeTags,
-    /// How patient it is. Default: [`Profile::Lan`].
+    /// Default: [`Profile::Lan`].
     pub profile: Profile,
-    /// What is other than the profile says.
     pub tuning: Tuning,
-    /// How long a failed member is remembered, and looked for. Default: 24 h, as in Serf.
+    /// How long a failed member is retained and retried. Default: 24 h, as in Serf.
     pub keep_failed: Duration,
     /// How long a member that left is remembered. Default: 24 h, as in Serf.
     pub keep_left: Duration,
-    /// How far this node had heard of events and queries when it last ran; zeroes for one that
-    /// never did. What was told later is delivered once it is heard.
+    /// The Lamport clocks that the previous run saved, or zeroes. Later events and queries are delivered.
     pub clocks: Clocks,
-    /// Whether a node that never ran is told the events of before it joined, as far as others
-    /// remember them. Default: no, as in Serf.
+    /// Whether a new node delivers the retained events from before its join. Default: false, as in Serf.
     pub replay_events: bool,
-    /// The seed of all chance in the machine; one seed, one trace.
+    /// The RNG seed. The same seed and inputs give the same outputs.
     pub seed: u64,
-    /// Who must have a key, and the keys. Default: gossip is plain; a node that runs for others
-    /// asks for more.
+    /// The encryption policy and keys. Default: plaintext, which a production node should override.
     pub secrecy: Secrecy,
-    /// What nonces begin with: 64 bits of the system's entropy, drawn for this life alone. Default:
-    /// the seed, which is enough for a simulation only.
+    /// The start of the nonce counter: 64 bits from the operating system, drawn at each start. Default: the
+    /// seed, which is safe only in a simulation.
     pub entropy: u64,
-    /// Deliberate defects, for the simulator's teeth; none in a real node.
+    /// Injected bugs that test the simulator's checks; none in a real node.
     pub plants: Plants,
 }
 
 impl Config {
-    /// The default time for which gone members are remembered. Source: Serf's reconnect and
-    /// tombstone timeouts.
+    /// The default retention of departed members. Source: Serf's reconnect and tombstone timeouts.
     pub const KEEP: Duration = Duration::from_secs(24 * 60 * 60);
 
     /// A configuration with the defaults for everything that has one.
@@ -180,7 +174,7 @@ impl Config {
         }
     }
 
-    /// Whether a machine can be made of it.
+    /// Validates the configuration.
     ///
     /// # Errors
     /// [`ConfigError`] names the first value that cannot work.

@@ -1,4 +1,4 @@
-//! The times of each profile, and how they grow with the cluster.
+//! The intervals and timeouts of each profile, and how they scale with the cluster.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -8,59 +8,58 @@ use shoal_api::Dice;
 use super::{Config, ConfigError, Profile, Tuning};
 use crate::limits;
 
-/// How long the machine waits for what. Source: memberlist's defaults where it has them and the
-/// test of them held; else ours.
+/// Source: memberlist's defaults, where they exist and held up in tests; otherwise ours.
 #[derive(Clone, Debug)]
 pub(crate) struct Timing {
     /// One member is probed per period.
     pub probe_period: Duration,
-    /// When a probe goes through others, and by stream.
+    /// The timeout of a probe's first stage, the direct ping.
     pub probe_rtt: Duration,
-    /// When others are asked for their opinion, after that.
+    /// The timeout of the second stage, the indirect and stream pings.
     pub indirect: Duration,
-    /// How long a juror tries.
+    /// How long a witness tries to reach the target.
     pub jury: Duration,
-    /// The shortest time that a suspect has in a cluster of at most 50.
+    /// The minimum suspicion timeout for up to 50 members.
     pub suspicion: Duration,
-    /// The longest time is so many times the shortest.
+    /// The ratio of the maximum suspicion timeout to the minimum.
     pub suspicion_stretch: u32,
-    /// Confirmations after which a suspect has the shortest time.
+    /// Confirmations that reduce the suspicion timeout to its minimum.
     pub confirmations: usize,
-    /// Between rounds of gossip, while there is something to say.
+    /// The interval of gossip rounds, while anything is queued.
     pub gossip: Duration,
-    /// Members that each round of gossip goes to.
+    /// Receivers per gossip round.
     pub fanout: usize,
-    /// Transmissions of one update per tenfold size of the cluster.
+    /// The multiplier in [`Timing::transmissions`].
     pub retransmit: u32,
-    /// Between synchronisations with a random member, in a small cluster.
+    /// The sync interval for up to 32 members.
     pub sync: Duration,
-    /// Between them after a join and while they bring something.
+    /// The sync interval after a join, and while syncs change the table.
     pub sync_quick: Duration,
-    /// Between looks for a random failed member.
+    /// The interval of attempts to reach a random failed member.
     pub reconnect: Duration,
-    /// Between asking the seeds, while outside, at first.
+    /// The initial interval of hellos while joining.
     pub join: Duration,
-    /// Between asking seeds that are no members, once inside.
+    /// The interval of hellos to seeds that are not members, after joining.
     pub join_again: Duration,
-    /// Before asking again for what a node tells about itself.
+    /// The initial retry interval of a metadata fetch.
     pub pull: Duration,
-    /// Before an answer whose receipt did not come is sent again.
+    /// The initial retransmission timeout of a query reply.
     pub receipt: Duration,
-    /// How long leaving is spread before it happens.
+    /// How long the intent to leave is gossiped.
     pub leave_spread: Duration,
-    /// How long having left is spread before the node falls silent.
+    /// How long the leave itself is gossiped before the machine stops.
     pub leave_linger: Duration,
-    /// Between looks for members to forget.
+    /// The interval of scans for expired members.
     pub reap: Duration,
 }
 
-/// Rounds of gossip that a query gets, for each tenfold size of the cluster. Source: Serf.
+/// The default query timeout in gossip rounds, per power of ten members. Source: Serf.
 const QUERY_ROUNDS: f64 = 16.0;
 /// Members that an indirect probe goes through. Source: memberlist.
 const RELAYS: usize = 3;
-/// The decimal logarithm of the size up to which suspects have the same time: 50 members.
+/// log10(50): the suspicion timeout is constant up to 50 members.
 const PATIENT_SIZE: f64 = 1.7;
-/// Rounds of asking seeds in vain after which the time between two is doubled.
+/// Unanswered join rounds after which their interval doubles.
 const PATIENT_ROUNDS: u32 = 8;
 
 impl Timing {
@@ -73,7 +72,6 @@ impl Timing {
         }
     }
 
-    /// Of a profile, but for what is said otherwise.
     pub fn tuned(profile: Profile, tuning: &Tuning) -> Timing {
         let mut timing = Timing::of(profile);
         timing.tune(tuning);
@@ -190,40 +188,39 @@ impl Timing {
         Timing::of(Profile::Lan)
     }
 
-    /// How long a suspect has to refute in a cluster of that many, at least and at most.
+    /// The minimum and maximum suspicion timeout.
     pub fn suspicion(&self, members: usize) -> (Duration, Duration) {
         let scale = (members.max(1) as f64).log10().max(PATIENT_SIZE) / PATIENT_SIZE;
         let least = self.suspicion.mul_f64(scale);
         (least, least * self.suspicion_stretch)
     }
 
-    /// When the first round of gossip goes out after silence: soon, so that news hop from member to
-    /// member, and not at once, so that what comes together goes together.
+    /// The delay of the first gossip round after an idle period: short, so that updates spread quickly, but
+    /// long enough to batch those that arrive together.
     pub fn gossip_first(&self) -> Duration {
         self.gossip / 10
     }
 
-    /// How often one piece of news is sent by each node in a cluster of that many. Twice what
-    /// memberlist sends: under loss, gossip that nobody heard is what makes false alarms.
+    /// How often each node transmits an update. It is twice memberlist's number, because lost gossip causes
+    /// false positives.
     pub fn transmissions(&self, members: usize) -> u8 {
         let wanted = f64::from(self.retransmit) * (members as f64 + 1.0).log10();
         (wanted.ceil() as u64).clamp(4, 250) as u8
     }
 
-    /// Between asking the seeds, after so many rounds in vain: eight rounds at each pace, at last as
-    /// seldom as inside.
+    /// The interval of join rounds. It doubles after every eight unanswered rounds, up to `join_again`.
     pub fn join_in(&self, asked_in_vain: u32) -> Duration {
         let doublings = (asked_in_vain / PATIENT_ROUNDS).min(16);
         (self.join * (1 << doublings)).min(self.join_again)
     }
 
-    /// How long answers to a query count in a cluster of that many. Source: Serf.
+    /// The default query timeout. Source: Serf.
     pub fn query(&self, members: usize) -> Duration {
         let tenfolds = (members as f64 + 1.0).log10().ceil().max(1.0);
         self.gossip.mul_f64(QUERY_ROUNDS * tenfolds)
     }
 
-    /// Between synchronisations in a cluster of that many: stretched above 32 as memberlist does.
+    /// The sync interval, which grows above 32 members as in memberlist.
     pub fn sync_in(&self, members: usize) -> Duration {
         if members <= 32 {
             return self.sync;
@@ -232,8 +229,8 @@ impl Timing {
         self.sync * (doublings - 5 + 1)
     }
 
-    /// What `foca` is told for a cluster of that many. Its own delays for suspicion and forgetting
-    /// are overruled, as the machine schedules both, and gossip.
+    /// `foca`'s configuration. The machine schedules suspicion timeouts, reaping and gossip itself, so
+    /// `foca`'s settings for them have no effect.
     pub fn foca(&self, members: usize) -> foca::Config {
         foca::Config {
             probe_period: self.probe_period,
@@ -251,7 +248,7 @@ impl Timing {
     }
 }
 
-/// A time that is up to a tenth longer, so that nodes do not beat as one.
+/// Adds up to 10%, so that the timers of different nodes do not synchronize.
 pub(crate) fn jittered(dice: &mut Dice, time: Duration) -> Duration {
     let tenth = u64::try_from(time.as_nanos() / 10).unwrap_or(u64::MAX - 1);
     time + Duration::from_nanos(dice.below(tenth + 1))
@@ -262,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tuning_overrules_the_profile_and_must_fit() {
+    fn tuning_overrides_the_profile_and_is_validated() {
         let mut timing = Timing::of(Profile::Lan);
         timing.tune(&Tuning {
             probe_interval: Some(Duration::from_secs(2)),
@@ -280,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_grows_with_the_cluster() {
+    fn timeouts_grow_with_the_cluster() {
         let grows = |f: &dyn Fn(usize) -> Duration| f(5) == f(10) && f(10) < f(100);
         for profile in [Profile::Lan, Profile::Wan, Profile::Local] {
             let timing = Timing::of(profile);
@@ -298,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_are_asked_ever_more_seldom_and_for_ever() {
+    fn join_retries_back_off_to_a_maximum() {
         let lan = Timing::of(Profile::Lan);
         let seconds = [0, 7, 8, 16, 24, 32, 40, u32::MAX].map(|vain| lan.join_in(vain).as_secs());
         assert_eq!(seconds, [1, 1, 2, 4, 8, 16, 30, 30]);

@@ -1,9 +1,9 @@
-//! This node's own health, as far as its probes tell: a node that hears badly blames others for
-//! what is its own fault, and so it takes more time for everything before it blames anyone.
+//! Local health. A node that misses replies may itself be at fault, so it extends its timeouts before it
+//! suspects other members.
 //!
 //! *Source*: Lifeguard's local health multiplier.
 
-/// The worst score; every wait is that many times and once longer. Source: memberlist.
+/// The worst score. Source: memberlist.
 const WORST: u32 = 7;
 
 /// 0 is healthy.
@@ -16,7 +16,7 @@ impl Health {
         self.0
     }
 
-    /// What waits are multiplied with, 1 to 8.
+    /// The timeout multiplier, 1 to 8.
     pub fn factor(self) -> u32 {
         self.0 + 1
     }

@@ -33,18 +33,18 @@ struct Probe {
     number: u8,
     sent: Instant,
     answered: bool,
-    /// Members that were asked to ping it.
+    /// The number of indirect pings requested.
     relays: u32,
-    /// Those that said that they had no answer: they heard the request, so this node is not mute.
+    /// The number of relays that sent a nack, which proves that this node can send and receive.
     nacks: u32,
-    /// Of the questions to the jury, or 0.
+    /// The nonce of the third stage, or 0 before it.
     round: u32,
-    /// Jurors that could not reach it.
+    /// Witnesses that could not reach the target.
     confirmed: BTreeSet<NodeId>,
 }
 
 impl Prober {
-    /// A ping goes out: the last probe is over.
+    /// Records an outbound ping.
     pub fn begin(&mut self, rt: &mut Runtime, target: Identity, number: u8) {
         debug_assert!(self.probe.is_none(), "the previous probe has finished");
         rt.stats.probes += 1;
@@ -79,7 +79,7 @@ impl Prober {
             return;
         };
         rt.stats.probes_failed += 1;
-        // Of one among many that never answered it says nothing about this node.
+        // While a bulk probe gets answers, a silent unverified member does not indicate a local fault.
         if row.proven || !bulk.has_answer() {
             let missing = probe.relays - probe.nacks;
             health.worsen(if probe.relays == 0 { 1 } else { missing });
@@ -133,7 +133,7 @@ impl Prober {
             && let Some(row) = table.get_up(&probe.target)
         {
             probe.round = witness::ask(rt, table, probe.target, row.incarnation, row.is_suspect());
-            // Nothing more can come after the jurors' answers, so the probe ends with them.
+            // No answer can follow the witnesses' reports, so the probe ends early.
             let time = (rt.timing.jury + rt.timing.jury / 4) * health.factor();
             let end = Timer::Swim(swim.probe_end());
             rt.schedule.advance(rt.now + time, end);
@@ -147,7 +147,7 @@ impl Prober {
         Some(probe.sent)
     }
 
-    /// A relay had no answer of the member that is probed.
+    /// Records that a relay could not reach the target.
     pub fn on_nack(&mut self, number: u8) {
         if let Some(probe) = &mut self.probe
             && probe.number == number
@@ -179,7 +179,7 @@ impl Prober {
         }
     }
 
-    /// What jurors said about the member while it was probed.
+    /// The witnesses that could not reach this member during its probe.
     pub fn confirmations(&self, identity: &Identity) -> BTreeSet<NodeId> {
         match &self.probe {
             Some(probe) if probe.target == *identity => probe.confirmed.clone(),

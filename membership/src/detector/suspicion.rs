@@ -16,21 +16,20 @@ use crate::members::Table;
 use crate::runtime::{Runtime, Timer};
 use crate::wire::{Identity, Report};
 
-/// The most that this node's bad health multiplies a suspect's time with: who lost everybody else
-/// must say so in the end.
+/// Caps the local health multiplier, so that an isolated node still declares failures in reasonable time.
 const PATIENCE: u32 = 3;
-/// Times that others are asked about one suspicion.
+/// The maximum rounds of witness requests per suspicion.
 const ASKS: u32 = 8;
 
 #[derive(Clone, Debug)]
 struct Suspicion {
     identity: Identity,
     incarnation: u16,
-    /// What `foca` is to be given once the time is over.
+    /// Passed to `foca` at the timeout, to declare the suspect dead.
     timer: foca::Timer<Identity>,
     since: Instant,
     confirmed: BTreeSet<NodeId>,
-    /// When to ask others again.
+    /// When to ask witnesses again.
     ask: Instant,
     asks: u32,
 }
@@ -75,14 +74,14 @@ fn time_left(min: Duration, max: Duration, confirmed: usize, expected: usize) ->
     max - max.saturating_sub(min).mul_f64(part)
 }
 
-/// All of them, one per suspect.
+/// At most one suspicion per node.
 #[derive(Debug, Default)]
 pub(crate) struct Suspicions {
     held: BTreeMap<NodeId, Suspicion>,
 }
 
 impl Suspicions {
-    /// This process stood still for that long: everybody gets it on top.
+    /// Extends all timeouts by the length of a local stall.
     pub fn postpone(&mut self, by: Duration) {
         for suspicion in self.held.values_mut() {
             suspicion.since = suspicion.since + by;
@@ -102,7 +101,7 @@ impl Suspicions {
         self.held.len()
     }
 
-    /// Nobody is asked about that suspect: it has the longest time.
+    /// Requests no confirmations for a suspect, which therefore gets the maximum timeout.
     pub fn ask_nobody_about(&mut self, node: NodeId) {
         if let Some(suspicion) = self.held.get_mut(&node) {
             suspicion.asks = ASKS;
@@ -216,7 +215,7 @@ mod tests {
         assert_eq!(
             time_left(least, most, 0, 0),
             least,
-            "nobody else can be asked"
+            "there are no witnesses"
         );
     }
 }

@@ -1,8 +1,8 @@
-//! `foca`, held at arm's length: its randomness, its outputs, and its suspicions.
+//! Wraps `foca`: supplies its RNG, collects its effects and guards its suspicion timers.
 //!
-//! It is only given packets that were checked as a whole. A suspicion whose time is over is passed
-//! on only while it stands: `foca` itself would tell a member that has refuted that it is dead, and
-//! the member would take a new identity for nothing.
+//! `foca` receives only validated packets. It receives an expired suspicion timer only if the suspicion
+//! still holds. Otherwise it would notify a member that has refuted of its death, and force a needless new
+//! identity.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -14,7 +14,7 @@ use shoal_api::{Dice, NodeId, Plant, Plants};
 
 use crate::wire::{Identity, SwimCodec, SwimPacket};
 
-/// Our dice as `foca` wants them.
+/// Adapts the seeded RNG to `rand_core`.
 #[derive(Debug)]
 struct Chance(Dice);
 
@@ -38,12 +38,12 @@ impl rand_core::TryRng for Chance {
     }
 }
 
-/// What one call made `foca` want.
+/// The effects of one call to `foca`.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     pub sends: Vec<(Identity, Bytes)>,
     pub timers: Vec<(foca::Timer<Identity>, Duration)>,
-    /// Nodes whose state may be another, with doubles.
+    /// Nodes whose state may have changed. It can hold duplicates.
     pub touched: Vec<NodeId>,
     /// This node took a new identity.
     pub renewed: bool,
@@ -51,10 +51,10 @@ pub(crate) struct Wanted {
     pub connected: bool,
 }
 
-/// What a timer came to.
+/// The outcome of a timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fired {
-    /// A suspicion stood until its end.
+    /// A suspect was declared dead.
     Declared,
     /// A suspicion had been refuted.
     Refuted,
@@ -66,7 +66,7 @@ pub(crate) enum Fired {
 pub(crate) struct Swim {
     foca: Foca<Identity, SwimCodec, Chance, NoCustomBroadcast>,
     runtime: AccumulatingRuntime<Identity>,
-    /// The token of the timers that count, learned from those that `foca` sets.
+    /// The token of valid timers, copied from the latest probe timer that `foca` set.
     token: foca::TimerToken,
     plants: Plants,
 }
@@ -119,13 +119,13 @@ impl Swim {
             .is_some_and(|member| member.id() == identity && wanted(member))
     }
 
-    /// Whether that very identity is known as dead.
+    /// Whether exactly this identity is down.
     pub fn holds_down(&self, identity: &Identity) -> bool {
         self.holds(identity, |member| member.state() == State::Down)
     }
 
-    /// Takes a checked packet. False if it was refused. What it changes of its sender is not among what
-    /// is touched.
+    /// Returns whether `foca` accepted the packet. The caller must add the sender to `touched` if its state
+    /// may have changed.
     pub fn receive(&mut self, packet: &SwimPacket) -> (bool, Wanted) {
         let bytes = packet.encode();
         let outcome = self.foca.handle_data(&bytes, &mut self.runtime);
@@ -136,7 +136,6 @@ impl Swim {
         (outcome.is_ok(), wanted)
     }
 
-    /// Lets a timer of its own fire.
     pub fn fire(&mut self, timer: foca::Timer<Identity>) -> (Fired, Wanted) {
         let mut fired = Fired::Plain;
         if let foca::Timer::ChangeSuspectToDown {
@@ -164,7 +163,7 @@ impl Swim {
         (fired, self.collect())
     }
 
-    /// Applies what was heard outside of SWIM's packets.
+    /// Applies an update that did not arrive in a SWIM packet.
     pub fn apply(&mut self, member: Member<Identity>, spread: bool) -> Wanted {
         let node = member.id().node;
         let outcome = self
@@ -176,14 +175,14 @@ impl Swim {
         wanted
     }
 
-    /// Takes over members that live, of whom nobody needs to be told.
+    /// Adds live members without gossiping them.
     pub fn acquaint(&mut self, identities: impl Iterator<Item = Identity>) -> Wanted {
         let members = identities.map(Member::alive);
         let outcome = self.foca.apply_many(members, false, &mut self.runtime);
         assert!(outcome.is_ok(), "identities always encode");
         let mut wanted = self.collect();
         wanted.touched.clear();
-        // Its queues are as long as they ever were.
+        // Free the capacity that the queues have grown to.
         self.runtime = AccumulatingRuntime::new();
         wanted
     }
@@ -208,14 +207,14 @@ impl Swim {
         self.collect()
     }
 
-    /// Sends what is to be spread to a few members.
+    /// Sends the queued updates to random members.
     pub fn gossip(&mut self) -> Wanted {
         let outcome = self.foca.gossip(&mut self.runtime);
         assert!(outcome.is_ok(), "a header always fits a packet");
         self.collect()
     }
 
-    /// How many updates wait to be spread.
+    /// The number of queued updates.
     pub fn backlog(&self) -> usize {
         self.foca.updates_backlog()
     }
@@ -276,7 +275,7 @@ mod tests {
     use crate::config::Timing;
     use crate::wire::identity::tests::identity;
 
-    /// A node that pinged another in vain and suspects it.
+    /// A node that suspects another after an unanswered probe.
     fn suspecting() -> (Swim, Identity, foca::Timer<Identity>) {
         let me = identity(1, 1, 0, "10.0.0.1:1");
         let two = identity(2, 1, 0, "10.0.0.2:1");
@@ -297,7 +296,7 @@ mod tests {
             let (_, wanted) = swim.fire(timer);
             timers.extend(wanted.timers);
         }
-        panic!("nobody is suspected");
+        panic!("no suspicion was raised");
     }
 
     fn refute(swim: &mut Swim, suspect: Identity) {
@@ -315,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refuted_suspicion_tells_nobody_that_it_is_dead() {
+    fn a_refuted_suspicion_sends_no_death_notice() {
         let (mut swim, two, timer) = suspecting();
         refute(&mut swim, two);
         let (fired, wanted) = swim.fire(timer);
@@ -323,24 +322,27 @@ mod tests {
         assert!(wanted.sends.is_empty());
     }
 
-    /// What the gate is for. When this fails, `foca` has been mended.
+    /// The reason for the guard in `fire`. If this test fails, `foca` has been fixed.
     #[test]
-    fn foca_itself_would_tell_it_so() {
+    fn foca_alone_sends_a_death_notice_after_a_refutation() {
         let (mut swim, two, timer) = suspecting();
         refute(&mut swim, two);
         let outcome = swim.foca.handle_timer(timer, &mut swim.runtime);
         assert!(outcome.is_ok());
         let sends = swim.collect().sends;
         let told = sends.iter().any(|(to, bytes)| {
-            let packet = SwimPacket::decode(bytes).expect("SWIM writes what can be read");
+            let packet = SwimPacket::decode(bytes).expect("foca's packets decode");
             *to == two && packet.header.message == Message::TurnUndead
         });
         assert!(told, "{sends:?}");
-        assert!(!swim.holds_down(&two), "and it does not even think so");
+        assert!(
+            !swim.holds_down(&two),
+            "foca itself considers the member alive"
+        );
     }
 
     #[test]
-    fn a_suspicion_that_stands_is_declared() {
+    fn an_unrefuted_suspect_is_declared_dead() {
         let (mut swim, two, timer) = suspecting();
         let (fired, _) = swim.fire(timer);
         assert_eq!(fired, Fired::Declared);

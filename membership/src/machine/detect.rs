@@ -72,7 +72,7 @@ impl Membership {
         }
     }
 
-    /// Another suspects this node, or holds it for dead: it is told better at once.
+    /// Refutes a member's claim that this node is suspect or dead.
     pub(super) fn take_rumour(
         &mut self,
         via: Via,
@@ -81,7 +81,7 @@ impl Membership {
         gone: bool,
     ) {
         if identity == self.swim.identity() {
-            // A rumour that is only a suspicion rides on a ping, whose answer says it.
+            // A suspicion is piggybacked on a ping, whose ack carries the refutation.
             self.refute(identity, incarnation);
             if gone {
                 self.send_here(via, 0);
@@ -89,8 +89,7 @@ impl Membership {
         }
     }
 
-    /// Others suspect this node, or hold it for dead: it says that it lives, if its incarnation
-    /// does not say so already.
+    /// Refutes a suspicion or a death of this node, unless its incarnation is already higher.
     pub(super) fn refute(&mut self, accused: Identity, incarnation: u16) {
         let me = self.table.me();
         let news = accused == me.identity() && incarnation >= me.incarnation;
@@ -130,7 +129,8 @@ impl Membership {
             self.bulk_probe.on_answer(identity.node, &mut self.health);
         }
         if forgotten {
-            // The others forgot it, too: they believe what it says once it knows.
+            // The other members have pruned it too. They accept it again once it refutes with a higher
+            // incarnation.
             self.table.tell_dead(&mut self.rt, identity);
         }
         if round == 0 {
@@ -158,7 +158,8 @@ impl Membership {
         }
     }
 
-    /// Suspects a member that another holds for dead, or that does not answer calls.
+    /// Raises a suspicion outside a probe: a peer reports the member as dead, or it has missed a bulk
+    /// probe.
     pub(super) fn accuse(&mut self, identity: Identity, incarnation: u16) {
         let suspect = Member::new(identity, incarnation, State::Suspect);
         let wanted = self.swim.apply(suspect, true);
@@ -169,7 +170,7 @@ impl Membership {
         (self.suspicions).raise(rt, timeout, doom, identity, incarnation, BTreeSet::new());
     }
 
-    /// Ends suspicions whose time is over, and asks others about the rest.
+    /// Declares expired suspects dead, and requests confirmations for the rest.
     pub(super) fn look_at_suspicions(&mut self) {
         let timeout = Timeout::new(&self.rt.timing, &self.table, self.health);
         for (identity, timer) in self.suspicions.expire(self.rt.now, timeout) {
@@ -178,7 +179,7 @@ impl Membership {
                 Fired::Declared => self.rt.stats.declared += 1,
                 Fired::Refuted => {
                     self.rt.stats.suspicions_refuted += 1;
-                    // It was heard by others at least.
+                    // The refutation shows that the member exists.
                     self.table.prove(identity.node);
                 }
                 Fired::Plain => {}

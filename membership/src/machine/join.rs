@@ -14,7 +14,7 @@ use crate::sync;
 use crate::wire::{Identity, Life, Secrecy, kind, proto};
 
 impl Membership {
-    /// Adds seeds and asks them at once, and all others that are no members.
+    /// Adds seeds, and starts a round of hellos immediately.
     pub(super) fn join(&mut self, seeds: Vec<SocketAddr>) {
         if !self.rt.is_running() {
             return;
@@ -32,7 +32,7 @@ impl Membership {
         }
     }
 
-    /// Takes other keys. Whoever did not answer may do so by one of them.
+    /// Replaces the keys. A silent seed may accept one of the new ones, so a joining node retries.
     pub(super) fn set_secrecy(&mut self, secrecy: Secrecy) {
         self.rt.seal.set_secrecy(secrecy);
         if !self.is_joined() {
@@ -40,7 +40,7 @@ impl Membership {
         }
     }
 
-    /// Says who this node is, or that the asker's name is taken.
+    /// Replies with this node's identity, and with the holder of the sender's name if it is taken.
     pub(super) fn answer_hello(&mut self, to: Via, asker: &Identity, name: &Name, challenge: u64) {
         if !self.rt.is_running() {
             return;
@@ -49,7 +49,7 @@ impl Membership {
         if asker.node != self.config.id && *name == self.config.name {
             self.rt.stats.name_conflicts += 1;
         }
-        // Of two that are both outside the lower id has the name, or neither would get in.
+        // Between two joining nodes the lower id gets the name; otherwise each would refuse the other.
         let holder = (self.table.holder_of(name, asker.node))
             .filter(|holder| *holder < asker.node || !self.gate.is_closed());
         let welcome = proto::Welcome {
@@ -65,7 +65,7 @@ impl Membership {
         }
     }
 
-    /// A seed said who it is: announce to it and ask for all it knows.
+    /// Announces this node to a seed that has identified itself, and starts a sync with it.
     pub(super) fn take_welcome(
         &mut self,
         from: Via,
@@ -110,8 +110,8 @@ impl Membership {
         self.push_pull.accelerate(rt);
     }
 
-    /// Announces to a random failed member: if it lives, it hears that it is held for dead, and
-    /// says so.
+    /// Contacts a random failed member. If it is alive, it learns that it was declared dead and refutes
+    /// that.
     pub(super) fn reconnect(&mut self) {
         let failed: Vec<_> = match self.table.has_gone() {
             true => (self.table.others())

@@ -14,9 +14,8 @@ use crate::runtime::{Phase, Timer};
 use crate::wire::{Identity, Life, Meta, NodeTags, proto};
 
 impl Membership {
-    /// Knows these members from the start, as if it had synchronised with who made them: a world of
-    /// thousands need not begin with all of them joining. Who is known already, or does not fit, is
-    /// passed over; nothing is told.
+    /// Adds live members as if a sync had brought them, so that a simulation of thousands can skip the
+    /// joins. Skips members that are known or do not fit, and emits no member events.
     pub fn acquaint<'a>(&mut self, members: impl IntoIterator<Item = &'a Arc<Member>>) {
         let room = limits::MEMBERS - self.table.len();
         let new = members.into_iter().filter(|member| {
@@ -81,7 +80,7 @@ impl Membership {
         }
     }
 
-    /// A life is leaving: told on, once.
+    /// Records a member's intent to leave, and gossips it if it is new.
     pub(super) fn hear_leaving(&mut self, life: Life) {
         if life.node == self.config.id {
             return;
@@ -93,9 +92,8 @@ impl Membership {
         }
     }
 
-    /// Takes what a node tells about itself, and tells that it is held here. Not the first of a life:
-    /// whoever hears of the life asks for that by itself, and of a whole cluster that starts or is met
-    /// there would be more to tell than there is.
+    /// Stores metadata, and advertises its version. The first fetch for a generation is not advertised:
+    /// every node fetches it anyway, and a cluster that starts or merges would flood the queue.
     pub(super) fn learn(&mut self, meta: &Meta) {
         let first = (self.table.get(meta.life.node)).is_none_or(|row| row.version == 0);
         if let Some(event) = self.table.set_meta(meta) {
@@ -123,7 +121,7 @@ impl Membership {
         self.rt.set_timer(Timer::Reap, self.rt.timing.reap);
     }
 
-    /// Forgets a member that is gone.
+    /// Removes all state about a departed member.
     fn forget(&mut self, identity: Identity) {
         self.table.remove(identity.node);
         self.swim.forget(identity);
@@ -131,7 +129,7 @@ impl Membership {
         self.say(MemberEvent::Reaped(identity.node));
     }
 
-    /// Makes room for so many more members that live, as far as others are gone.
+    /// Evicts departed members until `count` more members fit, or none is left.
     pub(super) fn make_room(&mut self, count: usize) {
         while self.table.len() + count > limits::MEMBERS {
             let Some(first) = self.table.dispensable(self.rt.now) else {
@@ -142,7 +140,7 @@ impl Membership {
         }
     }
 
-    /// Takes a gone member off the list: it counts as left, or is forgotten at once.
+    /// Applies an operator's removal of a departed member, and broadcasts it.
     pub(super) fn remove_member(&mut self, node: NodeId, prune: bool) {
         let Some(row) = self.table.get(node) else {
             return;
@@ -157,8 +155,7 @@ impl Membership {
             .spread(&mut self.rt, &self.table, removal);
     }
 
-    /// Only who is gone, and has not come back under another identity since, is taken off. True if
-    /// it is worth passing on.
+    /// Applies a removal, unless the member is up or has another identity. Returns whether to forward it.
     pub(super) fn hear_removal(&mut self, identity: Identity, prune: bool) -> bool {
         let Some(row) = self.table.get(identity.node) else {
             return prune && self.table.note_pruned(identity, 0);

@@ -88,7 +88,7 @@ impl Membership {
         }
     }
 
-    /// A gone member that is not known here: remembered as long as the others still do.
+    /// Adds an unknown departed member, for the remainder of its retention.
     fn remember(&mut self, entry: &Entry) {
         let status = match entry.leaving || entry.removed {
             true => MemberStatus::Left,
@@ -98,7 +98,7 @@ impl Membership {
             return;
         }
         let mut event = self.table.remember(self.rt.now, entry);
-        // With its name, which is what people know it by.
+        // The event includes the name, by which operators know the member.
         if let Some(MemberEvent::Updated(member)) =
             (entry.meta.as_ref()).and_then(|meta| self.table.set_meta(meta))
         {
@@ -112,12 +112,12 @@ impl Membership {
 
     fn hear_alive(&mut self, entry: &Entry) {
         let alive = Member::new(entry.identity, entry.incarnation, State::Alive);
-        // Others of this side hold it for dead, too, so they must hear that it is back.
+        // The members on this side of a partition also consider it dead, so a revival is gossiped.
         let back = (self.table.get(entry.identity.node)).is_some_and(|row| !row.is_up());
         self.hear(alive, back);
     }
 
-    /// Another holds a member for dead that lives here.
+    /// Handles a peer's claim that a member that is up here has departed.
     fn hear_gone(&mut self, entry: &Entry) {
         let identity = entry.identity;
         if entry.leaving {
@@ -125,7 +125,7 @@ impl Membership {
             self.hear(Member::new(identity, u16::MAX, State::Down), true);
             return;
         }
-        let row = self.table.get(identity.node).expect("it lives here");
+        let row = self.table.get(identity.node).expect("the member is up");
         let same = row.identity() == identity;
         if same && (row.is_suspect() || row.incarnation > entry.incarnation) {
             return;

@@ -34,14 +34,13 @@ use crate::stats::Stats;
 use crate::sync::PushPull;
 use crate::wire::{Clocks, Identity, KeyId};
 
-/// One node's view of the gossip.
+/// The gossip state machine of one node.
 ///
-/// Everything it does follows from its inputs, their times and its seed. It must be woken at
-/// [`Membership::next_deadline`], and all outputs must be taken after each step: they are bounded
-/// by what one step may produce.
+/// Its outputs depend only on its inputs, their times and its seed. The shell must wake it at
+/// [`Membership::next_deadline`], and drain the outputs after each step, which keeps their queue bounded.
 ///
-/// Invariants, checked after each step: the table agrees with itself (see `table`); this node's row
-/// has SWIM's identity; an ended machine has no deadline.
+/// Invariants, checked after each step: the table is consistent; this node's row has `foca`'s identity and
+/// the advertised metadata version; an ended machine has no deadline.
 #[derive(Debug)]
 pub struct Membership {
     config: Config,
@@ -85,7 +84,7 @@ impl Membership {
     /// A machine that knows only itself. `now` is the first instant of its clock.
     ///
     /// # Errors
-    /// [`ConfigError`] when the configuration cannot work; nothing was made.
+    /// [`ConfigError`] if the configuration is invalid.
     pub fn new(config: Config, now: Instant) -> Result<Membership, ConfigError> {
         config.check()?;
         let identity = Identity::new(config.id, config.generation, config.gossip);
@@ -127,8 +126,8 @@ impl Membership {
         })
     }
 
-    /// Takes one input at its time; a time before the last one counts as the last one. Outputs wait
-    /// in [`Membership::poll_output`].
+    /// Processes one input. A time before that of the previous step is clamped. The results are queued for
+    /// [`Membership::poll_output`].
     pub fn step(&mut self, now: Instant, input: Input) {
         let (rt, table) = (&mut self.rt, &self.table);
         rt.now = rt.now.max(now);
@@ -160,22 +159,21 @@ impl Membership {
         self.assert_sound();
     }
 
-    /// The next thing to do, in order; poll until there is none before the next step.
+    /// The next output, in order. Poll until `None` before the next step.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.rt.poll_output()
     }
 
-    /// When to wake the machine, if nothing happens before. None once it is silent.
+    /// When the machine needs [`Input::Wake`]; `None` once it has stopped.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.rt.schedule.next()
     }
 
-    /// All members by node id, this node and the gone ones too.
+    /// All members in order of node id, including this node and departed members.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.table.rows().map(|row| row.member())
     }
 
-    /// One member.
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.table.get(id).map(|row| row.member())
     }
@@ -185,22 +183,22 @@ impl Membership {
         self.table.me().member()
     }
 
-    /// How many members this node holds for living, itself too.
+    /// The number of members that are up, including this node.
     pub fn living(&self) -> usize {
         self.table.living()
     }
 
-    /// How often the seeds were asked in vain, and who they are, while this node is alone.
+    /// The number of unanswered join rounds and the seeds, while this node has not joined.
     pub fn silent_seeds(&self) -> Option<(u32, &[SocketAddr])> {
         self.seeds.silent().filter(|_| !self.is_joined())
     }
 
-    /// The key that others seal with and this node lacks, as far as it was sent anything while it is alone.
+    /// The id of a key that inbound packets use and the keyring lacks, while this node has not joined.
     pub fn foreign_key(&self) -> Option<KeyId> {
         self.foreign_key.filter(|_| !self.is_joined())
     }
 
-    /// Whether another living member is known.
+    /// Whether another member is up.
     pub fn is_joined(&self) -> bool {
         self.table.is_joined()
     }
@@ -210,18 +208,18 @@ impl Membership {
         self.left
     }
 
-    /// The living node that holds this node's name, if one is known.
+    /// The live node that holds this node's name, if one is known.
     pub fn name_holder(&self) -> Option<NodeId> {
         self.name.holder()
     }
 
-    /// The living node to which this node's name is lost, by what is known now. A member loses it only to a
-    /// member with a lower id: who is outside does not get in by that name.
+    /// The live node to which this node has lost its name. A member loses it only to a member with a lower
+    /// id, because a joining node with that name is refused.
     pub fn name_lost_to(&self) -> Option<NodeId> {
         self.name.lost_to(&self.table)
     }
 
-    /// How far this node has heard of events and queries, and said what it heard.
+    /// The Lamport clocks to persist. They exclude events that are not delivered yet.
     pub fn clocks(&self) -> Clocks {
         Clocks {
             event: self.broadcaster.events.delivered(),
@@ -229,28 +227,26 @@ impl Membership {
         }
     }
 
-    /// Pieces of news and broadcasts that wait to be spread.
+    /// The numbers of notices and of broadcasts queued for gossip.
     pub fn queued(&self) -> (usize, usize) {
         (self.notices.len(), self.broadcaster.queue.len())
     }
 
-    /// Updates of members that wait to be spread.
+    /// The number of SWIM updates queued for gossip.
     pub fn updates_queued(&self) -> usize {
         self.swim.backlog()
     }
 
-    /// Queries of this node's own that wait for answers, and queries that it may answer.
+    /// The numbers of local queries in progress, and of queries that this node may answer.
     pub fn queries_open(&self) -> (usize, usize) {
         self.broadcaster.queries.counts()
     }
 
-    /// The counters.
     pub fn stats(&self) -> &Stats {
         &self.rt.stats
     }
 
-    /// The round trip time between two members, as their coordinates tell it; none while one of
-    /// them is not known. *Source*: Serf.
+    /// Estimates the round-trip time between two members; `None` if a coordinate is unknown. Source: Serf.
     pub fn rtt(&self, a: NodeId, b: NodeId) -> Option<Duration> {
         Some(self.coordinate(a)?.distance(self.coordinate(b)?))
     }
@@ -272,8 +268,8 @@ impl Membership {
         let due = self.rt.schedule.next().unwrap_or(self.rt.now);
         let late = self.rt.now.since(due);
         if late >= self.rt.timing.probe_period / 2 {
-            // This process stood still: what it waited for may have come and gone meanwhile, so
-            // the others get that time on top before anyone is blamed.
+            // The process has stalled and may have missed replies, so the detector's deadlines move by the
+            // length of the stall.
             self.rt.stats.stalls += 1;
             self.health.worsen(1);
             self.rt.schedule.postpone_swim(late);

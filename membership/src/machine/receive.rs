@@ -39,7 +39,8 @@ impl Membership {
             return;
         }
         self.receive(Via::Stream(stream, from), bytes);
-        // Whoever does not know this node calls it first, and answers the probe then.
+        // A peer that does not know this node sends a challenge before the ack, so the stream stays open
+        // for it.
         let awaits = self.prober.awaits(from);
         match self.rt.stream_purpose(stream) {
             Some(Purpose::Sync { heard }) => *heard = true,
@@ -48,8 +49,7 @@ impl Membership {
         }
     }
 
-    /// A stream is over, whoever ended it. A synchronisation that never got an answer goes by
-    /// datagrams.
+    /// Forgets a stream that has ended. A sync that received no frame falls back to datagrams.
     pub(super) fn stream_closed(&mut self, stream: StreamId) {
         let Some((to, purpose)) = self.rt.remove_stream(stream) else {
             return;
@@ -101,7 +101,8 @@ impl Membership {
         Ok(traffic)
     }
 
-    /// Refuses what is well formed and still must not count.
+    /// Rejects a well-formed packet whose sender is this node, is outdated, does not fit the table, or is
+    /// contradicted by a section.
     fn validate(&mut self, from: SocketAddr, packet: &Packet) -> Result<(), DropReason> {
         let sender = packet.sender;
         if sender.node == self.config.id {
@@ -266,7 +267,8 @@ impl Membership {
         self.broadcaster.deliver(&mut self.rt, &self.table);
     }
 
-    /// The time of a member that has just answered a ping: so it is no old word.
+    /// Reports a member's wall-clock time, but only from an ack of the current probe, which cannot be
+    /// stale.
     fn take_time(&mut self, node: NodeId, time: Timestamp) {
         if let Some((_, trip)) = self.inbound.rtt.filter(|(measured, _)| *measured == node) {
             let time = time + trip / 2;
@@ -274,7 +276,7 @@ impl Membership {
         }
     }
 
-    /// The coordinate of a member that was just measured.
+    /// Stores a member's coordinate, and updates the local one if the packet gave a round-trip sample.
     fn take_coordinate(&mut self, node: NodeId, coordinate: Coordinate) {
         if let Some((measured, trip)) = self.inbound.rtt.take()
             && measured == node

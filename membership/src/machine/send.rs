@@ -13,9 +13,9 @@ use crate::stats::Traffic;
 use crate::wire::{Carrier, Identity, SwimPacket, kind, proto};
 
 impl Membership {
-    /// Sends a packet of SWIM's, and what else the receiver should know.
+    /// Sends one of `foca`'s packets, with piggybacked sections.
     pub(super) fn send_swim(&mut self, to: Identity, packet: &[u8]) {
-        let read = SwimPacket::decode(packet).expect("SWIM writes what this node reads");
+        let read = SwimPacket::decode(packet).expect("foca's packets decode");
         if let Message::Ping(number) = read.header.message {
             (self.prober).finish(
                 &mut self.rt,
@@ -36,7 +36,7 @@ impl Membership {
         let mut writer = self.rt.writer(via.carrier());
         writer.section(kind::SWIM, &amended(&self.table, packet, read));
         if acknowledges {
-            // Before the coordinate, with which the measurement of the trip is used up.
+            // The time must precede the coordinate, which consumes the receiver's round-trip sample.
             if let Some((at, time)) = self.calendar {
                 let time = time + self.rt.now.since(at);
                 writer.section(kind::TIME, &time.as_nanos().to_le_bytes());
@@ -60,15 +60,15 @@ impl Membership {
         self.rt.send(via, traffic, writer);
     }
 
-    /// A round of gossip, and the next one if there is more to say. What SWIM has to spread takes
-    /// the news along; without any of it, the news go alone.
+    /// Runs a gossip round, and schedules another if anything remains queued. Notices are piggybacked on
+    /// SWIM's updates if there are any.
     pub(super) fn gossip(&mut self) {
         let updates = self.swim.backlog() > 0 || self.rt.phase == Phase::Lingering;
         if updates {
             let wanted = self.swim.gossip();
             self.absorb(wanted);
         }
-        // Broadcasts may be too long to ride along.
+        // A broadcast may be too large to piggyback.
         if !updates || !self.broadcaster.queue.is_empty() {
             self.gossip_once();
         }
@@ -77,7 +77,7 @@ impl Membership {
         }
     }
 
-    /// Whether there is something to spread, and somebody to hear it.
+    /// Whether anything is queued, and a member is up to receive it.
     pub(super) fn wants_gossip(&self) -> bool {
         let pending = self.swim.backlog() > 0 || !self.notices.is_empty();
         let pending = pending || !self.broadcaster.queue.is_empty();
@@ -110,9 +110,12 @@ impl Membership {
     }
 }
 
-/// SWIM queues every death it declares until it has spread it, even while there is nobody to
-/// hear it; what this node declared while it was out of touch must not spread afterwards. And
-/// SWIM leaves at incarnation 0, which whoever knows a newer one would take for stale.
+/// Corrects two kinds of updates in a packet from `foca`:
+///
+/// - Deaths that this node declared while it was isolated are removed. `foca` queues them until it has
+///   a receiver, and they must not spread.
+/// - This node's own leave gets the highest incarnation. `foca` uses 0, which members would reject as
+///   stale.
 fn amended<'a>(table: &Table, packet: &'a [u8], mut read: SwimPacket) -> Cow<'a, [u8]> {
     let all = read.updates.len();
     (read.updates).retain(|update| update.state() != State::Down || !table.doubts(update.id()));

@@ -23,7 +23,7 @@ impl Membership {
             return;
         }
         if matches!(packet.header.message, Message::TurnUndead) {
-            // No member of this version says so; its word for it has an incarnation.
+            // Shoal never sends this message. It sends a rumour, which carries an incarnation.
             self.refute(packet.header.dst, self.table.me().incarnation);
             return;
         }
@@ -46,7 +46,7 @@ impl Membership {
         if !accepted {
             self.rt.stats.count_drop(DropReason::Refused);
         }
-        // Most packets say nothing new of their sender, and looking it up costs a walk through all.
+        // Most packets change nothing about their sender, and a lookup in `foca` scans all members.
         let known = (self.table.get_up(&src))
             .is_some_and(|row| row.incarnation >= packet.header.src_incarnation);
         if !known {
@@ -55,8 +55,8 @@ impl Membership {
         self.absorb(wanted);
     }
 
-    /// Leaves out of a packet who is one stranger too many, and who does not fit the table. Who lives goes
-    /// before who is gone.
+    /// Removes updates about unknown members that exceed the rate limit or do not fit the table. Live
+    /// members have priority over departed ones.
     fn fit(&mut self, via: Via, packet: &mut SwimPacket) {
         packet.updates.retain(|update| {
             self.table.get(update.id().node).is_some() || self.limiter.admit(&mut self.rt, via)
@@ -85,7 +85,7 @@ impl Membership {
         self.rt.stats.updates_skipped += (before - packet.updates.len()) as u64;
     }
 
-    /// Whether SWIM should be told; a member that is back is made ready for it.
+    /// Whether an update should reach `foca`. For a revived member, makes `foca` forget the death first.
     fn admit_heard(&mut self, heard: &Member<Identity>) -> bool {
         let Some(row) = self.table.get(heard.id().node) else {
             let (incarnation, state) = (heard.incarnation(), heard.state());
@@ -103,7 +103,7 @@ impl Membership {
         }
     }
 
-    /// Takes what was heard about another member outside of SWIM's packets.
+    /// Applies an update about another member that did not arrive in a SWIM packet.
     pub(super) fn hear(&mut self, heard: Member<Identity>, spread: bool) {
         if heard.id().node != self.config.id && self.admit_heard(&heard) {
             let wanted = self.swim.apply(heard, spread);
@@ -111,8 +111,8 @@ impl Membership {
         }
     }
 
-    /// Takes out of a packet what is no news. False if its sender is dead here, and does not know:
-    /// then nothing of it counts.
+    /// Removes stale updates from a packet, and refutes those that accuse this node. Returns false if the
+    /// sender is dead here and has not refuted that; the whole packet is then ignored.
     fn weigh_packet(&mut self, packet: &mut SwimPacket) -> bool {
         let src = packet.header.src;
         let alive = Member::new(src, packet.header.src_incarnation, State::Alive);
@@ -145,7 +145,7 @@ impl Membership {
         }
     }
 
-    /// Takes over what a call made SWIM want: its news first, then its timers and datagrams.
+    /// Applies the effects of a call to `foca`: state changes first, then timers, then packets.
     pub(super) fn absorb(&mut self, wanted: Wanted) {
         if wanted.renewed {
             self.rt.stats.renewals += 1;
@@ -164,7 +164,8 @@ impl Membership {
         }
     }
 
-    /// Plans one of SWIM's own timers: this node's bad health makes all of its probes longer.
+    /// Schedules one of `foca`'s timers, scaled by local health. [`Suspicions`] takes over suspicion
+    /// timers.
     fn plan_swim(&mut self, timer: foca::Timer<Identity>, delay: Duration, connected: bool) {
         let factor = self.health.factor();
         let delay = match timer {
@@ -186,7 +187,7 @@ impl Membership {
             | foca::Timer::PeriodicAnnounceDown(_)
             | foca::Timer::PeriodicGossip(_)
             | foca::Timer::RemoveDown(_) => match connected {
-                // Nodes that start as one shall not probe as one.
+                // Nodes that start together must not probe in lockstep.
                 true => delay.mul_f64(self.rt.dice.below(1_000) as f64 / 1_000.0),
                 false => jittered(&mut self.rt.dice, delay * factor),
             },

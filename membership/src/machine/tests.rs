@@ -53,7 +53,7 @@ fn gossip_of(machine: &mut Membership, from: Identity, updates: Vec<Member<Ident
     writer.finish(&mut machine.rt.seal)
 }
 
-/// Makes somebody a member, so that what it says counts.
+/// Adds a member, so that its packets are admitted.
 fn meet(machine: &mut Membership, whom: Identity) {
     machine.hear(Member::alive(whom), false);
     while machine.poll_output().is_some() {}
@@ -85,13 +85,13 @@ fn the_table_is_bounded() {
 }
 
 #[test]
-fn who_lives_takes_the_place_of_who_is_gone_for_longest() {
+fn a_live_member_evicts_the_longest_departed_one() {
     let mut machine = machine();
     let named = |node: u128| identity(node, 1, 0, "10.0.0.3:1");
     let sender = identity(2, 1, 0, "10.0.0.2:1");
     let from = "10.0.0.2:1".parse().expect("an address");
     meet(&mut machine, sender);
-    // Number 3 is gone for longest, then 4, and so on.
+    // Node 3 departs first, then node 4, and so on.
     for first in (3..=limits::MEMBERS as u128).step_by(30) {
         let some: Vec<_> = (first..(first + 30).min(limits::MEMBERS as u128 + 1))
             .map(|node| Member::new(named(node), 0, State::Down))
@@ -108,7 +108,7 @@ fn who_lives_takes_the_place_of_who_is_gone_for_longest() {
     assert_eq!(
         machine.stats().updates_skipped,
         1,
-        "one gone is like another"
+        "a departed member evicts no other"
     );
     let strangers = gossip(&mut machine, sender, &[named(1 << 71), named(1 << 72)]);
     feed(&mut machine, strangers);
@@ -119,7 +119,7 @@ fn who_lives_takes_the_place_of_who_is_gone_for_longest() {
 }
 
 #[test]
-fn what_a_stranger_says_counts_once_it_has_answered() {
+fn packets_of_an_unknown_node_apply_once_it_answers_the_challenge() {
     let mut machine = machine();
     let (stranger, other) = (
         identity(2, 1, 0, "10.0.0.2:1"),
@@ -150,7 +150,7 @@ fn what_a_stranger_says_counts_once_it_has_answered() {
 }
 
 #[test]
-fn a_higher_id_that_is_back_does_not_keep_the_name() {
+fn a_revived_higher_id_does_not_keep_the_name() {
     let mut machine = machine();
     let two = identity(2, 1, 0, "10.0.0.2:1");
     meet(&mut machine, two);
@@ -174,7 +174,7 @@ fn a_higher_id_that_is_back_does_not_keep_the_name() {
 }
 
 #[test]
-fn a_newer_life_of_this_node_ends_it() {
+fn a_higher_generation_supersedes_this_node() {
     for how in 0..2 {
         let mut machine = machine();
         let newer = identity(1, 2, 0, "10.0.0.9:1");
@@ -195,25 +195,25 @@ fn heard(item: &[u8]) -> Option<Vec<Heard>> {
     let section = proto::Broadcasts { items };
     match section.check()? {
         Part::Broadcasts(heard) => Some(heard),
-        other => panic!("{other:?} is none"),
+        other => panic!("unexpected part {other:?}"),
     }
 }
 
 #[test]
-fn what_a_newer_version_broadcasts_is_passed_on_once() {
+fn an_unknown_broadcast_is_forwarded_once() {
     let mut machine = machine();
     // Field 15 of a broadcast, which no version knows, with three bytes.
     let item = [0x7a, 3, 1, 2, 3];
-    machine.take_broadcasts(heard(&item).expect("it reads"));
-    machine.take_broadcasts(heard(&item).expect("it reads"));
+    machine.take_broadcasts(heard(&item).expect("it decodes"));
+    machine.take_broadcasts(heard(&item).expect("it decodes"));
     assert_eq!(machine.queued().1, 1);
     assert_eq!(machine.stats().broadcasts_known, 1);
     let bodies = machine.broadcaster.queue.take(100, 1);
-    assert!(bodies[0].ends_with(&item), "as it came");
+    assert!(bodies[0].ends_with(&item), "it is forwarded unchanged");
     for number in 0..limits::UNKNOWN_KEPT as u16 + 10 {
         let [high, low] = number.to_be_bytes();
         let item = [0x7a, 2, high, low];
-        machine.take_broadcasts(heard(&item).expect("it reads"));
+        machine.take_broadcasts(heard(&item).expect("it decodes"));
     }
     assert_eq!(
         machine.broadcaster.queue.unknown_len(),
@@ -222,7 +222,7 @@ fn what_a_newer_version_broadcasts_is_passed_on_once() {
 }
 
 #[test]
-fn what_says_two_things_or_too_much_is_malformed() {
+fn an_ambiguous_or_oversized_broadcast_is_malformed() {
     for bad in [
         &[][..],
         &[0x7a, 9],
@@ -234,7 +234,7 @@ fn what_says_two_things_or_too_much_is_malformed() {
 }
 
 #[test]
-fn a_time_that_cannot_be_is_refused() {
+fn an_implausible_lamport_time_is_refused() {
     let mut machine = machine();
     let name = crate::EventName::new("x").expect("a name");
     let body = EventBody::new(name, Bytes::new(), false).expect("short");

@@ -11,9 +11,9 @@ use crate::limits;
 use crate::runtime::{Runtime, Timer, Via};
 use crate::wire::{Identity, Life, kind, proto};
 
-/// Tries in quick order, before the time between them doubles.
+/// Retries before the exponential backoff starts.
 const QUICK_TRIES: u32 = 4;
-/// Doublings of the time between two tries.
+/// The maximum exponent of the backoff.
 const DOUBLINGS: u32 = 6;
 
 /// Schedules the requests. The retry state of each is in the member's row.

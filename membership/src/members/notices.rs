@@ -1,5 +1,5 @@
-//! News that spreads like an epidemic beside SWIM's own updates: versions of what nodes tell about
-//! themselves, and lives that are leaving. Each piece rides a bounded number of datagrams.
+//! Notices that are gossiped beside SWIM's updates: new metadata versions and intents to leave. Each is
+//! transmitted a bounded number of times.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use crate::limits;
 use crate::runtime::{Runtime, Timer};
 use crate::wire::{Life, Writer, kind, proto};
 
-/// What kind of news it is; with the node it is the key, so that newer news replaces older.
+/// A newer notice replaces the one with the same topic and node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Topic {
     Leaving,
@@ -25,12 +25,12 @@ struct Piece {
     left: u32,
 }
 
-/// The queue. At most [`limits::NEWS`] pieces; beyond it the one that was sent most often is
-/// dropped, since others have most likely heard it.
+/// At [`limits::NEWS`] notices, the most often sent one is dropped, because the other members most likely
+/// have it.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     pieces: BTreeMap<Key, Piece>,
-    /// All pieces, those that have the most left to be sent first.
+    /// Indexes all notices, those with the most remaining transmissions first.
     order: BTreeSet<(Reverse<u32>, Key)>,
 }
 
@@ -56,7 +56,7 @@ impl Notices {
         news.is_some()
     }
 
-    /// Adds a piece to be sent that many times. True if another was dropped for it.
+    /// Queues a notice for `times` transmissions. Returns whether another was dropped.
     fn add(&mut self, topic: Topic, life: Life, times: u32) -> bool {
         let key = (topic, life.node);
         let mut dropped = false;
@@ -86,7 +86,7 @@ impl Notices {
         self.pieces.is_empty()
     }
 
-    /// The freshest pieces that fit into that many bytes, each counted as sent once.
+    /// Returns the least often sent notices that fit in `room` bytes, and counts one transmission of each.
     pub fn take(&mut self, room: usize) -> Option<proto::News> {
         let fit = room / (limits::LIFE_BYTES + 2);
         if fit == 0 || self.pieces.is_empty() {
@@ -127,12 +127,12 @@ mod tests {
     }
 
     #[test]
-    fn the_freshest_goes_first_and_each_ends() {
+    fn the_least_sent_notice_goes_first_and_each_expires() {
         let mut news = Notices::default();
         news.add(Topic::Version, life(1), 1);
         news.add(Topic::Version, life(2), 3);
         let one = limits::LIFE_BYTES + 2;
-        let taken = news.take(one).expect("there is news");
+        let taken = news.take(one).expect("notices are queued");
         assert_eq!(taken.held, [life(2).into()]);
         let mut sent = 1;
         while let Some(taken) = news.take(one) {

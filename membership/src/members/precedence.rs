@@ -1,28 +1,26 @@
-//! What is heard about a member's state, weighed before SWIM is told.
+//! Filters member updates by incarnation number before they reach `foca`.
 //!
-//! `foca` holds a death for final: whoever was declared dead must take a new identity, even if it had
-//! refuted long ago and only the news were slow. Here the incarnation decides, for deaths too:
+//! `foca` treats a death as final: the member must take a new identity, even if it refuted long ago and the
+//! update was merely delayed. Here the incarnation also decides about deaths:
 //!
-//! - a death at an older incarnation than the one known is stale, and ignored;
-//! - whoever is alive at a newer incarnation than the one that died lives, and is taken back;
-//! - who hears of its own death says that it lives, at the next incarnation.
+//! - a death at a lower incarnation than the known one is stale, and is ignored;
+//! - a member that is alive at a higher incarnation than its death is revived;
+//! - a node that learns of its own death refutes it with the next incarnation.
 //!
-//! So a partition that heals, or a node that hears nothing for a while, costs nobody its identity. A
-//! death by leaving is final for that life. *Source*: memberlist's rules for dead and alive messages.
+//! A member therefore keeps its identity through a partition. A leave is final for that generation. Source:
+//! memberlist's rules for dead and alive messages.
 
 use foca::{Member, State};
 
 use super::Row;
 use crate::wire::Identity;
 
-/// What to do with what was heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weight {
-    /// It is known, or stale.
+    /// The update is known or stale.
     Nothing,
-    /// SWIM should hear it.
     News,
-    /// The member died, and lives: SWIM must forget its death first.
+    /// A dead member is alive. `foca` must forget the death before it receives the update.
     Back,
 }
 
@@ -100,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_identity_is_swims_to_judge() {
+    fn foca_decides_between_identities() {
         let (table, _) = row(State::Down, 9);
         let newer = identity(2, 2, 0, "10.0.0.2:1");
         let row = table.get(NodeId(2)).expect("known");

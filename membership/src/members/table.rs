@@ -1,5 +1,5 @@
-//! The table of members above SWIM: it adds leaving and left to what SWIM knows, remembers the gone
-//! for a while, holds what each node tells about itself, and hashes all of it for synchronising.
+//! The member table. It extends SWIM's states with leaving and left, retains departed members, stores
+//! metadata, and hashes the rows for state sync.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,66 +16,62 @@ use crate::limits;
 use crate::runtime::Runtime;
 use crate::wire::{Entry, Identity, Life, Meta, kind, proto};
 
-/// A wish for what a node tells about itself.
+/// A pending fetch of a member's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
-    /// The version that was seen, or 1 when only the life is known.
+    /// The advertised version, or 1 for a new generation.
     pub version: u64,
-    /// When to ask, again or at all.
     pub due: Instant,
-    /// How often it was asked for.
     pub tries: u32,
-    /// Who holds it, if it was heard from someone.
+    /// The address that advertised the version.
     pub source: Option<SocketAddr>,
 }
 
 /// One member.
 ///
-/// Invariants: `version` 0 means that nothing is held for this life, and then the tags are empty; a wish
-/// is newer than what is held; the status is that of one who lives exactly while SWIM holds it for living.
+/// Invariants: version 0 means that this generation's metadata is unknown, and the tags are then empty; a
+/// pending fetch is for a higher version; the status is up exactly when SWIM's state is.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
-    /// Shared with whoever made it, until it changes: a simulation of thousands has it once.
+    /// Copy-on-write, so that the thousands of tables in a simulation share one allocation.
     member: Arc<Member>,
-    /// Of its identity; the rest of that is the member's.
+    /// The only field of the identity that `member` lacks.
     renewal: u32,
     pub incarnation: u16,
-    /// What SWIM holds it for.
     pub state: State,
-    /// It said that it leaves in this life.
+    /// This generation has announced that it leaves.
     pub leaving: bool,
-    /// Since when it has its status, as far as this node saw it.
+    /// When this node observed the latest change of status.
     since: Instant,
-    /// The version held.
+    /// The version of the stored metadata.
     pub version: u64,
-    /// It was declared dead by a node that was itself out of touch: nothing to spread.
+    /// The member failed while this node was isolated, so its death is not gossiped.
     pub doubted: bool,
-    /// An operator took this very identity, which is gone, off the list.
+    /// An operator has removed this departed identity.
     pub removed: bool,
-    /// It lived for [`limits::BRIEF_LIFE`], as far as this node knows.
+    /// The member is known to have been up for [`limits::BRIEF_LIFE`].
     lasted: bool,
-    /// It answered this node, or others know better that it is there.
+    /// The member has answered this node or a witness, or has refuted a suspicion.
     pub proven: bool,
     rest: Option<Box<Rest>>,
 }
 
-// A table of thousands is walked through now and then, and a simulation has thousands of those.
+// Tables of thousands of rows are scanned periodically, and a simulation has thousands of tables.
 const _: () = assert!(size_of::<Row>() <= 48);
 
-/// What few rows have, and no others pay for.
+/// Fields that few rows use, boxed to keep the other rows small.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Rest {
-    /// How long it had its status before this node saw it, as others say.
+    /// How long the member had its status before this node learned of it.
     aged: Duration,
     wish: Option<Wish>,
-    /// When it was last told that it is held for dead.
+    /// When it was last notified that it is considered dead.
     told: Option<Instant>,
-    /// Where it was when it last answered a probe.
+    /// From its latest ack.
     coordinate: Option<Coordinate>,
 }
 
 impl Row {
-    /// One that was just heard of.
     fn new(now: Instant, identity: Identity, incarnation: u16, state: State) -> Row {
         let mut row = Row {
             member: Arc::new(Member {
@@ -103,7 +99,6 @@ impl Row {
         row
     }
 
-    /// Who it is.
     pub fn identity(&self) -> Identity {
         Identity {
             node: self.member.id,
@@ -113,9 +108,11 @@ impl Row {
         }
     }
 
-    /// It goes on as another identity of the same node.
     pub fn set_identity(&mut self, identity: Identity) {
-        assert_eq!(identity.node, self.member.id, "a row is of one node");
+        assert_eq!(
+            identity.node, self.member.id,
+            "a row never changes its node"
+        );
         self.renewal = identity.renewal;
         let known = (self.member.generation, self.member.gossip);
         if known != (identity.generation, identity.address()) {
@@ -125,12 +122,10 @@ impl Row {
         }
     }
 
-    /// What the list of members says.
     pub fn member(&self) -> &Member {
         &self.member
     }
 
-    /// The same, to change it.
     pub fn member_mut(&mut self) -> &mut Member {
         Arc::make_mut(&mut self.member)
     }
@@ -139,12 +134,10 @@ impl Row {
         self.rest.get_or_insert_default()
     }
 
-    /// What is wanted of what it tells about itself.
     pub fn wish(&self) -> Option<&Wish> {
         self.rest.as_ref()?.wish.as_ref()
     }
 
-    /// The same, to change it.
     pub fn wish_mut(&mut self) -> Option<&mut Wish> {
         self.rest.as_mut()?.wish.as_mut()
     }
@@ -153,7 +146,6 @@ impl Row {
         self.rest_mut().wish = Some(wish);
     }
 
-    /// Nothing more is wanted.
     pub fn drop_wish(&mut self) {
         if let Some(rest) = &mut self.rest {
             rest.wish = None;
@@ -163,7 +155,6 @@ impl Row {
         }
     }
 
-    /// Where it was when it last answered a probe.
     pub fn coordinate(&self) -> Option<&Coordinate> {
         self.rest.as_ref()?.coordinate.as_ref()
     }
@@ -172,17 +163,17 @@ impl Row {
         self.rest_mut().coordinate = Some(coordinate);
     }
 
-    /// Whether SWIM holds it for living, suspects too.
+    /// Whether SWIM's state is alive or suspect.
     pub fn is_up(&self) -> bool {
         self.state != State::Down
     }
 
-    /// Whether it was gone again as soon as it had come, as far as this node knows.
+    /// Whether the member is not known to have been up for [`limits::BRIEF_LIFE`].
     pub fn is_brief(&self) -> bool {
         !self.lasted
     }
 
-    /// Whether SWIM suspects it, a leaving one too.
+    /// Whether SWIM's state is suspect, even if the status is leaving.
     pub fn is_suspect(&self) -> bool {
         self.state == State::Suspect
     }
@@ -195,7 +186,7 @@ impl Row {
         }
     }
 
-    /// What it tells about itself, if this node holds it.
+    /// `None` until this generation's metadata has been fetched.
     pub fn meta(&self) -> Option<Meta> {
         let name = self.member.name.clone().filter(|_| self.version > 0)?;
         Some(Meta {
@@ -205,7 +196,8 @@ impl Row {
         })
     }
 
-    /// How long it has its status. Never from the clock alone, which starts with the process.
+    /// How long the member has had its status. That can predate the local clock, which starts with the
+    /// process.
     pub fn age(&self, now: Instant) -> Duration {
         let before = self.rest.as_ref().map_or(Duration::ZERO, |rest| rest.aged);
         now.since(self.since).saturating_add(before)
@@ -271,10 +263,10 @@ fn is_up(status: MemberStatus) -> bool {
 pub(crate) struct Table {
     me: NodeId,
     rows: BTreeMap<NodeId, Row>,
-    /// Rows that are up, this node apart, in order.
+    /// The other members that are up, sorted.
     living: Vec<NodeId>,
-    /// Identities that an operator had forgotten, the newest last, and their incarnations: what others
-    /// still know of them is no news. At most [`limits::PRUNED`].
+    /// Tombstones of the identities that an operator has pruned, with their incarnations, oldest first.
+    /// They keep stale gossip from restoring a member. At most [`limits::PRUNED`].
     pruned: VecDeque<(Identity, u16)>,
 }
 
@@ -323,12 +315,12 @@ impl Table {
         self.rows.values()
     }
 
-    /// How many members are in the table, this node and the gone ones too.
+    /// Includes this node and departed members.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Everyone but this node.
+    /// All rows except this node's.
     pub fn others(&self) -> impl Iterator<Item = &Row> {
         let others = self.rows.iter().filter(|(node, _)| **node != self.me);
         others.map(|(_, row)| row)
@@ -349,25 +341,24 @@ impl Table {
         self.rows.contains_key(&node) || self.rows.len() < limits::MEMBERS
     }
 
-    /// Whether a living member of that id is in the table or would fit, if need be in the place of
-    /// one that is gone.
+    /// Like [`Table::fits`], but allows for evicting a departed member.
     pub fn fits_living(&self, node: NodeId) -> bool {
         self.fits(node) || self.has_gone()
     }
 
-    /// Whether others are in the table that are gone.
+    /// Whether another member has departed.
     pub fn has_gone(&self) -> bool {
         self.living.len() + 1 < self.rows.len()
     }
 
-    /// Who makes room first: of those that were hardly there, and then of all, who is gone for longest.
+    /// The departed member to evict first: short-lived ones before others, then the longest departed.
     pub fn dispensable(&self, now: Instant) -> Option<Identity> {
         let gone = self.others().filter(|row| !row.is_up());
         let first = gone.max_by_key(|row| (row.is_brief(), row.age(now)));
         first.map(Row::identity)
     }
 
-    /// The living other member with that name, if there is one.
+    /// A live member with this name, other than `except`.
     pub fn holder_of(&self, name: &Name, except: NodeId) -> Option<NodeId> {
         self.rows
             .values()
@@ -377,7 +368,7 @@ impl Table {
             .map(|row| row.member.id)
     }
 
-    /// Takes over what SWIM says of another member.
+    /// Records SWIM's state of another member.
     pub fn observe(
         &mut self,
         now: Instant,
@@ -393,7 +384,7 @@ impl Table {
         let known = row.identity();
         let reborn = identity.generation > known.generation;
         if reborn {
-            // Tags belong to a life; the name is a label that stays until it is heard again.
+            // Tags belong to a generation. The name stays until new metadata replaces it.
             row.leaving = false;
             row.version = 0;
             row.drop_wish();
@@ -439,8 +430,7 @@ impl Table {
         }
     }
 
-    /// Takes over members that live and are not known, as another holds them, all at once: that packs them
-    /// far tighter than one by one.
+    /// Adds unknown live members in bulk, which packs the B-tree much more densely than single inserts.
     pub fn acquaint(&mut self, now: Instant, members: &[Arc<Member>]) {
         let rows = members.iter().map(|member| {
             let row = Row {
@@ -465,15 +455,14 @@ impl Table {
         self.living.shrink_to_fit();
     }
 
-    /// Takes note that a life is leaving. Nothing if that is known or it is not the life that is
-    /// known.
+    /// Records an intent to leave. Returns `None` if it is known, or is for another generation.
     pub fn set_leaving(&mut self, now: Instant, life: Life) -> Option<MemberEvent> {
         let row = self.rows.get_mut(&life.node)?;
         if row.member.generation != life.generation || row.leaving {
             return None;
         }
         row.leaving = true;
-        // What was declared dead has left, at the same time.
+        // A failed member becomes left, and keeps its time of departure.
         match row.member.status {
             MemberStatus::Alive | MemberStatus::Suspect => {
                 row.set_status(now, MemberStatus::Leaving);
@@ -484,8 +473,7 @@ impl Table {
         Some(MemberEvent::StatusChanged(row.member().clone()))
     }
 
-    /// Takes note that an operator takes an identity that is gone off the list. Nothing if that is
-    /// known.
+    /// Records an operator's removal of a departed identity. Returns an event if the status changes.
     pub fn set_removed(&mut self, identity: Identity) -> Option<MemberEvent> {
         let row = self.rows.get_mut(&identity.node)?;
         if row.is_up() || row.identity() != identity || row.removed {
@@ -496,7 +484,7 @@ impl Table {
         (was != MemberStatus::Left).then(|| MemberEvent::StatusChanged(row.member().clone()))
     }
 
-    /// Takes note that an identity is to be forgotten. False if that is known.
+    /// Adds a tombstone. Returns false if it exists.
     pub fn note_pruned(&mut self, identity: Identity, incarnation: u16) -> bool {
         let mut known = self.pruned.iter_mut();
         if let Some((_, last)) = known.find(|(pruned, _)| *pruned == identity) {
@@ -510,33 +498,31 @@ impl Table {
         true
     }
 
-    /// Whether that very identity was forgotten on an operator's word.
+    /// Whether exactly this identity has a tombstone.
     pub fn was_pruned(&self, identity: &Identity) -> bool {
         self.pruned.iter().any(|(pruned, _)| pruned == identity)
     }
 
-    /// Whether what was heard is of a time before that very identity was forgotten on an operator's word.
+    /// Whether a tombstone makes this update stale.
     pub fn is_forgotten(&self, identity: &Identity, incarnation: u16, state: State) -> bool {
         let old = |last: u16| state == State::Down || incarnation <= last;
         (self.pruned.iter()).any(|(pruned, last)| pruned == identity && old(*last))
     }
 
-    /// An identity that was forgotten on an operator's word lives. False if none was.
+    /// Removes the tombstone of an identity that has proved to be alive. Returns whether there was one.
     pub fn take_back(&mut self, identity: &Identity) -> bool {
         let before = self.pruned.len();
         self.pruned.retain(|(pruned, _)| pruned != identity);
         self.pruned.len() < before
     }
 
-    /// A member is there.
     pub fn prove(&mut self, node: NodeId) {
         if let Some(row) = self.rows.get_mut(&node) {
             row.proven = true;
         }
     }
 
-    /// Takes what a node tells about itself, if it is of the life that is known and newer than
-    /// what is held.
+    /// Stores another member's metadata, if it is a newer version for the known generation.
     pub fn set_meta(&mut self, meta: &Meta) -> Option<MemberEvent> {
         let row = self.rows.get_mut(&meta.life.node)?;
         let news = meta.life.generation == row.member.generation
@@ -555,7 +541,7 @@ impl Table {
         Some(MemberEvent::Updated(member.clone()))
     }
 
-    /// Takes over a member that another node knows as gone.
+    /// Inserts a departed member from a sync.
     pub fn remember(&mut self, now: Instant, entry: &Entry) -> MemberEvent {
         assert!(entry.gone);
         let _unheard = self.insert(now, entry.identity, entry.incarnation, State::Down);
@@ -569,7 +555,7 @@ impl Table {
         MemberEvent::StatusChanged(row.member().clone())
     }
 
-    /// Whether that very suspicion stands.
+    /// Whether this identity is a suspect at exactly this incarnation.
     pub fn stands(&self, identity: &Identity, incarnation: u16) -> bool {
         (self.get_up(identity))
             .is_some_and(|row| row.incarnation == incarnation && row.is_suspect())
@@ -597,11 +583,11 @@ impl Table {
         rt.send_message(identity.address(), kind::RUMOUR, &rumour);
     }
 
-    /// That many random living others, or all.
+    /// Up to `count` distinct random members that are up, excluding this node.
     pub fn choose_up(&self, count: usize, dice: &mut Dice) -> Vec<Identity> {
         let count = count.min(self.living.len());
         let mut chosen: Vec<usize> = Vec::with_capacity(count);
-        // Each further one is drawn from the ranks that are left (Floyd's way).
+        // Floyd's sampling algorithm.
         for last in self.living.len() - count..self.living.len() {
             let rank = dice.below(last as u64 + 1) as usize;
             chosen.push(if chosen.contains(&rank) { last } else { rank });
@@ -620,7 +606,7 @@ impl Table {
         }
     }
 
-    /// Doubts all deaths: this node was out of touch, so it may have been the others' loss of it.
+    /// Stops the gossip of all current failures, because this node's own isolation may have caused them.
     pub fn doubt_deaths(&mut self) {
         if !self.has_gone() {
             return;
@@ -630,14 +616,13 @@ impl Table {
         }
     }
 
-    /// Whether that very death is doubted.
     pub fn doubts(&self, identity: &Identity) -> bool {
         self.rows
             .get(&identity.node)
             .is_some_and(|row| row.doubted && row.identity() == *identity)
     }
 
-    /// Forgets one member that is gone.
+    /// Removes a departed member.
     pub fn remove(&mut self, node: NodeId) -> Option<Identity> {
         assert!(self.rows.get(&node).is_none_or(|row| !row.is_up()));
         self.rows.remove(&node).map(|row| row.identity())
@@ -658,7 +643,7 @@ impl Table {
         buckets
     }
 
-    /// The statement of [`Row`] and the count, checked.
+    /// Checks the invariants of each [`Row`], and the counts.
     pub fn assert_sound(&self) {
         let mut up = 0;
         for (node, row) in &self.rows {
@@ -690,7 +675,7 @@ mod tests {
     }
 
     #[test]
-    fn leaving_tells_left_from_failed() {
+    fn a_leave_notice_distinguishes_left_from_failed() {
         let two = identity(2, 1, 0, "10.0.0.2:1");
         let life = Life {
             node: two.node,
@@ -713,7 +698,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_hardly_there_makes_room_first() {
+    fn short_lived_members_are_evicted_first() {
         let mut table = table();
         let two = identity(2, 1, 0, "10.0.0.2:1");
         let three = identity(3, 1, 0, "10.0.0.3:1");
@@ -730,7 +715,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_life_forgets_tags_and_keeps_the_name() {
+    fn a_higher_generation_clears_the_tags_and_keeps_the_name() {
         let two = identity(2, 1, 0, "10.0.0.2:1");
         let mut table = table();
         table.observe(NOW, two, 0, State::Alive);
@@ -744,12 +729,12 @@ mod tests {
             tags: [("a".into(), "b".into())].into(),
         };
         assert!(table.set_meta(&meta).is_some());
-        assert_eq!(table.set_meta(&meta), None, "the same again is no news");
+        assert_eq!(table.set_meta(&meta), None, "a duplicate changes nothing");
         table.observe(NOW, identity(2, 2, 0, "10.0.0.2:1"), 0, State::Alive);
         let row = table.get(NodeId(2)).expect("known");
         assert_eq!(row.member.name.as_ref().map(Name::as_str), Some("two"));
         assert!(row.member.tags.is_empty() && row.version == 0);
-        assert_eq!(table.set_meta(&meta), None, "an older life is refused");
+        assert_eq!(table.set_meta(&meta), None, "a lower generation is refused");
         table.assert_sound();
     }
 }

@@ -22,16 +22,16 @@ use crate::wire::{Carrier, Life, Seal, Writer, kind, proto};
 pub(crate) use schedule::Timer;
 pub(crate) use streams::{Purpose, Via};
 
-/// Where the node stands itself.
+/// The lifecycle of the local node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Joining or joined.
     Running,
-    /// It tells everyone that it is about to leave.
+    /// Gossiping its intent to leave.
     Leaving,
-    /// It has left, and tells everyone so.
+    /// Gossiping that it has left. Inbound packets are dropped.
     Lingering,
-    /// It left or was superseded, and is silent.
+    /// Stopped, after leaving or being superseded.
     Ended,
 }
 
@@ -139,7 +139,7 @@ impl Runtime {
         }
     }
 
-    /// Sends one section.
+    /// Sends a packet with one message.
     pub fn send_message(&mut self, to: impl Into<Via>, kind: u8, message: &impl Message) {
         let via = to.into();
         let mut writer = self.writer(via.carrier());
@@ -147,7 +147,8 @@ impl Runtime {
         self.send(via, Traffic::of(kind), writer);
     }
 
-    /// Sends as many messages as fit a number of datagrams, or one stream, as the repeated field 1 of a section.
+    /// Sends messages as the repeated field 1 of a section. Drops those that exceed `datagrams` datagrams,
+    /// or the frame limit of a stream.
     pub fn send_packed<M: Message>(
         &mut self,
         to: impl Into<Via>,

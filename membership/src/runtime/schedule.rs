@@ -1,4 +1,4 @@
-//! The deadlines of the machine, in one order: by time, then by the order in which they were set.
+//! The machine's timers, ordered by deadline and then by insertion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,41 +7,39 @@ use shoal_api::Instant;
 
 use crate::wire::Identity;
 
-/// What is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// One of SWIM's own.
+    /// One of `foca`'s timers.
     Swim(foca::Timer<Identity>),
-    /// Ask seeds that are no members.
+    /// Send a round of hellos to the seeds.
     Join,
-    /// Send news to a few members.
+    /// Run a gossip round.
     Gossip,
-    /// Look for a failed member.
+    /// Try to reach a failed member.
     Reconnect,
-    /// A probe had no answer so far: ask others.
+    /// Ask witnesses about an unanswered probe.
     Jury,
-    /// A suspicion may be over.
+    /// Expire suspicions, or request confirmations.
     Suspicion,
-    /// Call members that never answered.
+    /// Call unverified members.
     RollCall,
-    /// What another asked for is due.
+    /// Continue a check or an indirect ping for another member.
     Errand,
-    /// Synchronise with a member.
+    /// Start a state sync.
     Sync,
-    /// End queries, and send answers again.
+    /// Deliver buffered events, end queries and retransmit replies.
     Talk,
-    /// Ask for what is missing of what nodes tell about themselves.
+    /// Retry metadata fetches. It only causes a step, at whose end they are sent.
     Pull,
-    /// Forget members that are gone for long.
+    /// Remove departed members whose retention has expired.
     Reap,
-    /// Leaving was announced for long enough.
+    /// The intent to leave has been gossiped for long enough.
     Leave,
-    /// Having left was announced for long enough.
+    /// The leave itself has been gossiped for long enough.
     Ended,
 }
 
-/// The deadlines. Bounded by its user: each timer sets itself anew at most once, and SWIM has a
-/// few of its own.
+/// Bounded by its users: a timer that fires sets itself again at most once, and `foca` has only a few.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     timers: BTreeMap<(Instant, u64), Timer>,
@@ -59,28 +57,28 @@ impl Schedule {
         found.map(|(key, _)| *key)
     }
 
-    /// Moves an own timer to that time if it is later or not set.
+    /// Makes a timer fire no later than `at`, setting it if necessary.
     pub fn hasten(&mut self, at: Instant, timer: Timer) {
         if self.find(&timer).is_none_or(|(due, _)| due > at) {
             self.replace(at, timer);
         }
     }
 
-    /// Moves a timer to that time if it is set for later.
+    /// Like [`Schedule::hasten`], but does nothing if the timer is not set.
     pub fn advance(&mut self, at: Instant, timer: Timer) {
         if self.find(&timer).is_some_and(|(due, _)| due > at) {
             self.replace(at, timer);
         }
     }
 
-    /// Sets an own timer if it is not set.
+    /// Sets a timer unless it is already set.
     pub fn ensure(&mut self, at: Instant, timer: Timer) {
         if self.find(&timer).is_none() {
             self.set(at, timer);
         }
     }
 
-    /// Moves an own timer to that time, or sets it.
+    /// Sets a timer, cancelling its previous deadline.
     pub fn replace(&mut self, at: Instant, timer: Timer) {
         if let Some(key) = self.find(&timer) {
             self.timers.remove(&key);
@@ -98,7 +96,7 @@ impl Schedule {
         (entry.key().0 <= now).then(|| entry.remove())
     }
 
-    /// Gives SWIM's timers that much more time, keeping their order.
+    /// Delays the probe and suspicion timers, keeping their order.
     pub fn postpone_swim(&mut self, by: Duration) {
         let timers = std::mem::take(&mut self.timers);
         for ((at, set), timer) in timers {
@@ -134,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn order_is_by_time_then_by_setting() {
+    fn timers_fire_by_deadline_then_by_insertion() {
         let mut schedule = Schedule::default();
         schedule.set(at(5), Timer::Sync);
         schedule.set(at(3), Timer::Pull);

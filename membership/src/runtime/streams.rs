@@ -1,8 +1,7 @@
-//! Streams: reliable exchanges with one other node, for what is too much for datagrams, and for when
-//! datagrams do not get through. The machine says what it wants opened and sent; whoever holds it
-//! dials, listens, cuts the bytes into frames, and bounds time and number.
+//! Streams: reliable exchanges with one node, for large transfers and where UDP is filtered. The shell
+//! dials, listens, splits the bytes into frames, and limits the duration and number of connections.
 //!
-//! A frame is a datagram in all but its length: sealed the same way, read as a whole or dropped.
+//! A frame has the format of a datagram, with a larger size limit.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +11,7 @@ use crate::io::{Output, StreamId};
 use crate::limits;
 use crate::wire::Carrier;
 
-/// The way that something came, and its answer goes.
+/// The path of a packet. A reply returns by the same path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
     Datagram(SocketAddr),
@@ -43,11 +42,11 @@ impl From<SocketAddr> for Via {
 /// What the machine opened a stream for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To synchronise; whether anything was heard yet.
+    /// A state sync. `heard` is set by the peer's first frame.
     Sync { heard: bool },
-    /// To ask a seed who it is.
+    /// A hello to a seed.
     Join,
-    /// To probe a member that does not answer datagrams.
+    /// A ping or a call to a member that does not answer datagrams.
     Probe,
 }
 

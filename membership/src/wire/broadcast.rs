@@ -1,5 +1,5 @@
-//! The wire forms of events, queries and answers, checked when read. Tag numbers are never used
-//! again for something else.
+//! The protobuf messages of events, queries and replies, and their validation. Tag numbers are never
+//! reused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,28 +15,27 @@ use super::{
 };
 use crate::limits;
 
-/// A broadcast as it came: its bytes go on as they are, and what they say, if this node knows it.
+/// A decoded broadcast with its original bytes, which are forwarded unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct Heard {
     pub bytes: Bytes,
     pub what: What,
 }
 
-/// What a broadcast says.
 #[derive(Clone, Debug)]
 pub(crate) enum What {
     Event(UserEvent),
     Query(Box<Asking>),
-    /// A member that is gone, and that an operator takes off the list.
+    /// An operator's removal of a departed member.
     Removal {
         identity: Identity,
         prune: bool,
     },
-    /// Of a newer node.
+    /// A type from a newer release.
     Unknown,
 }
 
-/// A query as it travels.
+/// A validated query, with its filter compiled.
 #[derive(Clone, Debug)]
 pub(crate) struct Asking {
     pub key: QueryKey,
@@ -49,7 +48,7 @@ pub(crate) struct Asking {
     pub timeout: Duration,
 }
 
-/// An acknowledgement or an answer as it travels.
+/// A validated reply. An acknowledgement has no `answer`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AnswerPart {
     pub key: QueryKey,
@@ -156,7 +155,7 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    /// Without what its asker adds when it asks.
+    /// Leaves the time, id, origin and timeout for the originator to fill in.
     pub fn of(request: &QueryRequest) -> Query {
         let options = &request.options;
         let tags = options.tags.iter();
@@ -263,7 +262,7 @@ impl Answer {
     }
 }
 
-/// An answer that the receiver passes on to who asked.
+/// A reply that the receiver forwards to the query's originator.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Relay {
     #[prost(message, optional, tag = "1")]
@@ -301,7 +300,7 @@ impl Receipt {
     }
 }
 
-/// What a node has heard, for another to compare.
+/// A node's Lamport clocks, and the fingerprints of its newest events.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct EventDigest {
     #[prost(uint64, tag = "1")]
@@ -310,10 +309,10 @@ pub(crate) struct EventDigest {
     pub query_clock: u64,
     #[prost(fixed64, repeated, tag = "3")]
     pub newest: Vec<u64>,
-    /// It answers a digest, and wants none in return.
+    /// This digest answers another, and needs no reply.
     #[prost(bool, tag = "4")]
     pub last: bool,
-    /// It joins, and wants to know in any case how far the receiver is.
+    /// The sender is joining, and needs the receiver's clocks even if the events match.
     #[prost(bool, tag = "5")]
     pub joining: bool,
 }
@@ -338,7 +337,7 @@ impl Events {
     }
 }
 
-/// A node, with nothing said of its life.
+/// Encodes a node id without a generation.
 pub(crate) fn node(node: NodeId) -> Life {
     super::Life::unversioned(node, shoal_api::Generation(0)).into()
 }

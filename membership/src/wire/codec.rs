@@ -1,8 +1,8 @@
-//! The fixed binary form of `foca`'s packets: for `foca` itself, and for checking a packet as a
-//! whole before `foca` sees any of it.
+//! The binary encoding of `foca`'s packets. It also lets a packet be validated as a whole before `foca`
+//! sees any of it.
 //!
-//! A packet is a header (source, its incarnation, destination, message) and, except for the two
-//! light messages, a count and that many updates (identity, incarnation, state).
+//! A packet is a header (source, its incarnation, destination, message). Most messages add a count and that
+//! many updates (identity, incarnation, state).
 
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
@@ -19,7 +19,6 @@ pub(crate) enum CodecError {
     NoRoom,
 }
 
-/// The codec that `foca` is given.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SwimCodec;
 
@@ -75,7 +74,6 @@ impl foca::Codec<Identity> for SwimCodec {
     }
 }
 
-/// A whole packet, taken apart.
 #[derive(Clone, Debug)]
 pub(crate) struct SwimPacket {
     pub header: Header<Identity>,
@@ -100,7 +98,7 @@ impl SwimPacket {
         SwimPacket { header, updates }
     }
 
-    /// Reads a packet that fills the slice; nothing if any byte of it is wrong or left over.
+    /// Returns `None` if the packet is malformed or has trailing bytes.
     pub fn decode(mut bytes: &[u8]) -> Option<SwimPacket> {
         let header = get_header(&mut bytes)?;
         let mut updates = Vec::new();
@@ -113,7 +111,7 @@ impl SwimPacket {
         bytes.is_empty().then_some(SwimPacket { header, updates })
     }
 
-    /// Writes it as `foca` would.
+    /// Produces the same bytes as `foca`.
     pub fn encode(&self) -> Vec<u8> {
         let mut buffer = Vec::new();
         put_header(&self.header, &mut buffer);
@@ -127,7 +125,7 @@ impl SwimPacket {
         buffer
     }
 
-    /// Everyone that the packet names, the source first.
+    /// The source, the third party of an indirect probe, and the subjects of the updates.
     pub fn identities(&self) -> impl Iterator<Item = &Identity> {
         std::iter::once(&self.header.src)
             .chain(third_party(&self.header.message))
@@ -320,10 +318,10 @@ mod tests {
     }
 
     #[test]
-    fn round_trip_and_every_cut() {
+    fn round_trips_and_rejects_every_truncation() {
         for packet in packets() {
             let bytes = packet.encode();
-            let back = SwimPacket::decode(&bytes).expect("what was written can be read");
+            let back = SwimPacket::decode(&bytes).expect("an encoded packet decodes");
             assert_eq!(back.header, packet.header);
             assert_eq!(back.updates, packet.updates);
             for cut in 0..bytes.len() {
@@ -336,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_as_announced() {
+    fn header_len_matches_the_encoding() {
         for packet in packets() {
             let mut bytes = Vec::new();
             put_header(&packet.header, &mut bytes);

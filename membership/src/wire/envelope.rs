@@ -1,24 +1,23 @@
-//! The datagram, and the frame of a stream: a head and sections, valid as a whole or dropped. Both
-//! are sealed the same way and differ only in how long they may be.
+//! The envelope of a datagram or a stream frame: a header and sections. The two differ only in their
+//! maximum size.
 //!
 //! ```text
-//! sealed:  version 1 | flags 1 | key id 4 | nonce 12 | sections, encrypted | tag 16
-//! plain:   version 1 | flags 1 | 0 4 | hash of the label 4 | checksum 4 | sections
-//! section: type 1 | length, a minimal varint of 1 to 3 bytes | body
+//! encrypted: version 1 | flags 1 | key id 4 | nonce 12 | sections, encrypted | tag 16
+//! plaintext: version 1 | flags 1 | 0 4 | hash of the label 4 | checksum 4 | sections
+//! section:   type 1 | length, a minimal varint of 1 to 3 bytes | body
 //! ```
 //!
-//! The seal is ChaCha20-Poly1305 with a key of the cluster. It also covers the head and the cluster's
-//! label, which is not sent, so that neither can be changed. The checksum of a plain datagram (CRC-32)
-//! covers the same and stops damage only, nobody who means harm. A section of an unknown type is
-//! skipped, so that a newer node can say more.
+//! Encryption is ChaCha20-Poly1305 with a cluster key. It also authenticates the header and the cluster
+//! label, which is not sent. The CRC-32 of a plaintext packet covers the same data, but detects only
+//! accidental corruption. Sections of unknown types are skipped, for forward compatibility.
 //!
 //! # Why no nonce is used twice with one key
 //!
-//! A nonce is a number of 96 bits that a life counts up by one for each datagram, whatever key it
-//! seals with. It starts at 63 random bits of the system's entropy, followed by 32 zeroes and after a
-//! 0: two lives meet only if they draw the same 63 bits (or neighbours, if one sends more than 2^32
-//! datagrams, 16 months at 100 a second). A million lives under one key make that less likely than
-//! one in ten million; and a copied disk, which repeats node id and generation, draws other bits.
+//! A nonce is a 96-bit counter that a process increments for each packet, whichever key it uses. It starts
+//! as a zero bit, 63 random bits and 32 zero bits. Two processes collide only if they draw the same 63
+//! bits, or adjacent values if one sends more than 2^32 packets (16 months at 100 per second). For a
+//! million starts under one key, the probability is below one in ten million. A copied disk repeats the
+//! node id and generation, but draws different bits.
 
 use std::fmt;
 use std::sync::Arc;
@@ -50,14 +49,14 @@ pub struct LabelError {
     bytes: usize,
 }
 
-/// Which gossip a datagram belongs to: nodes with another label do not hear each other.
+/// The name of a gossip cluster. Nodes drop packets with another label.
 ///
 /// At most [`limits::LABEL_BYTES`] bytes; may be empty. Not a secret. Source: memberlist's label.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Label(Arc<str>);
 
 impl Label {
-    /// Takes the text if it is short enough.
+    /// Validates a label.
     ///
     /// # Errors
     /// [`LabelError`] when it is too long.
@@ -68,7 +67,6 @@ impl Label {
         Ok(Label(Arc::from(text)))
     }
 
-    /// The text itself.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -80,7 +78,7 @@ impl fmt::Debug for Label {
     }
 }
 
-/// What carries sections, which says how long the whole may be.
+/// The transport of a packet, which determines its maximum size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Carrier {
     /// UDP.
@@ -105,12 +103,11 @@ impl Carrier {
     }
 }
 
-/// The number of a sealed datagram, which is its nonce: a life counts it up.
+/// The sequence number of an encrypted packet, which is also its nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Number(pub u128);
 
 impl Number {
-    /// The first of a life.
     fn first(entropy: u64) -> Number {
         Number(u128::from(entropy >> 1) << 32)
     }
@@ -128,33 +125,33 @@ impl Number {
         Number(number)
     }
 
-    /// Whether one life counted to both, as far as one can see.
+    /// Whether both numbers appear to come from the counter of one process.
     pub fn is_of_the_run_of(self, other: Number) -> bool {
         (self.0 >> 32).abs_diff(other.0 >> 32) <= 1
     }
 }
 
-/// A label and keys, ready for sealing and opening.
+/// Protects and verifies envelopes. It owns the label, the keys and the nonce counter.
 #[derive(Debug)]
 pub(crate) struct Seal {
     label: Label,
     hash: u32,
     secrecy: Secrecy,
-    /// Which of the keys seals: 0 is the primary one.
+    /// The index of the encryption key, modulo the size of the keyring. 0 is the primary key.
     turn: u32,
     next: Number,
 }
 
-/// A datagram that was opened.
+/// The contents of a verified envelope.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Opened {
     pub sections: Vec<Section>,
-    /// Its number and the key that it was sealed with, if it was.
+    /// The sequence number and the key; `None` for plaintext.
     pub sealed: Option<(Number, KeyId)>,
 }
 
 impl Seal {
-    /// The entropy must be the system's, drawn for this life.
+    /// `entropy` must come from the operating system, and be drawn for this process.
     pub fn new(label: Label, secrecy: Secrecy, entropy: u64) -> Seal {
         let hash = crc32fast::hash(label.as_str().as_bytes());
         Seal {
@@ -166,18 +163,16 @@ impl Seal {
         }
     }
 
-    /// Other keys, or another policy.
     pub fn set_secrecy(&mut self, secrecy: Secrecy) {
         self.secrecy = secrecy;
     }
 
-    /// Seals with another of its keys: the primary one at turn 0, then one after the other, and all over
-    /// again.
+    /// Selects the encryption key. 0 is the primary key, and higher values cycle through the keyring.
     pub fn take_turn(&mut self, turn: u32) {
         self.turn = turn;
     }
 
-    /// Makes that key the primary one, if it is another one of its own.
+    /// Makes an installed key the primary one. Returns whether that is a change.
     pub fn prefer(&mut self, id: KeyId) -> bool {
         self.secrecy.prefer(id)
     }
@@ -186,7 +181,7 @@ impl Seal {
         self.secrecy.sealing(self.turn)
     }
 
-    /// The id of the key that a sealed datagram names, whoever wrote it.
+    /// The unauthenticated key id in the header of an encrypted packet.
     pub fn named_key(datagram: &[u8]) -> Option<KeyId> {
         let id = datagram.get(KEY_HEAD_BYTES - 4..KEY_HEAD_BYTES)?;
         let id = id.iter().fold(0, |id, byte| id << 8 | u32::from(*byte));
@@ -203,15 +198,15 @@ impl Seal {
         hasher.finalize()
     }
 
-    /// What the seal covers beside the sections and the nonce.
+    /// The associated data: the header up to the nonce, and the label.
     fn around(&self, head: &[u8]) -> Vec<u8> {
         [head, self.label.as_str().as_bytes()].concat()
     }
 
-    /// Takes a datagram, or a frame of a stream, apart into its sections.
+    /// Verifies a packet and splits it into sections.
     ///
     /// # Errors
-    /// The reason to drop all of it.
+    /// The reason to drop the whole packet.
     pub fn open(&self, carrier: Carrier, datagram: &Bytes) -> Result<Opened, DropReason> {
         if datagram.len() > carrier.bytes() {
             return Err(DropReason::Long);
@@ -282,7 +277,6 @@ impl Seal {
     }
 }
 
-/// One section: its type and its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Section {
     pub kind: u8,
@@ -319,7 +313,7 @@ fn get_length(buffer: &mut Bytes) -> Option<usize> {
     None
 }
 
-/// A datagram or a frame being written. It never grows beyond its bound: [`Writer::room`] says what fits.
+/// Builds a packet. Callers check [`Writer::room`] to stay within the size limit.
 #[derive(Debug)]
 pub(crate) struct Writer {
     carrier: Carrier,
@@ -348,7 +342,7 @@ impl Writer {
         }
     }
 
-    /// Bytes that the body of one more section may have.
+    /// The maximum body size of the next section.
     pub fn room(&self) -> usize {
         if self.sections == limits::SECTIONS {
             return 0;
@@ -377,14 +371,14 @@ impl Writer {
         self.section(kind, &message.encode_to_vec());
     }
 
-    /// Adds bytes that may be sections or not.
+    /// Appends unchecked bytes.
     #[cfg(feature = "fuzzing")]
     pub fn raw(&mut self, sections: &[u8]) {
         let room = self.room() + self.carrier.section_head();
         self.buffer.put_slice(&sections[..sections.len().min(room)]);
     }
 
-    /// The whole of it, sealed if this node seals.
+    /// Encrypts or checksums the packet.
     pub fn finish(mut self, seal: &mut Seal) -> Bytes {
         match self.sealed {
             true => self.seal(seal),
@@ -448,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_dropped() {
+    fn every_truncation_and_every_flipped_bit_is_dropped() {
         for mut seal in [plain("a"), sealed("a", 1)] {
             let good = sample(&mut seal);
             for cut in 0..good.len() {
@@ -469,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_is_told_apart() {
+    fn each_defect_has_its_own_drop_reason() {
         let mut ours = plain("a");
         let good = sample(&mut ours).to_vec();
         let with = |at: usize, byte: u8| {
@@ -498,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_key_nothing_is_read_and_nothing_is_said() {
+    fn packets_cannot_be_read_or_forged_without_the_key() {
         let mut ours = sealed("a", 1);
         let good = sample(&mut ours);
         assert!(!good.windows(7).any(|window| window == [7; 7]), "encrypted");
@@ -536,7 +530,7 @@ mod tests {
                 ours.open(Carrier::Datagram, &datagram)
                     .expect("valid")
                     .sealed
-                    .expect("sealed")
+                    .expect("encrypted")
                     .0,
             );
         }
@@ -551,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_has_its_turn_and_one_is_preferred() {
+    fn keys_are_tried_in_turn_and_one_can_become_primary() {
         let ring = Keyring::of([1, 2].map(|byte| Key::new([byte; 32]))).expect("two keys");
         let [one, two] = [1, 2].map(|byte| Key::new([byte; 32]).id());
         let mut ours = sealed("a", 1);
@@ -563,7 +557,7 @@ mod tests {
         }
         assert_eq!(keys, [one, two, one].map(Some));
         assert!(ours.prefer(two) && !ours.prefer(two));
-        assert!(!ours.prefer(KeyId(7)), "it does not have that one");
+        assert!(!ours.prefer(KeyId(7)), "the key is not installed");
         ours.take_turn(0);
         assert_eq!(Seal::named_key(&sample(&mut ours)), Some(two));
         assert_eq!(Seal::named_key(&sample(&mut plain("a"))), None);
@@ -571,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn each_step_of_the_migration_hears_the_steps_beside_it() {
+    fn adjacent_migration_steps_interoperate() {
         let ring = Keyring::new(Key::new([1; 32]));
         let steps = [
             Policy::Off,

@@ -1,4 +1,4 @@
-//! The identity of a member on the gossip, and its fixed binary form.
+//! The SWIM identity of a member, and its binary encoding.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,23 +9,22 @@ use shoal_api::{Generation, NodeId};
 const FAMILY_V4: u8 = 4;
 const FAMILY_V6: u8 = 6;
 
-/// Who a member is at one time of its life. `foca` keeps one identity per node: the highest by
-/// generation, then renewal, then address.
+/// `foca` keeps one identity per node: the highest by generation, then renewal, then address.
 ///
 /// Invariants: the node is not zero; the generation is 1 to `u32::MAX`; the port is not 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Identity {
     pub node: NodeId,
     pub generation: Generation,
-    /// Raised in memory whenever others took the node for dead.
+    /// Raised when the incarnation numbers run out. It is not persisted.
     pub renewal: u32,
     pub place: Place,
 }
 
-// `foca` walks through those of all members for most of what it is asked.
+// Most operations of `foca` scan the identities of all members.
 const _: () = assert!(size_of::<Identity>() <= 48);
 
-/// An address in as few bytes as it takes: IPv4 stands as IPv6 writes it.
+/// A compact socket address. IPv4 is stored as an IPv4-mapped IPv6 address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     ip: [u8; 16],
@@ -92,7 +91,6 @@ impl Identity {
         self.node == other.node && (self.generation, self.place) > (other.generation, other.place)
     }
 
-    /// Where it is reached.
     pub fn address(&self) -> SocketAddr {
         self.place.into()
     }
@@ -106,7 +104,7 @@ impl Identity {
         16 + 4 + 4 + 1 + address + 2
     }
 
-    /// Writes it: node, generation, renewal, family, address, port; big endian.
+    /// Writes node, generation, renewal, address family, address and port, big-endian.
     pub fn encode(&self, buffer: &mut impl BufMut) {
         buffer.put_u128(self.node.0);
         buffer.put_u32(narrow(self.generation));
@@ -125,7 +123,7 @@ impl Identity {
         buffer.put_u16(address.port());
     }
 
-    /// Reads one; nothing if it is cut short or breaks an invariant.
+    /// Returns `None` if the input is truncated or breaks an invariant.
     pub fn decode(buffer: &mut impl Buf) -> Option<Identity> {
         let node = NodeId(buffer.try_get_u128().ok()?);
         let generation = Generation(u64::from(buffer.try_get_u32().ok()?));
@@ -147,13 +145,12 @@ impl Identity {
         })
     }
 
-    /// Reads one that fills the whole slice.
+    /// Like [`Identity::decode`], but rejects trailing bytes.
     pub fn decode_all(mut bytes: &[u8]) -> Option<Identity> {
         let identity = Identity::decode(&mut bytes)?;
         bytes.is_empty().then_some(identity)
     }
 
-    /// Its binary form, alone.
     pub fn to_bytes(self) -> bytes::Bytes {
         let mut buffer = Vec::with_capacity(self.encoded_len());
         self.encode(&mut buffer);
@@ -161,7 +158,7 @@ impl Identity {
     }
 }
 
-/// A generation as the gossip carries it; the configuration refuses longer ones.
+/// The wire format has 32 bits for a generation. The configuration rejects larger ones.
 fn narrow(generation: Generation) -> u32 {
     u32::try_from(generation.0).expect("generations beyond 32 bits are refused at the border")
 }
@@ -185,7 +182,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn round_trip_and_every_cut() {
+    fn round_trips_and_rejects_every_truncation() {
         for address in ["10.1.2.3:7946", "[fd00::1]:7946"] {
             let one = identity(7, 3, 2, address);
             let bytes = one.to_bytes();
@@ -214,7 +211,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_newer_life_wins_over_any_renewal() {
+    fn a_higher_generation_wins_over_any_renewal() {
         let old = identity(1, 1, 900, "10.0.0.9:1");
         let new = identity(1, 2, 0, "10.0.0.1:1");
         assert!(new.win_addr_conflict(&old));

@@ -1,4 +1,4 @@
-//! The cluster's keys: which one seals, which ones open, and who must have one.
+//! Gossip keys, the keyring and the encryption policy.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use crate::limits;
 
 /// Bytes in a key.
 pub const KEY_BYTES: usize = 32;
-/// Of no datagram: those begin with a bit that is 0.
+/// No packet uses this nonce, because packet nonces start with a zero bit.
 const ID_NONCE: [u8; 12] = [0xff; 12];
 
-/// Names a key without telling it: four bytes that follow from it, never zero. It is sent in clear.
+/// A non-zero fingerprint of a key. It does not reveal the key, and is sent unencrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub u32);
 
@@ -33,7 +33,6 @@ pub struct Key {
 }
 
 impl Key {
-    /// The key of these bytes.
     pub fn new(bytes: [u8; KEY_BYTES]) -> Key {
         let bytes = zeroize::Zeroizing::new(bytes);
         let cipher = ChaCha20Poly1305::new((&*bytes).into());
@@ -45,7 +44,6 @@ impl Key {
         Key { id, cipher, bytes }
     }
 
-    /// Its id.
     pub fn id(&self) -> KeyId {
         self.id
     }
@@ -55,8 +53,8 @@ impl Key {
         &self.bytes
     }
 
-    /// Encrypts in place; the tag proves what was encrypted and what stands around it. A nonce must
-    /// never be used twice with one key.
+    /// Encrypts in place. The returned tag authenticates the text and `around`. A nonce must never be used
+    /// twice with one key.
     pub(crate) fn seal(&self, nonce: [u8; 12], around: &[u8], text: &mut [u8]) -> [u8; 16] {
         let sealed = self
             .cipher
@@ -64,7 +62,7 @@ impl Key {
         sealed.expect("a datagram is short enough").into()
     }
 
-    /// Decrypts in place, if everything is as it was sealed.
+    /// Decrypts in place. Returns false if authentication fails.
     pub(crate) fn open(
         &self,
         nonce: [u8; 12],
@@ -81,7 +79,7 @@ impl Key {
 
 impl PartialEq for Key {
     fn eq(&self, other: &Key) -> bool {
-        // Ids follow from the bytes, so that only equal ones look at them.
+        // The id derives from the secret, so the secrets are compared only if the ids match.
         self.id == other.id && self.bytes == other.bytes
     }
 }
@@ -94,32 +92,26 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Why a keyring does not change. It is as it was.
+/// Why a keyring operation was refused. The keyring is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyringError {
-    /// It has all the keys that it may have.
+    /// The keyring has [`limits::KEYS`] keys.
     #[error("keyring has {limit} keys already, at most {limit} are allowed", limit = limits::KEYS)]
     Full,
     /// The key must be installed before it can be used.
     #[error("keyring has no key {id}")]
-    Unknown {
-        /// Which one.
-        id: KeyId,
-    },
-    /// What this node sends is sealed with it.
+    Unknown { id: KeyId },
+    /// The primary key cannot be removed.
     #[error("key {id} is the primary key, which this node encrypts with")]
-    Primary {
-        /// Which one.
-        id: KeyId,
-    },
-    /// No key at all.
+    Primary { id: KeyId },
+    /// No key was given.
     #[error("keyring is empty")]
     Empty,
 }
 
-/// The keys of one node: it seals with the primary one, and opens with any of them.
+/// The keys of one node. It encrypts with the primary key, and decrypts with any.
 ///
-/// 1 to [`limits::KEYS`] keys, none twice. Source: Serf's keyring.
+/// Holds 1 to [`limits::KEYS`] distinct keys. Source: Serf's keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keyring {
     /// The primary one first.
@@ -134,7 +126,7 @@ impl Keyring {
         }
     }
 
-    /// A keyring of these keys, the primary one first; a key that stands there twice counts once.
+    /// The first key becomes the primary one. Duplicates are ignored.
     ///
     /// # Errors
     /// [`KeyringError::Empty`] or [`KeyringError::Full`].
@@ -145,7 +137,7 @@ impl Keyring {
         Ok(ring)
     }
 
-    /// The key that seals.
+    /// The encryption key.
     pub fn primary(&self) -> &Key {
         &self.keys[0]
     }
@@ -155,12 +147,11 @@ impl Keyring {
         &self.keys
     }
 
-    /// Whether it has that key.
     pub fn has(&self, key: &Key) -> bool {
         self.keys.contains(key)
     }
 
-    /// Takes one more key to open with; says whether it is new.
+    /// Adds a decryption key. Returns whether it is new.
     ///
     /// # Errors
     /// [`KeyringError::Full`].
@@ -175,7 +166,7 @@ impl Keyring {
         Ok(true)
     }
 
-    /// Seals with that key from here on; says whether it did not before.
+    /// Makes a key the primary one. Returns whether that is a change.
     ///
     /// # Errors
     /// [`KeyringError::Unknown`] if it is not installed.
@@ -187,7 +178,7 @@ impl Keyring {
         Ok(at > 0)
     }
 
-    /// Forgets a key; says whether it had it.
+    /// Returns whether the key was installed.
     ///
     /// # Errors
     /// [`KeyringError::Primary`]: another one must be used first.
@@ -203,35 +194,34 @@ impl Keyring {
     }
 }
 
-/// Who must have a key: what this node sends, and what it takes. The ones between [`Policy::Off`]
-/// and [`Policy::Required`] are the steps from a plain cluster to an encrypted one. Source: Serf's
-/// flags for incoming and outgoing gossip.
+/// Whether this node sends and accepts plaintext. A running cluster migrates to encryption by applying each
+/// policy in order. Source: Serf's flags for incoming and outgoing gossip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
-    /// Sends plain and takes plain: whoever reaches the port is a member.
+    /// Sends and accepts plaintext: any host that reaches the port can join.
     #[default]
     Off,
-    /// Sends plain and takes both: the first step, on every node.
+    /// Sends plaintext, and accepts both forms.
     Incoming,
-    /// Sends sealed and takes both: the second step, on every node.
+    /// Encrypts, and accepts both forms.
     Outgoing,
-    /// Sends sealed and takes sealed only.
+    /// Encrypts, and rejects plaintext.
     Required,
 }
 
 impl Policy {
-    /// Whether what is sent is sealed.
+    /// Whether outbound packets are encrypted.
     pub fn seals(self) -> bool {
         matches!(self, Policy::Outgoing | Policy::Required)
     }
 
-    /// Whether what is not sealed is taken.
+    /// Whether inbound packets may be unencrypted.
     pub fn takes_plain(self) -> bool {
         !matches!(self, Policy::Required)
     }
 }
 
-/// A policy that needs a key stands without one. Nothing changed.
+/// The policy needs a key, and none was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("encrypted gossip needs a key")]
 pub struct NoKey;
@@ -244,8 +234,8 @@ pub struct Secrecy {
 }
 
 impl Secrecy {
-    /// Checks that there are keys unless the policy is [`Policy::Off`]; that one opens with the keys
-    /// it is given all the same.
+    /// Every policy except [`Policy::Off`] needs a keyring. [`Policy::Off`] still decrypts with one if it
+    /// is given.
     ///
     /// # Errors
     /// [`NoKey`].
@@ -256,7 +246,7 @@ impl Secrecy {
         }
     }
 
-    /// Everything sealed, nothing plain.
+    /// Uses [`Policy::Required`].
     pub fn required(keyring: Keyring) -> Secrecy {
         Secrecy {
             policy: Policy::Required,
@@ -264,24 +254,22 @@ impl Secrecy {
         }
     }
 
-    /// The policy.
     pub fn policy(&self) -> Policy {
         self.policy
     }
 
-    /// The keys.
     pub fn keyring(&self) -> Option<&Keyring> {
         self.keyring.as_ref()
     }
 
-    /// The key that seals what is sent, if it is sealed: at turn 0 the primary one, then the others.
+    /// The key at index `turn`, wrapping around, if the policy encrypts.
     pub(crate) fn sealing(&self, turn: u32) -> Option<&Key> {
         let ring = self.keyring.as_ref().filter(|_| self.policy.seals())?;
         let keys = ring.keys();
         keys.get(turn as usize % keys.len())
     }
 
-    /// Makes that key the primary one, if it is sealed with at all and another one is so far.
+    /// Makes an installed key the primary one, if the policy encrypts. Returns whether that is a change.
     pub(crate) fn prefer(&mut self, id: KeyId) -> bool {
         let seals = self.policy.seals();
         let Some(ring) = self.keyring.as_mut().filter(|_| seals) else {
@@ -291,7 +279,7 @@ impl Secrecy {
         key.is_some_and(|key| ring.use_key(&key) == Ok(true))
     }
 
-    /// The keys of that id: one, but for a freak of chance.
+    /// The keys with this id: at most one, unless ids collide.
     pub(crate) fn opening(&self, id: u32) -> impl Iterator<Item = &Key> {
         let keys = self.keyring.as_ref().map_or(&[][..], Keyring::keys);
         keys.iter().filter(move |key| key.id().0 == id)
@@ -339,7 +327,7 @@ mod tests {
     fn a_keyring_is_bounded() {
         let mut ring = Keyring::of((1..=limits::KEYS as u8).map(key)).expect("they fit");
         assert_eq!(ring.install(key(200)), Err(KeyringError::Full));
-        assert_eq!(ring.install(key(1)), Ok(false), "it is there");
+        assert_eq!(ring.install(key(1)), Ok(false), "it is already installed");
         assert_eq!(Keyring::of([]), Err(KeyringError::Empty));
     }
 

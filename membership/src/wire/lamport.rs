@@ -1,32 +1,32 @@
-//! Logical time: what orders events and queries of nodes whose clocks need not agree.
+//! Lamport clocks, which order events and queries without synchronized wall clocks.
 
 use std::fmt;
 
 use crate::limits;
 
-/// A point in the logical time of events, or of queries: later than all that its teller had heard
-/// of. Starts at 1; 0 means that nothing was ever heard. Source: Lamport 1978.
+/// The logical time of an event or a query: later than any that its originator had seen. Times start at 1,
+/// and a clock at 0 has seen nothing. Source: Lamport 1978.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LamportTime(pub u64);
 
 impl LamportTime {
-    /// The next time, as a new event takes it.
+    /// Advances the clock for a local event.
     pub(crate) fn tick(&mut self) -> LamportTime {
         self.0 = self.0.saturating_add(1);
         *self
     }
 
-    /// Takes note that somebody is that far.
+    /// Advances the clock to a time that another node has reached.
     pub(crate) fn witness(&mut self, other: LamportTime) {
         *self = (*self).max(other);
     }
 
-    /// Whether a time can be true here: one that jumps too far ahead would use up all times.
+    /// Rejects 0, and a time so far ahead that it could exhaust the clock.
     pub(crate) fn may_hear(self, other: LamportTime) -> bool {
         other.0 > 0 && other.0.saturating_sub(self.0) <= limits::LAMPORT_JUMP
     }
 
-    /// Whether a time lies so far back that what was heard then is forgotten.
+    /// Whether `other` is older than the deduplication window.
     pub(crate) fn forgot(self, other: LamportTime) -> bool {
         other.0.saturating_add(limits::LAMPORT_WINDOW) <= self.0
     }
@@ -38,13 +38,11 @@ impl fmt::Display for LamportTime {
     }
 }
 
-/// How far a node has heard. To be kept on disk, so that a restarted node does not take what it
-/// has already heard for news.
+/// A node's Lamport clocks. The shell persists them, so that a restarted node does not deliver events and
+/// queries again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
-    /// Of user events.
     pub event: LamportTime,
-    /// Of queries.
     pub query: LamportTime,
 }
 
@@ -53,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_only_rises_and_never_jumps_to_its_end() {
+    fn the_clock_is_monotonic_and_cannot_be_exhausted() {
         let mut time = LamportTime::default();
         assert_eq!(time.tick(), LamportTime(1));
         time.witness(LamportTime(9));

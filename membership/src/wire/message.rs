@@ -1,7 +1,8 @@
-//! What our own sections say: typed for the machine, `prost` on the wire.
+//! The validated sections of a packet. Their names follow the protobuf messages in `proto`, which are
+//! frozen.
 //!
-//! Fields that a newer node adds are skipped; a body that misses what it must have, or that is out
-//! of bounds, makes its datagram malformed.
+//! Unknown fields are skipped. A missing required field or a value out of range makes the whole packet
+//! malformed.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use super::{AnswerPart, Heard, Identity, QueryKey, Section, SwimPacket, UserEven
 use crate::coordinates::Coordinate;
 use crate::stats::{DropReason, Traffic};
 
-/// The types of sections. Numbers are never used again for something else.
+/// Section types. Numbers are never reused.
 pub(crate) mod kind {
     pub const SENDER: u8 = 1;
     pub const SWIM: u8 = 2;
@@ -43,7 +44,7 @@ pub(crate) mod kind {
     pub const DIRECT: u8 = 26;
 }
 
-/// A node's life, and the version of what it tells about itself (0: not said).
+/// One generation of a node, with the version of its metadata (0 if unspecified).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub node: NodeId,
@@ -60,13 +61,13 @@ impl Life {
         }
     }
 
-    /// Whether that is an identity of this life.
+    /// Whether `identity` has the same node and generation.
     pub fn is_of(&self, identity: &Identity) -> bool {
         identity.node == self.node && identity.generation == self.generation
     }
 }
 
-/// What a node tells about itself in one life.
+/// One version of a node's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub life: Life,
@@ -74,25 +75,25 @@ pub(crate) struct Meta {
     pub tags: Tags,
 }
 
-/// One member as another node knows it, for synchronising.
+/// One member in a state sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub identity: Identity,
     pub incarnation: u16,
     /// Failed or left.
     pub gone: bool,
-    /// It said that it leaves in this life.
+    /// This generation has announced that it leaves.
     pub leaving: bool,
-    /// An operator took it off the list.
+    /// An operator has removed it.
     pub removed: bool,
-    /// It is gone, and was hardly there.
+    /// It departed within [`limits::BRIEF_LIFE`].
     pub brief: bool,
-    /// How long it is gone.
+    /// The time since it departed.
     pub age: Duration,
     pub meta: Option<Meta>,
 }
 
-/// A question whether a member lives.
+/// A request to check that a member is alive. The answer repeats the nonce `round`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Doubt {
     pub identity: Identity,
@@ -109,19 +110,19 @@ pub(crate) struct Report {
     pub round: u32,
 }
 
-/// A section that this node understands, checked.
+/// A validated section of a known type.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
     Swim(SwimPacket),
-    /// Versions that the sender holds, and lives that are leaving.
+    /// Notices: metadata versions that the sender has, and members that are leaving.
     News {
         held: Vec<Life>,
         leaving: Vec<Life>,
     },
-    /// Whose meta the sender wants.
+    /// Requests the metadata of these nodes.
     Pull(Vec<NodeId>),
     Meta(Vec<Meta>),
-    /// "Who are you?", from one who knows an address only.
+    /// Asks a seed, which is known only by address, for its identity.
     Hello {
         identity: Identity,
         name: Name,
@@ -129,54 +130,52 @@ pub(crate) enum Part {
         /// The sender does not want to join, only to locate this node.
         seeks: Option<NodeId>,
     },
-    /// The answer; with a holder, the name is taken.
+    /// Answers a hello. With a holder, the name is taken and the join is refused.
     Welcome {
         identity: Identity,
         challenge: u64,
         holder: Option<NodeId>,
     },
-    /// "You are suspected", or "you are held for dead".
+    /// Notifies the receiver that it is a suspect or, with `gone`, considered dead.
     Rumour {
         identity: Identity,
         incarnation: u16,
         gone: bool,
     },
-    /// The hashes of the sender's buckets: a synchronisation starts.
+    /// Starts a sync with the hashes of the sender's buckets.
     Digest(Vec<u32>),
     Entries(Vec<Entry>),
-    /// A bit per bucket of which the sender wants the entries.
+    /// Requests the entries of the buckets in this bitmap.
     Want(u64),
-    /// "Are you there?", and perhaps "you are suspected".
+    /// Asks the receiver to prove that it is alive, and may notify it of a suspicion.
     Call(Doubt),
-    /// "I am there", or "that one is".
+    /// Answers a call. A witness forwards it to the requester.
     Here(Report),
-    /// "Can you reach that one?"
+    /// Asks the receiver to call another member, as a witness.
     Doubt(Doubt),
-    /// "I cannot, either."
+    /// The witness could not reach the member either.
     Confirm(Report),
-    /// "That one did not answer your ping through me."
+    /// The target of the receiver's indirect ping with this number did not answer.
     Nack(u8),
-    /// Where the sender is, in round trip times.
+    /// The sender's network coordinate.
     Coordinate(Coordinate),
-    /// What the sender's clock says.
+    /// The sender's wall-clock time.
     Time(Timestamp),
-    /// What is being spread.
     Broadcasts(Vec<Heard>),
-    /// To a query of the receiver's.
+    /// A reply to one of the receiver's queries.
     Answer(AnswerPart),
-    /// An answer to a query of another's.
+    /// A reply that the receiver forwards to the query's originator.
     Relay {
         to: NodeId,
         answer: AnswerPart,
     },
-    /// An answer of the receiver's has arrived.
+    /// Confirms that one of the receiver's replies has arrived.
     Receipt {
         key: QueryKey,
         answer: bool,
     },
-    /// What the sender has heard.
     EventDigest(proto::EventDigest),
-    /// What the receiver lacked.
+    /// Events that the receiver's digest lacked.
     Events(Vec<UserEvent>),
     /// A payload for one generation of one member.
     Direct {
@@ -185,22 +184,21 @@ pub(crate) enum Part {
     },
 }
 
-/// A datagram that is valid as a whole.
+/// A datagram or a frame whose sections are all well formed.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
     pub sender: Life,
     pub parts: Vec<Part>,
-    /// Sections of unknown types.
+    /// The number of sections of unknown types.
     pub skipped: u64,
-    /// What it is mainly for.
     pub traffic: Traffic,
 }
 
 impl Packet {
-    /// Reads all sections, the sender first.
+    /// Decodes all sections. The first must name the sender.
     ///
     /// # Errors
-    /// The reason to drop all of it.
+    /// The reason to drop the whole packet.
     pub fn read(sections: Vec<Section>) -> Result<Packet, DropReason> {
         let mut sections = sections.into_iter();
         let first = sections.next().ok_or(DropReason::Sender)?;
@@ -348,7 +346,7 @@ mod tests {
         }
     }
 
-    /// The largest description that the bounds allow.
+    /// The largest metadata that the limits allow.
     fn largest_meta() -> Meta {
         let value: Arc<str> = "v"
             .repeat(limits::TAG_VALUE_BYTES - limits::TAG_OVERHEAD_BYTES - 1)
@@ -401,13 +399,13 @@ mod tests {
     }
 
     #[test]
-    fn a_description_round_trips() {
+    fn metadata_round_trips() {
         let meta = largest_meta();
         assert_eq!(proto::Meta::from(&meta).check(), Some(meta));
     }
 
     #[test]
-    fn what_misses_its_life_is_refused() {
+    fn a_missing_sender_or_a_malformed_body_is_refused() {
         let section = |kind: u8, body: Vec<u8>| Section {
             kind,
             body: body.into(),

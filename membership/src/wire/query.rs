@@ -1,4 +1,4 @@
-//! Queries: a question to all members, or some of them, that each may answer once.
+//! The types of queries: requests to all or some members, each of which may answer once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,27 +19,27 @@ pub enum FilterError {
     /// Too many conditions.
     #[error("the filter has {count} names and tags, at most {limit} are allowed", limit = limits::FILTERS)]
     Count { count: usize },
-    /// No regular expression, or one that takes too much memory.
+    /// The regular expression is invalid or too large.
     #[error("the filter for tag '{key}' is not a valid regular expression: {why}")]
     Expression { key: Arc<str>, why: String },
 }
 
-/// Why a query is refused. Nobody was asked.
+/// Why a query or an answer is refused. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum QueryError {
-    /// Its name is none.
+    /// The name is invalid.
     #[error(transparent)]
     Name(#[from] EventError),
-    /// Its filter is none.
+    /// The filter is invalid.
     #[error(transparent)]
     Filter(#[from] FilterError),
     /// Name, payload and filter are too long together.
     #[error("name, payload and filter take {bytes} bytes, at most {limit} are allowed", limit = limits::QUERY_BYTES)]
     Length { bytes: usize },
-    /// It would wait too long, or not at all.
+    /// The timeout is out of range.
     #[error("timeout {timeout:?} is not between 1 ms and {limit:?}", limit = limits::QUERY_TIMEOUT)]
     Timeout { timeout: Duration },
-    /// Too many members would pass on each answer.
+    /// The relay factor is too high.
     #[error("relay factor {relay} is above {limit}", limit = limits::RELAYS)]
     Relay { relay: u8 },
     /// An answer is too long.
@@ -47,8 +47,8 @@ pub enum QueryError {
     Answer { bytes: usize },
 }
 
-/// Which members are meant: those with one of the names, if any is given, whose tags match all the
-/// expressions. An expression has to match all of a value; a tag that is missing has the empty one.
+/// Selects the members that have one of the names, if any are given, and whose tags match all expressions.
+/// An expression must match the whole value. A missing tag counts as empty.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     names: Vec<Name>,
@@ -56,10 +56,10 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Takes the conditions if they can be checked.
+    /// Compiles a filter.
     ///
     /// # Errors
-    /// [`FilterError`] says which cannot.
+    /// [`FilterError`] names the invalid condition.
     pub fn new(names: Vec<Name>, tags: &[(Arc<str>, Arc<str>)]) -> Result<Filter, FilterError> {
         let count = names.len() + tags.len();
         if count > limits::FILTERS {
@@ -85,7 +85,6 @@ impl Filter {
         })
     }
 
-    /// Whether a member is meant.
     pub fn matches(&self, member: &Member) -> bool {
         let named = self.names.is_empty()
             || (member.name.as_ref()).is_some_and(|name| self.names.contains(name));
@@ -99,23 +98,23 @@ impl Filter {
     }
 }
 
-/// How a query is asked.
+/// The targets and the delivery settings of a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryOptions {
     /// Ask only members with these names; all if there are none.
     pub nodes: Vec<Name>,
     /// Ask only members whose tags match these expressions, see [`Filter`].
     pub tags: Vec<(Arc<str>, Arc<str>)>,
-    /// Let every member that was asked say at once that it heard of it.
+    /// Whether each target acknowledges the query on receipt.
     pub acks: bool,
-    /// How long answers count, 1 ms to [`limits::QUERY_TIMEOUT`]. None: what gossip needs in a
-    /// cluster of this size, sixteen rounds for each tenfold.
+    /// How long replies are accepted: 1 ms to [`limits::QUERY_TIMEOUT`]. The default is 16 gossip rounds
+    /// per power of ten members.
     pub timeout: Option<Duration>,
-    /// Through how many other members each answer comes too, at most [`limits::RELAYS`].
+    /// The relay factor: the number of members that also forward each reply, at most [`limits::RELAYS`].
     pub relay: u8,
 }
 
-/// A query that can be asked. Name, payload and filter take at most [`limits::QUERY_BYTES`].
+/// A validated query. Name, payload and filter take at most [`limits::QUERY_BYTES`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryRequest {
     pub(crate) name: EventName,
@@ -124,10 +123,10 @@ pub struct QueryRequest {
 }
 
 impl QueryRequest {
-    /// Takes them if they are within their bounds.
+    /// Validates a query.
     ///
     /// # Errors
-    /// [`QueryError`] says which bound they break.
+    /// [`QueryError`] names the exceeded limit.
     pub fn new(
         name: EventName,
         payload: Bytes,
@@ -156,43 +155,40 @@ impl QueryRequest {
     }
 }
 
-/// The number by which the shell knows a query of its own again. The shell chooses it.
+/// The shell's own identifier of a local query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueryToken(pub u64);
 
-/// Which query, in the whole cluster.
+/// The cluster-wide identifier of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueryKey {
-    /// Later than all queries that its asker had heard of.
+    /// Later than all queries that the originator had seen.
     pub ltime: LamportTime,
-    /// Drawn by its asker.
+    /// Random.
     pub id: u64,
 }
 
-/// A query that this node is asked, and may answer once until its deadline.
+/// A query for this node, which may answer once before the deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// Which one; the answer names it.
+    /// Identifies the query in [`crate::Input::Answer`].
     pub key: QueryKey,
-    /// What it is called.
     pub name: EventName,
-    /// Whatever its asker put in.
     pub payload: Bytes,
-    /// Who asks.
+    /// The originator.
     pub from: NodeId,
-    /// Until when an answer counts.
     pub deadline: Instant,
 }
 
-/// An answer that fits: at most [`limits::ANSWER_BYTES`].
+/// An answer of at most [`limits::ANSWER_BYTES`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnswerBody(Bytes);
 
 impl AnswerBody {
-    /// Takes the bytes if they are few enough.
+    /// Validates an answer.
     ///
     /// # Errors
-    /// [`QueryError::Answer`] when they are too many.
+    /// [`QueryError::Answer`] if it is too long.
     pub fn new(bytes: Bytes) -> Result<AnswerBody, QueryError> {
         if bytes.len() > limits::ANSWER_BYTES {
             let bytes = bytes.len();
@@ -201,29 +197,28 @@ impl AnswerBody {
         Ok(AnswerBody(bytes))
     }
 
-    /// The bytes.
     pub fn into_bytes(self) -> Bytes {
         self.0
     }
 }
 
-/// What came back of a query. Of each member, one acknowledgement and one answer at most.
+/// A reply to a query. Each member contributes at most one acknowledgement and one answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// From whom.
+    /// The responder.
     pub node: NodeId,
     /// Its name, if that is known.
     pub name: Option<Name>,
-    /// The answer; none if it says only that it heard of the query.
+    /// `None` for an acknowledgement.
     pub answer: Option<Bytes>,
 }
 
-/// Why no more answers come.
+/// Why a query has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueryEnd {
-    /// Its time is over.
+    /// The timeout has expired.
     Deadline,
-    /// Too many queries of this node wait for answers: this one was not asked. Ask again later.
+    /// The query was not sent, because too many are in progress. Retry later.
     TooMany,
     /// This node leaves, or has left.
     Leaving,

@@ -10,7 +10,7 @@ use crate::limits;
 /// Why tags are refused. Nothing changed; the caller must send fewer or shorter ones.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TagsError {
-    /// Too many of them.
+    /// There are too many tags.
     #[error("node has {count} tags, at most {limit} are allowed", limit = limits::TAGS)]
     Count { count: usize },
     /// A key is empty or too long.
@@ -19,23 +19,23 @@ pub enum TagsError {
     /// A value is too long.
     #[error("value of tag '{key}' has {bytes} bytes, at most {limit} are allowed", limit = limits::TAG_VALUE_BYTES)]
     Value { key: Arc<str>, bytes: usize },
-    /// A key or a value would disturb lists and terminals.
+    /// A key or a value has a control character, which would corrupt terminal output.
     #[error("tag '{key}' has a control character", key = key.escape_default())]
     Character { key: Arc<str> },
-    /// Together they are too long.
+    /// The total size is too large.
     #[error("tags take {bytes} bytes, at most {limit} are allowed", limit = limits::TAGS_BYTES)]
     Total { bytes: usize },
 }
 
-/// Tags that fit their bounds: at most [`limits::TAGS`], together [`limits::TAGS_BYTES`].
+/// Validated tags: at most [`limits::TAGS`], with a total size of at most [`limits::TAGS_BYTES`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeTags(Tags);
 
 impl NodeTags {
-    /// Takes the tags if they fit.
+    /// Validates tags.
     ///
     /// # Errors
-    /// [`TagsError`] says which bound they break.
+    /// [`TagsError`] names the exceeded limit.
     pub fn new(tags: Tags) -> Result<NodeTags, TagsError> {
         if tags.len() > limits::TAGS {
             return Err(TagsError::Count { count: tags.len() });
@@ -65,12 +65,10 @@ impl NodeTags {
         Ok(NodeTags(tags))
     }
 
-    /// The tags.
     pub fn get(&self) -> &Tags {
         &self.0
     }
 
-    /// The tags, given away.
     pub fn into_tags(self) -> Tags {
         self.0
     }

@@ -1,4 +1,4 @@
-//! User events: a name and a payload that somebody tells all members.
+//! The types of user events: a name and a payload, broadcast to all members.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use thiserror::Error;
 use super::LamportTime;
 use crate::limits;
 
-/// Why an event or the name of a query is refused. Nothing was told to anybody.
+/// Why an event or the name of a query is refused. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EventError {
     /// The name is empty or too long.
     #[error("name has {bytes} bytes, 1 to {limit} are allowed", limit = limits::EVENT_NAME_BYTES)]
     NameLength { bytes: usize },
-    /// The name has a character that no line of a log should have.
+    /// The name has a control character, which would corrupt logs.
     #[error("name has a control character")]
     NameCharacter,
     /// Name and payload are too long together.
@@ -29,7 +29,7 @@ pub enum EventError {
 pub struct EventName(Arc<str>);
 
 impl EventName {
-    /// Takes the text if it can be a name.
+    /// Validates a name.
     ///
     /// # Errors
     /// [`EventError`] says what is wrong with it.
@@ -43,12 +43,11 @@ impl EventName {
         Ok(EventName(Arc::from(text)))
     }
 
-    /// The text itself.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether nodes use it among themselves, so that it is not for people and their scripts.
+    /// Whether the name is reserved for Shoal's own use, and not meant for users or their handlers.
     pub fn is_internal(&self) -> bool {
         self.0.starts_with(limits::INTERNAL_PREFIX)
     }
@@ -66,7 +65,7 @@ impl fmt::Display for EventName {
     }
 }
 
-/// What an event says. Name and payload have at most [`limits::EVENT_BYTES`] together.
+/// A validated event, before it has a time. Name and payload total at most [`limits::EVENT_BYTES`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventBody {
     name: EventName,
@@ -75,8 +74,7 @@ pub struct EventBody {
 }
 
 impl EventBody {
-    /// Takes them if they are short enough. `coalesce` allows whoever acts on events to act on
-    /// the newest of one name only, when several come at once.
+    /// Validates an event. `coalesce` lets handlers skip all but the newest event of this name in a burst.
     ///
     /// # Errors
     /// [`EventError`] when they are too long.
@@ -102,21 +100,19 @@ impl EventBody {
     }
 }
 
-/// An event that was told. Two with the same time, name and payload are one.
+/// A published event. Equal events are duplicates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserEvent {
-    /// Later than all events that its teller had heard of.
+    /// Later than all events that the originator had seen.
     pub ltime: LamportTime,
-    /// What it is called.
     pub name: EventName,
-    /// Whatever its teller put in.
     pub payload: Bytes,
-    /// Whether the newest of its name is enough when several come at once.
+    /// Whether handlers may skip all but the newest event of this name in a burst.
     pub coalesce: bool,
 }
 
 impl UserEvent {
-    /// A number that tells events apart, for comparing what two nodes have heard.
+    /// An FNV-1a hash that identifies the event in a digest.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         let mut mix = |bytes: &[u8]| {

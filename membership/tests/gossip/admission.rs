@@ -1,5 +1,5 @@
-//! What comes from somebody who means harm: refused with a reason that is counted, and no member notices. A
-//! liar who has the key can make up members, but not many, and not for long.
+//! Hostile packets are dropped and counted by reason. An attacker with the key can forge members, but only
+//! a bounded number and for a short time.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ fn secrecy(byte: u8) -> Secrecy {
     Secrecy::required(Keyring::new(Key::new([byte; 32])))
 }
 
-/// Three members with a key, and what the second one said to the first.
+/// Three members with a key, and the datagrams that node 1 received.
 fn cluster() -> (Network, Vec<Bytes>) {
     let mut network = Network::new(41, Profile::Local);
     network.kept = Some(Vec::new());
@@ -34,14 +34,14 @@ fn cluster() -> (Network, Vec<Bytes>) {
     network.run(WELCOME + Duration::from_secs(5));
     assert!(network.agree_alive(&numbers(3)));
     let kept = network.kept.take().expect("it was recorded");
-    // So that the last of it has arrived.
+    // Let the last recorded datagrams arrive.
     network.run(Duration::from_millis(50));
     let first = kept.into_iter().filter(|(to, _)| *to == address(1));
     (network, first.map(|(_, bytes)| bytes).collect())
 }
 
 #[test]
-fn each_thing_that_is_wrong_has_its_reason_and_no_effect() {
+fn each_invalid_packet_is_counted_by_reason_and_has_no_effect() {
     let (mut network, said) = cluster();
     let good = said.last().expect("they ping each other").to_vec();
     let with = |at: usize, byte: u8| {
@@ -51,16 +51,20 @@ fn each_thing_that_is_wrong_has_its_reason_and_no_effect() {
     };
     let id_byte = good[2];
     let table = [
-        ("sent again", good.clone(), DropReason::Replayed),
-        ("cut", good[..good.len() - 1].to_vec(), DropReason::Forged),
-        ("hardly a head", good[..20].to_vec(), DropReason::Short),
-        ("nothing", Vec::new(), DropReason::Short),
+        ("replayed", good.clone(), DropReason::Replayed),
+        (
+            "truncated",
+            good[..good.len() - 1].to_vec(),
+            DropReason::Forged,
+        ),
+        ("only a header", good[..20].to_vec(), DropReason::Short),
+        ("empty", Vec::new(), DropReason::Short),
         ("too long", vec![1; DATAGRAM_BYTES + 1], DropReason::Long),
         ("of another version", with(0, 2), DropReason::Version),
         ("with a flag", with(1, 1), DropReason::Flags),
         ("of another key", with(2, !id_byte), DropReason::Key),
         (
-            "not sealed",
+            "plaintext",
             [&[1, 0, 0, 0, 0, 0][..], &good[6..]].concat(),
             DropReason::Plain,
         ),
@@ -84,7 +88,7 @@ fn each_thing_that_is_wrong_has_its_reason_and_no_effect() {
 }
 
 #[test]
-fn what_is_too_much_is_refused_before_it_is_sent() {
+fn invalid_values_are_refused_before_they_are_sent() {
     let name = EventName::new("deploy").expect("a name");
     let megabyte = Bytes::from(vec![0; 1 << 20]);
     assert!(EventBody::new(name, megabyte, false).is_err());
@@ -96,7 +100,6 @@ fn what_is_too_much_is_refused_before_it_is_sent() {
     assert!(tags("\u{1b}[2J".to_owned()).is_err());
 }
 
-/// Members that never were.
 fn made_up(count: u32) -> Vec<Arc<Member>> {
     let member = |number: u32| {
         let [_, a, b, c] = number.to_be_bytes();
@@ -112,7 +115,7 @@ fn made_up(count: u32) -> Vec<Arc<Member>> {
     (1..=count).map(member).collect()
 }
 
-/// The first life of a node, as a datagram names its sender.
+/// The sender section of a node's first generation.
 fn life(node: NodeId) -> Vec<u8> {
     let (high, low) = ((node.0 >> 64) as u64, node.0 as u64);
     let numbers = [0x18, 1, 0x20, 1];
@@ -126,10 +129,10 @@ fn life(node: NodeId) -> Vec<u8> {
     .concat()
 }
 
-/// Its identity there, as SWIM writes it.
+/// The encoded SWIM identity of a node at an address.
 fn identity(node: NodeId, at: SocketAddr) -> Vec<u8> {
     let IpAddr::V4(ip) = at.ip() else {
-        panic!("{at} is of the network");
+        panic!("{at} is not an IPv4 address");
     };
     [
         &node.0.to_be_bytes()[..],
@@ -140,7 +143,7 @@ fn identity(node: NodeId, at: SocketAddr) -> Vec<u8> {
     .concat()
 }
 
-/// What a node sends to join through the first one, without a seal.
+/// A plaintext announce to node 1.
 fn announce(node: NodeId, at: SocketAddr) -> Bytes {
     let me = life(node);
     let to = identity(id(1), address(1));
@@ -152,7 +155,7 @@ fn announce(node: NodeId, at: SocketAddr) -> Bytes {
 }
 
 #[test]
-fn who_announces_members_that_do_not_answer_brings_none_in() {
+fn announced_nodes_that_do_not_answer_are_not_admitted() {
     let mut network = joined(43, Profile::Local, 3);
     network.run(WELCOME + 5 * SECOND);
     for number in 1..=1_500_u128 {
@@ -171,8 +174,8 @@ fn who_announces_members_that_do_not_answer_brings_none_in() {
     let seen = network.run_till(6 * SECOND, |network| {
         network.all_see(3, MemberStatus::Failed)
     });
-    assert!(seen.is_some(), "a crash is seen as soon as ever");
-    // Somebody who is there gets in by the same words.
+    assert!(seen.is_some(), "failure detection is not delayed");
+    // The same packet admits a node that exists.
     network.begin(4, &[]);
     let bytes = announce(id(4), address(4));
     let from = address(4);
@@ -182,7 +185,7 @@ fn who_announces_members_that_do_not_answer_brings_none_in() {
 }
 
 #[test]
-fn members_that_only_a_liar_knows_are_failed_soon_and_hide_no_crash() {
+fn forged_members_fail_soon_and_hide_no_crash() {
     let (mut network, _) = cluster();
     let mut liar = network.config(9, 1);
     liar.secrecy = secrecy(1);
@@ -191,7 +194,7 @@ fn members_that_only_a_liar_knows_are_failed_soon_and_hide_no_crash() {
     liar.machine.acquaint(&made_up(1_000));
     network.run(5 * SECOND);
     let living = |network: &Network, at| network.machine(at).living();
-    assert!(living(&network, 1) > 500, "the liar is heard");
+    assert!(living(&network, 1) > 500, "forged members were admitted");
     network.crash(3);
     let seen = network.run_till(40 * SECOND, |network| {
         [1, 2].map(|at| network.status(at, 3)) == [Some(MemberStatus::Failed); 2]
@@ -201,12 +204,12 @@ fn members_that_only_a_liar_knows_are_failed_soon_and_hide_no_crash() {
         [1, 2].map(|at| living(network, at)) == [3; 2]
     });
     let left = [1, 2].map(|at| living(&network, at));
-    assert!(gone.is_some(), "{left:?} are held for living");
+    assert!(gone.is_some(), "{left:?} members are still up");
     assert!(network.machine(1).health() < 3);
 }
 
 #[test]
-fn ten_thousand_made_up_members_do_not_get_in() {
+fn ten_thousand_forged_members_are_rate_limited() {
     let (mut network, _) = cluster();
     let mut liar = network.config(9, 1);
     liar.secrecy = secrecy(1);
@@ -215,11 +218,11 @@ fn ten_thousand_made_up_members_do_not_get_in() {
     liar.machine.acquaint(&made_up(9_990));
     network.run(Duration::from_secs(5));
     let known = |number| network.machine(number).members().count();
-    assert!(known(1) > 500, "the liar is heard: {}", known(1));
+    assert!(known(1) > 500, "forged members were admitted: {}", known(1));
     assert!(network.machine(1).stats().strangers_refused > 5_000);
     let failures = network.failures();
     for number in numbers(3) {
-        // From the liar, and from both others.
+        // One burst from the attacker, and one from each other member.
         let most = 3 * STRANGERS as usize + 100;
         assert!(known(number) < most, "{number} knows {}", known(number));
         let wrong = (failures.iter()).find(|(_, at, of)| *at != id(9) && *of == id(number));

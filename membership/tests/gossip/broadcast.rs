@@ -1,4 +1,4 @@
-//! Events, queries and removals over a network that loses, doubles, delays and cuts.
+//! Events, queries and removals under loss, duplication, delay and partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ fn told(network: &Network, count: usize) -> bool {
 }
 
 #[test]
-fn an_event_is_heard_once_by_all() {
+fn an_event_is_delivered_once_on_each_member() {
     for (weather, count, most) in [
         (CALM, 50, Duration::from_millis(600)),
         (STORM, 15, 5 * SECOND),
@@ -59,46 +59,46 @@ fn an_event_is_heard_once_by_all() {
             let largest = Bytes::from(vec![7; 1_024 - "deploy".len()]);
             tell(&mut network, 3, largest);
             let took = network.run_till(20 * SECOND, |network| told(network, 1));
-            let took = took.expect("all hear of it");
+            let took = took.expect("all members receive it");
             assert!(took <= most, "seed {seed}: {took:?}");
             network.run(10 * SECOND);
             assert!(told(&network, 1), "and none twice, seed {seed}");
             let queued = network.nodes.values().map(|node| node.machine.queued());
-            assert!(queued.max() <= Some((0, 0)), "it ends");
+            assert!(queued.max() <= Some((0, 0)), "the queues drain");
         }
     }
 }
 
-/// Logical times of the events that a node got, as they came.
+/// The Lamport times of a node's events, in order of delivery.
 fn ltimes(network: &Network, number: u8) -> Vec<u64> {
     let told = network.nodes[&id(number)].told.iter();
     told.map(|(_, event)| event.ltime.0).collect()
 }
 
-/// Payloads of one byte of the events that a node got, as they came.
+/// The one-byte payloads of a node's events, in order of delivery.
 fn payloads(network: &Network, number: u8) -> Vec<u8> {
     let told = network.nodes[&id(number)].told.iter();
     told.map(|(_, event)| event.payload[0]).collect()
 }
 
 #[test]
-fn events_of_many_are_ordered_by_cause() {
-    // Two may be told at one time: that one of them is missing is not seen.
+fn events_of_many_publishers_arrive_in_causal_order() {
+    // Two events can share a Lamport time, and a missing one then leaves no gap.
     for (weather, late) in [(CALM, 0), (STORM, 6)] {
         let mut network = joined(7, Profile::Local, 10);
         network.weather = weather;
-        // What had been heard where each was told.
+        // For each event, those that its publisher had already delivered.
         let mut causes = Vec::new();
         for round in 0..60_u8 {
             let number = 1 + round % 10;
             causes.push(payloads(&network, number));
             tell(&mut network, number, vec![round].into());
             let heard = payloads(&network, number);
-            assert_eq!(heard.last(), Some(&round), "who tells hears it at once");
+            assert_eq!(heard.last(), Some(&round), "local delivery is immediate");
             network.run(Duration::from_millis(50));
         }
         let took = network.run_till(60 * SECOND, |network| told(network, 60));
-        assert!(took.is_some(), "all hear of all");
+        assert!(took.is_some(), "all members receive all events");
         let mut back = 0;
         for number in 1..=10 {
             let heard = payloads(&network, number);
@@ -112,7 +112,7 @@ fn events_of_many_are_ordered_by_cause() {
 }
 
 #[test]
-fn a_burst_comes_in_the_order_in_which_it_was_told() {
+fn a_burst_is_delivered_in_order() {
     for (pause, count) in [(Duration::ZERO, 200_u16), (Duration::from_millis(1), 1_500)] {
         let mut network = joined(8, Profile::Lan, 5);
         for number in 0..count {
@@ -120,7 +120,7 @@ fn a_burst_comes_in_the_order_in_which_it_was_told() {
             network.run(pause);
         }
         let took = network.run_till(60 * SECOND, |network| told(network, count.into()));
-        assert!(took.is_some(), "all hear of all");
+        assert!(took.is_some(), "all members receive all events");
         for number in 1..=5 {
             assert!(ltimes(&network, number).is_sorted(), "{number} of {count}");
         }
@@ -128,7 +128,7 @@ fn a_burst_comes_in_the_order_in_which_it_was_told() {
 }
 
 #[test]
-fn who_was_cut_off_is_told_and_a_newcomer_only_if_it_wants() {
+fn a_partitioned_member_catches_up_and_a_new_one_only_with_replay() {
     let mut network = joined(8, Profile::Local, 6);
     network.cut(&[6]);
     for number in 0..20 {
@@ -138,7 +138,7 @@ fn who_was_cut_off_is_told_and_a_newcomer_only_if_it_wants() {
     assert_eq!(network.nodes[&id(6)].told.len(), 0);
     network.cut(&[]);
     let took = network.run_till(60 * SECOND, |network| told(network, 20));
-    assert!(took.is_some(), "who was away hears of all");
+    assert!(took.is_some(), "the partitioned member catches up");
     assert!(ltimes(&network, 6).is_sorted());
     for (number, replay) in [(7, false), (8, true)] {
         let mut config = network.config(number, 1);
@@ -154,7 +154,7 @@ fn who_was_cut_off_is_told_and_a_newcomer_only_if_it_wants() {
     assert_eq!(ltimes(&network, 8), ltimes(&network, 1));
     let clocks = network.machine(7).clocks();
     assert_eq!(clocks, network.machine(1).clocks());
-    // One that restarts with its clocks hears what it missed, and nothing again.
+    // A node that restarts with its clocks delivers only the events that it missed.
     network.crash(7);
     network.run(SECOND);
     tell(&mut network, 1, Bytes::from("while down"));
@@ -171,19 +171,19 @@ fn who_was_cut_off_is_told_and_a_newcomer_only_if_it_wants() {
 }
 
 #[test]
-fn who_hears_no_datagrams_is_told_events_by_stream() {
+fn events_arrive_by_stream_when_datagrams_are_filtered() {
     let mut network = joined(9, Profile::Local, 6);
     network.no_datagrams = true;
     tell(&mut network, 1, Bytes::from("by stream"));
     network.run(2 * SECOND);
     let took = network.run_till(120 * SECOND, |network| told(network, 1));
-    assert!(took.is_some(), "all hear of it");
+    assert!(took.is_some(), "all members receive it");
     network.run(20 * SECOND);
     assert!(told(&network, 1), "and none twice");
 }
 
 #[test]
-fn a_query_is_answered_once_by_each_that_is_meant() {
+fn each_target_answers_a_query_once() {
     for (weather, relay) in [(CALM, 0), (STORM, 0), (STORM, 2)] {
         let mut network = joined(9, Profile::Lan, 15);
         network.weather = weather;
@@ -270,12 +270,12 @@ fn queries_that_are_too_many_or_too_late_are_refused() {
 }
 
 #[test]
-fn who_failed_is_taken_off_the_list_everywhere() {
+fn a_failed_member_is_removed_on_all_nodes() {
     for prune in [false, true] {
         let mut network = joined(12, Profile::Local, 8);
         network.input(id(1), Input::Remove { node: id(3), prune });
         network.run(2 * SECOND);
-        assert!(network.agree_alive(&numbers(8)), "who lives stays");
+        assert!(network.agree_alive(&numbers(8)), "a live member stays");
         network.crash(3);
         let failed = network.run_till(60 * SECOND, |network| {
             network.all_see(3, MemberStatus::Failed)
@@ -311,7 +311,7 @@ fn who_failed_is_taken_off_the_list_everywhere() {
                 })
         });
         assert!(!heard_again);
-        // A newer life of it is welcome.
+        // A higher generation can join.
         let config = network.config(3, 2);
         network.start(config, &[address(2)]);
         let all = numbers(8);
@@ -321,7 +321,7 @@ fn who_failed_is_taken_off_the_list_everywhere() {
 }
 
 #[test]
-fn who_was_only_cut_off_comes_back_after_its_removal() {
+fn a_partitioned_member_rejoins_after_its_removal() {
     for (prune, status) in [(false, Some(MemberStatus::Left)), (true, None)] {
         let mut network = joined(13, Profile::Local, 6);
         network.cut(&[5]);

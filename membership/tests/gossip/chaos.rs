@@ -1,4 +1,4 @@
-//! Everything at once, over many seeds: what must never happen, and what must happen in the end.
+//! Random combinations of faults over many seeds, checked for safety and convergence.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Chaos {
         self.network.run(pause);
     }
 
-    /// Every living node knows every node in its last life, as it is, with its last tags.
+    /// Whether every live node has the current generation, status and tags of every node.
     fn settled(&self) -> bool {
         let living = self.lives.iter().filter(|(_, life)| life.0 == State::Up);
         let living: Vec<u8> = living.map(|(number, _)| *number).collect();
@@ -99,7 +99,7 @@ impl Chaos {
                 seen.is_some_and(|seen| seen == own && seen.status == MemberStatus::Alive)
             }) && self.lives.iter().all(|(of, (state, generation))| {
                 let seen = self.network.machine(*at).member(id(*of));
-                // Nobody needs to have heard of a life that ended before it met anyone.
+                // A generation that stopped before it joined may be unknown.
                 *state == State::Up
                     || seen.is_none_or(|seen| {
                         let last = seen.generation == Generation(*generation);
@@ -114,7 +114,7 @@ impl Chaos {
 }
 
 #[test]
-fn it_settles_after_any_chaos() {
+fn the_cluster_converges_after_random_faults() {
     for seed in 0..shoal_testkit::scaled(10, 40) {
         let mut chaos = Chaos::new(seed);
         for _ in 0..40 {
@@ -128,7 +128,7 @@ fn it_settles_after_any_chaos() {
         }
         let settled = chaos.settled();
         assert!(settled, "seed {seed} does not settle: {:?}", chaos.lives);
-        // It stays so, and nobody was superseded or took another's name on the way.
+        // The state is stable, and no node was superseded or lost its name.
         let start = chaos.network.now;
         chaos.network.run(Duration::from_secs(20));
         assert!(chaos.settled(), "seed {seed} does not stay settled");

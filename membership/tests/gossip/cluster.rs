@@ -1,4 +1,4 @@
-//! What a cluster of machines promises, in virtual time under a seeded network.
+//! Joining, failure detection, leaving, partitions and name conflicts.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn fifty_nodes_join_within_seconds() {
         network.start_all(50);
         let all = numbers(50);
         let took = network.run_till(20 * SECOND, |network| network.agree_alive(&all));
-        let took = took.expect("everyone knows everyone");
+        let took = took.expect("the cluster converges");
         assert!(took <= most * SECOND, "{profile:?} took {took:?}");
         network.run(20 * SECOND);
         assert!(network.failures().is_empty());
@@ -23,7 +23,7 @@ fn fifty_nodes_join_within_seconds() {
 }
 
 #[test]
-fn a_joiner_knows_everyone_at_once() {
+fn a_joining_node_learns_all_members_quickly() {
     let mut network = joined(2, Profile::Lan, 30);
     network.run(30 * SECOND);
     network.begin(31, &[address(7)]);
@@ -34,7 +34,7 @@ fn a_joiner_knows_everyone_at_once() {
 }
 
 #[test]
-fn seeds_that_are_gone_make_room_for_new_ones() {
+fn dead_seeds_are_evicted_for_new_ones() {
     let mut network = Network::new(3, Profile::Lan);
     let gone: Vec<_> = (100..100 + shoal_membership::limits::SEEDS as u8)
         .map(address)
@@ -58,7 +58,7 @@ fn a_crash_is_seen_by_all_within_its_bound() {
         (Profile::Local, 6, Duration::from_millis(4_200)),
         (Profile::Local, 50, Duration::from_millis(4_200)),
         (Profile::Lan, 6, Duration::from_millis(4_500)),
-        // Once in twenty times nobody draws it for a probe within three periods.
+        // In one run of twenty, no member probes it within three periods.
         (Profile::Lan, 50, Duration::from_millis(8_000)),
     ] {
         for seed in 0..shoal_testkit::scaled(1, 3) {
@@ -76,7 +76,7 @@ fn a_crash_is_seen_by_all_within_its_bound() {
 }
 
 #[test]
-fn loss_delay_and_doubles_fail_nobody() {
+fn loss_delay_and_duplication_cause_no_false_positives() {
     for (profile, count, minutes) in [
         (Profile::Lan, 20, 5),
         (Profile::Lan, 3, 15),
@@ -94,7 +94,7 @@ fn loss_delay_and_doubles_fail_nobody() {
         let doubts: u64 = (network.nodes.values())
             .map(|node| node.machine.stats().vouched + node.machine.stats().suspicions)
             .sum();
-        assert!(doubts > 0, "the weather was bad enough to doubt somebody");
+        assert!(doubts > 0, "some probes reached their third stage");
         let renewals: u64 = (network.nodes.values())
             .map(|node| node.machine.stats().renewals)
             .sum();
@@ -146,7 +146,7 @@ fn leaving_is_left_and_never_failed() {
 }
 
 #[test]
-fn who_is_alone_leaves_at_once() {
+fn a_single_node_leaves_immediately() {
     let mut network = Network::new(6, Profile::Lan);
     network.start_all(1);
     network.input(id(1), Input::Leave);
@@ -156,9 +156,9 @@ fn who_is_alone_leaves_at_once() {
 }
 
 #[test]
-fn a_restart_is_the_same_member_with_a_newer_life() {
+fn a_restart_is_the_same_member_with_a_higher_generation() {
     let mut network = joined(7, Profile::Local, 6);
-    // Quickly, before anyone notices; then after it was seen failed.
+    // First before the crash is detected, then after.
     for (generation, away) in [(2, SECOND / 10), (3, 10 * SECOND)] {
         network.crash(5);
         network.run(away);
@@ -182,14 +182,14 @@ fn a_restart_is_the_same_member_with_a_newer_life() {
 }
 
 #[test]
-fn an_older_life_is_refused_and_told() {
+fn a_lower_generation_is_refused_and_superseded() {
     let mut network = joined(8, Profile::Local, 4);
     network.crash(4);
     let newer = network.config(4, 2);
     network.start(newer, &[address(1)]);
     network.run(5 * SECOND);
     let newer = network.crash(4);
-    // The older life comes back from elsewhere.
+    // The lower generation returns at another address.
     let mut older = network.config(4, 1);
     older.gossip = address(44);
     network.start(older, &[address(1)]);
@@ -262,7 +262,7 @@ fn a_partition_heals() {
                 assert_eq!(
                     within_a_side,
                     [],
-                    "healing kills nobody: {profile:?} {count} {seed} {healed_at}"
+                    "healing fails no member: {profile:?} {count} {seed} {healed_at}"
                 );
             }
         }
@@ -295,7 +295,7 @@ fn tags_reach_all_within_seconds() {
 }
 
 #[test]
-fn a_living_holder_keeps_its_name_and_a_gone_one_loses_it() {
+fn a_name_is_taken_until_its_holder_fails() {
     let mut network = joined(11, Profile::Local, 4);
     let mut twin = network.config(9, 1);
     twin.name = network.machine(3).me().name.clone().expect("a name");
@@ -309,9 +309,9 @@ fn a_living_holder_keeps_its_name_and_a_gone_one_loses_it() {
     );
     assert_eq!(network.machine(9).name_holder(), Some(holder));
     network.run(20 * SECOND);
-    assert!(network.machine(9).stats().name_conflicts > 10, "it goes on");
+    assert!(network.machine(9).stats().name_conflicts > 10, "it retries");
     assert_eq!(network.machine(9).silent_seeds(), None, "it was answered");
-    assert_eq!(network.machine(1).member(id(9)), None, "it stays outside");
+    assert_eq!(network.machine(1).member(id(9)), None, "it has not joined");
     network.crash(3);
     let taken = network.run_till(10 * SECOND, |network| network.agree_alive(&[1, 2, 4, 9]));
     assert!(taken.is_some(), "the name is free once its holder failed");
@@ -319,7 +319,7 @@ fn a_living_holder_keeps_its_name_and_a_gone_one_loses_it() {
 }
 
 #[test]
-fn a_holder_that_refuses_its_own_name_counts_that() {
+fn a_seed_counts_a_conflict_over_its_own_name() {
     let mut network = joined(11, Profile::Local, 2);
     let mut twin = network.config(9, 1);
     twin.name = network.machine(1).me().name.clone().expect("a name");
@@ -330,7 +330,7 @@ fn a_holder_that_refuses_its_own_name_counts_that() {
 }
 
 #[test]
-fn twins_that_come_at_once_are_told_apart() {
+fn one_of_two_concurrent_joins_with_the_same_name_is_refused() {
     let mut network = Network::new(12, Profile::Local);
     network.start_all(2);
     for number in [8, 7] {
@@ -340,12 +340,12 @@ fn twins_that_come_at_once_are_told_apart() {
     }
     network.run(5 * SECOND);
     let refused = |network: &Network, number| network.nodes[&id(number)].outputs.len();
-    // Whoever came second is refused by its seed, or the higher id when both slipped in.
+    // The seed refuses the second node. If both have joined, the higher id loses.
     assert_eq!(refused(&network, 7) + refused(&network, 8), 1);
 }
 
 #[test]
-fn of_twins_that_found_a_cluster_one_loses_the_name() {
+fn one_of_two_bootstrapping_nodes_with_the_same_name_loses_it() {
     for seed in 0..8 {
         for started in [&[7, 8][..], &[8, 7], &[7, 8, 9], &[9, 8, 7], &[8, 9, 7]] {
             let mut network = Network::new(seed, Profile::Local);
@@ -366,7 +366,7 @@ fn of_twins_that_found_a_cluster_one_loses_the_name() {
 }
 
 #[test]
-fn twins_of_clusters_that_meet_are_told_for_as_long_as_both_are_members() {
+fn a_name_conflict_after_a_merge_is_counted_while_it_lasts() {
     let mut network = Network::new(19, Profile::Local);
     for (number, seed) in [(1, 1), (2, 1), (3, 3), (4, 3)] {
         let mut config = network.config(number, 1);
@@ -393,7 +393,7 @@ fn twins_of_clusters_that_meet_are_told_for_as_long_as_both_are_members() {
 }
 
 #[test]
-fn the_gone_are_forgotten_once_and_for_all() {
+fn departed_members_are_reaped_exactly_once() {
     let mut network = Network::new(13, Profile::Local);
     network.keep = 30 * SECOND;
     network.start_all(5);
@@ -403,7 +403,7 @@ fn the_gone_are_forgotten_once_and_for_all() {
     network.run(3 * SECOND);
     network.crash(4);
     network.run(7 * SECOND);
-    // A late joiner hears of both, and forgets them with the others.
+    // A node that joins later learns of both, and reaps them when the others do.
     network.begin(6, &[address(1)]);
     network.run(3 * SECOND);
     assert_eq!(network.status(6, 4), Some(MemberStatus::Left));
@@ -424,7 +424,7 @@ fn the_gone_are_forgotten_once_and_for_all() {
 }
 
 #[test]
-fn who_was_hardly_there_is_forgotten_soon() {
+fn short_lived_members_are_reaped_early() {
     let mut network = joined(18, Profile::Local, 4);
     network.run(limits::BRIEF_LIFE);
     network.crash(4);
@@ -432,7 +432,7 @@ fn who_was_hardly_there_is_forgotten_soon() {
     network.run(10 * SECOND);
     network.crash(5);
     network.run(10 * SECOND);
-    // Who comes later hears of both, and that one of them was hardly there.
+    // A node that joins later learns of both, and that one was short-lived.
     network.begin(6, &[address(1)]);
     network.run(5 * SECOND);
     for (at, gone) in [(1, 4), (1, 5), (6, 4), (6, 5)] {
@@ -446,7 +446,7 @@ fn who_was_hardly_there_is_forgotten_soon() {
 }
 
 #[test]
-fn clusters_that_were_formed_apart_find_each_other() {
+fn separately_formed_clusters_merge() {
     let mut network = Network::new(14, Profile::Local);
     for number in 1..=6 {
         let config = network.config(number, 1);
@@ -462,7 +462,7 @@ fn clusters_that_were_formed_apart_find_each_other() {
 }
 
 #[test]
-fn a_join_tells_which_seeds_answer() {
+fn a_join_reports_which_seeds_answer() {
     for (loss_per_mille, no_datagrams) in [(0, false), (300, false), (0, true)] {
         let mut network = joined(16, Profile::Local, 4);
         network.weather.loss_per_mille = loss_per_mille;
@@ -485,7 +485,7 @@ fn a_join_tells_which_seeds_answer() {
 }
 
 #[test]
-fn a_node_joins_before_its_seed_is_there() {
+fn a_node_can_start_before_its_seed() {
     let mut network = Network::new(15, Profile::Local);
     network.begin(2, &[address(1), address(2)]);
     network.run(7 * SECOND);
@@ -495,7 +495,7 @@ fn a_node_joins_before_its_seed_is_there() {
 }
 
 #[test]
-fn seeds_are_asked_for_ever_and_ever_more_seldom() {
+fn seeds_are_retried_indefinitely_with_backoff() {
     let mut network = Network::new(15, Profile::Lan);
     network.kept = Some(Vec::new());
     network.begin(2, &[address(1)]);
@@ -513,8 +513,8 @@ fn seeds_are_asked_for_ever_and_ever_more_seldom() {
     assert!(asked[9] >= 1 && asked[9] <= 3, "{asked:?}");
     network.begin(1, &[]);
     let met = network.run_till(60 * SECOND, |network| network.agree_alive(&[1, 2]));
-    assert!(met.is_some(), "it asks even then");
-    // Whoever had company asks often again.
+    assert!(met.is_some(), "it still retries");
+    // Losing the last member resets the backoff.
     network.crash(1);
     network.run(10 * SECOND);
     let config = network.config(1, 2);
@@ -524,9 +524,9 @@ fn seeds_are_asked_for_ever_and_ever_more_seldom() {
 }
 
 #[test]
-fn a_member_that_comes_back_elsewhere_is_seen_there_by_all() {
+fn all_members_learn_the_new_address_of_a_restarted_node() {
     let mut network = joined(17, Profile::Local, 6);
-    // Quickly, before anyone notices; then after it was seen failed.
+    // First before the crash is detected, then after.
     for (generation, away, elsewhere) in [(2, SECOND / 10, 44), (3, 10 * SECOND, 45)] {
         network.crash(5);
         network.run(away);
@@ -549,20 +549,20 @@ fn a_member_that_comes_back_elsewhere_is_seen_there_by_all() {
 }
 
 #[test]
-fn a_stalled_node_blames_nobody() {
+fn a_stalled_node_declares_no_failures() {
     let mut network = joined(16, Profile::Local, 6);
     for _ in 0..10 {
         network.pause(2, Duration::from_millis(1_700));
         network.run(4 * SECOND);
     }
     assert_eq!(network.failures(), []);
-    // A pause that falls between two of its deadlines is none to it.
+    // The node does not notice a pause between two of its deadlines.
     assert!(network.machine(2).stats().stalls >= 5);
     assert_eq!(network.machine(2).stats().declared, 0);
 }
 
 #[test]
-fn one_seed_one_trace() {
+fn the_same_seed_gives_the_same_trace() {
     let run = |seed| {
         let mut network = Network::new(seed, Profile::Local);
         network.weather = Weather {
@@ -585,7 +585,7 @@ fn one_seed_one_trace() {
 }
 
 #[test]
-fn where_datagrams_are_filtered_streams_carry_on() {
+fn streams_replace_filtered_datagrams() {
     let mut network = Network::new(8, Profile::Local);
     network.no_datagrams = true;
     network.start_all(4);
@@ -598,7 +598,7 @@ fn where_datagrams_are_filtered_streams_carry_on() {
 }
 
 #[test]
-fn where_streams_are_filtered_datagrams_carry_on() {
+fn datagrams_replace_filtered_streams() {
     let mut network = Network::new(9, Profile::Local);
     network.no_streams = true;
     network.start_all(8);
@@ -616,7 +616,7 @@ fn where_streams_are_filtered_datagrams_carry_on() {
 }
 
 #[test]
-fn a_node_that_hears_nothing_kills_nobody() {
+fn a_node_that_receives_nothing_spreads_no_false_failures() {
     let mut network = joined(11, Profile::Lan, 12);
     network.deaf = Some(id(5));
     network.run(180 * SECOND);
@@ -630,7 +630,7 @@ fn a_node_that_hears_nothing_kills_nobody() {
     network.deaf = None;
     let all = numbers(12);
     let back = network.run_till(60 * SECOND, |network| network.agree_alive(&all));
-    assert!(back.is_some(), "it hears again, and all is well");
+    assert!(back.is_some(), "the cluster recovers");
     let renewed = network
         .nodes
         .values()
@@ -643,7 +643,7 @@ fn a_node_that_hears_nothing_kills_nobody() {
 }
 
 #[test]
-fn round_trips_are_known_of_everyone() {
+fn round_trip_times_are_estimated_for_all_pairs() {
     let mut network = joined(12, Profile::Local, 5);
     network.run(60 * SECOND);
     for a in 1..=5 {

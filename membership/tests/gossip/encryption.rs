@@ -1,5 +1,4 @@
-//! Clusters with keys: strangers are not heard, what is sent again has no effect, keys are rotated
-//! and plain clusters become encrypted without losing anybody.
+//! Encrypted clusters: wrong keys, replays, key rotation, and the migration from plaintext.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,7 +41,7 @@ fn cluster(seed: u64, count: u8, secrecy: &Secrecy) -> Network {
 fn set_all(network: &mut Network, count: u8, secrecy: &Secrecy) {
     for number in 1..=count {
         network.input(id(number), Input::SetSecrecy(secrecy.clone()));
-        // Not all at once: in between, each step must bear the one before it.
+        // One node at a time, so that each step must interoperate with the previous one.
         network.run(Duration::from_millis(700));
     }
 }
@@ -59,7 +58,7 @@ fn feed(network: &mut Network, number: u8, bytes: Bytes) -> Vec<Output> {
     std::iter::from_fn(|| node.machine.poll_output()).collect()
 }
 
-/// A cluster of six that had some of everything: a restart, a leave, a crash, a partition, tags.
+/// A cluster of six after a restart, a leave, a crash, a partition and a change of tags.
 fn eventful() -> (Network, Vec<(SocketAddr, Bytes)>) {
     let secrecy = required(&[1]);
     let mut network = Network::new(11, Profile::Local);
@@ -85,19 +84,19 @@ fn eventful() -> (Network, Vec<(SocketAddr, Bytes)>) {
 }
 
 #[test]
-fn what_a_node_was_sent_before_has_no_effect_when_it_is_sent_again() {
+fn replays_to_the_same_node_have_no_effect() {
     let (mut network, kept) = eventful();
     let before = members(network.machine(1));
     let dropped = |network: &Network| {
         let stats = network.machine(1).stats();
         stats.dropped(DropReason::Replayed) + stats.dropped(DropReason::OldLife)
     };
-    // The first time those count that the partition held back, as they were never heard.
+    // The first pass accepts the packets that the partition dropped, because they were never received.
     for new in [true, false] {
         let (mut count, begin) = (0, dropped(&network));
         for (_, bytes) in kept.iter().filter(|(to, _)| *to == address(1)) {
             let said = feed(&mut network, 1, bytes.clone());
-            // A past life of a node is told that it is past, by one datagram.
+            // A superseded generation is notified with one datagram.
             assert!(new || said.len() <= 1, "{said:?}");
             assert_eq!(members(network.machine(1)), before);
             count += 1;
@@ -108,7 +107,7 @@ fn what_a_node_was_sent_before_has_no_effect_when_it_is_sent_again() {
 }
 
 #[test]
-fn what_others_were_sent_before_changes_no_view() {
+fn replays_to_another_node_change_no_member() {
     let (mut network, kept) = eventful();
     let before = members(network.machine(1));
     for (_, bytes) in kept.into_iter().filter(|(to, _)| *to != address(1)) {
@@ -121,7 +120,7 @@ fn what_others_were_sent_before_changes_no_view() {
 }
 
 #[test]
-fn an_acknowledgement_of_the_dead_does_not_keep_them_alive() {
+fn replayed_acks_do_not_revive_a_failed_member() {
     let mut network = cluster(12, 3, &required(&[1]));
     network.kept = Some(Vec::new());
     network.run(Duration::from_secs(200));
@@ -131,7 +130,7 @@ fn an_acknowledgement_of_the_dead_does_not_keep_them_alive() {
     let declared = network.run_till(Duration::from_secs(20), |network| {
         network.status(1, 3) == Some(MemberStatus::Failed)
     });
-    assert!(declared.is_some(), "it is declared");
+    assert!(declared.is_some(), "the crash is detected");
     for _ in 0..5_000 {
         let (_, bytes) = ours.next().expect("some were recorded");
         feed(&mut network, 1, bytes.clone());
@@ -140,7 +139,7 @@ fn an_acknowledgement_of_the_dead_does_not_keep_them_alive() {
 }
 
 #[test]
-fn a_node_without_the_key_is_not_heard() {
+fn a_node_without_the_key_cannot_join() {
     let mut network = cluster(13, 3, &required(&[1]));
     start(&mut network, 4, 1, required(&[2]));
     start(&mut network, 5, 1, Secrecy::default());
@@ -157,7 +156,7 @@ fn a_node_without_the_key_is_not_heard() {
 }
 
 #[test]
-fn keys_are_rotated_and_nobody_is_lost() {
+fn a_key_rotation_fails_no_member() {
     let mut network = cluster(14, 5, &required(&[1]));
     for step in [&[1, 2][..], &[2, 1], &[2]] {
         set_all(&mut network, 5, &required(step));
@@ -171,11 +170,11 @@ fn keys_are_rotated_and_nobody_is_lost() {
     assert_eq!(dropped, 0, "not one datagram was refused");
     start(&mut network, 6, 1, required(&[1]));
     network.run(Duration::from_secs(5));
-    assert!(!network.machine(6).is_joined(), "the old key opens nothing");
+    assert!(!network.machine(6).is_joined(), "the old key is rejected");
 }
 
 #[test]
-fn who_was_away_while_the_key_changed_comes_back_by_the_new_one() {
+fn a_node_that_missed_a_rotation_rejoins_with_the_new_key() {
     let mut network = cluster(16, 4, &required(&[1]));
     network.crash(4);
     for step in [&[1, 2][..], &[2, 1], &[2]] {
@@ -183,12 +182,15 @@ fn who_was_away_while_the_key_changed_comes_back_by_the_new_one() {
     }
     start(&mut network, 4, 2, required(&[1]));
     network.run(Duration::from_secs(10));
-    assert!(!network.machine(4).is_joined(), "nobody gives it the key");
+    assert!(
+        !network.machine(4).is_joined(),
+        "members never send the key"
+    );
     let new = key(2).id();
     assert_eq!(
         network.machine(4).foreign_key(),
         Some(new),
-        "it hears which"
+        "it reports the missing key"
     );
     let secrecy = required(&[1, 2]);
     network.input(id(4), Input::SetSecrecy(secrecy));
@@ -201,7 +203,7 @@ fn who_was_away_while_the_key_changed_comes_back_by_the_new_one() {
 }
 
 #[test]
-fn a_plain_cluster_becomes_encrypted_and_nobody_is_lost() {
+fn the_migration_to_encryption_fails_no_member() {
     let mut network = cluster(15, 5, &Secrecy::default());
     for policy in [Policy::Incoming, Policy::Outgoing, Policy::Required] {
         let secrecy = Secrecy::new(policy, Some(Keyring::new(key(1)))).expect("it has a key");

@@ -1,4 +1,4 @@
-//! Datagrams that are cut, damaged or made up: dropped and counted, and nothing else.
+//! Truncated, corrupt and random datagrams are dropped and counted, and have no other effect.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ pub const LABEL: &[u8] = b"test";
 const HEAD_BYTES: usize = 10;
 pub const ENVELOPE_BYTES: usize = 14;
 
-/// Makes a damaged datagram look sound, so that it is read beyond its checksum.
+/// Recomputes the checksum, so that a corrupt datagram reaches the decoder.
 pub fn sealed(mut datagram: Vec<u8>) -> Vec<u8> {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&datagram[..HEAD_BYTES]);
@@ -43,7 +43,7 @@ pub fn kinds(datagram: &[u8]) -> Vec<u8> {
     kinds
 }
 
-/// A cluster that had some of everything, and what it said: a few datagrams of each make-up.
+/// A cluster that has used each part of the protocol, and sample datagrams of each combination of sections.
 pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
     let mut network = Network::new(1, Profile::Local);
     network.no_streams = true;
@@ -77,7 +77,7 @@ pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
     (network, sample)
 }
 
-/// An event, and a query that is answered by detours too.
+/// Sends an event, and a query with relays.
 fn talk(network: &mut Network) {
     let name = EventName::new("deploy").expect("a name");
     let body = EventBody::new(name.clone(), Bytes::from("all"), true).expect("it is short");
@@ -115,14 +115,14 @@ fn members(machine: &Membership) -> Vec<Member> {
 }
 
 #[test]
-fn every_section_is_among_the_recorded() {
+fn the_recording_covers_the_section_types() {
     let (_, sample) = recorded();
     let seen: BTreeSet<u8> = sample.iter().flat_map(|(_, bytes)| kinds(bytes)).collect();
     assert_eq!(seen, (1..=17).chain(20..=25).collect());
 }
 
 #[test]
-fn a_cut_datagram_changes_nothing_and_is_counted() {
+fn a_truncated_datagram_changes_nothing_and_is_counted() {
     let (mut network, sample) = recorded();
     let now = network.now;
     let machine = &mut network.nodes.get_mut(&id(1)).expect("it runs").machine;
@@ -139,7 +139,7 @@ fn a_cut_datagram_changes_nothing_and_is_counted() {
 }
 
 #[test]
-fn a_frame_is_judged_as_a_datagram() {
+fn a_frame_is_validated_like_a_datagram() {
     let (mut network, sample) = recorded();
     let now = network.now;
     let machine = &mut network.nodes.get_mut(&id(1)).expect("it runs").machine;
@@ -159,7 +159,7 @@ fn a_frame_is_judged_as_a_datagram() {
             assert_eq!(drain(machine), 0);
         }
     }
-    // Nobody opened these: nothing is even read.
+    // Frames on streams that were never opened are not decoded.
     let dropped = machine.stats().dropped_total();
     for stream in [StreamId::Opened(0), StreamId::Opened(u64::MAX)] {
         let bytes = Bytes::from_static(b"garbage");
@@ -177,7 +177,7 @@ fn a_frame_is_judged_as_a_datagram() {
 }
 
 #[test]
-fn a_cut_datagram_with_a_good_checksum_is_whole_sections_or_dropped() {
+fn a_truncated_section_is_dropped_despite_a_valid_checksum() {
     let (mut network, sample) = recorded();
     let now = network.now;
     let machine = &mut network.nodes.get_mut(&id(1)).expect("it runs").machine;
@@ -208,7 +208,7 @@ fn boundaries(datagram: &[u8]) -> BTreeSet<usize> {
 }
 
 #[test]
-fn damage_behind_a_good_checksum_breaks_nobody() {
+fn corruption_with_a_valid_checksum_breaks_no_node() {
     let (mut network, sample) = recorded();
     let mut dice = Dice::new(5);
     for (to, bytes) in sample {
@@ -229,13 +229,13 @@ fn damage_behind_a_good_checksum_breaks_nobody() {
                 }
             }
             bad.truncate(1_400);
-            // The machine asserts its own soundness after each step.
+            // The machine asserts its invariants after each step.
             let machine = &mut network.nodes.get_mut(&node).expect("it runs").machine;
             let sent = feed(machine, now, sealed(bad));
             assert!(sent <= 64 * 1_400, "one datagram made it send {sent} bytes");
         }
     }
-    // What was planted may name nodes that never were; the real ones still see each other.
+    // The corrupt packets may have added nonexistent members, but the real ones stay joined.
     let meet = network.run_till(Duration::from_secs(60), |network| {
         numbers(5).into_iter().all(|at| {
             let ended = network.machine(at).next_deadline().is_none();
@@ -273,7 +273,7 @@ fn random_bytes_are_dropped() {
 }
 
 #[test]
-fn another_cluster_is_not_heard() {
+fn packets_of_another_cluster_are_dropped() {
     let mut network = Network::new(7, Profile::Local);
     network.start_all(2);
     let mut stranger = network.config(3, 1);

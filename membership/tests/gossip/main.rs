@@ -1,4 +1,4 @@
-//! The machine in virtual time, many of them in one seeded network.
+//! Tests of whole clusters, on a seeded network in virtual time.
 
 mod admission;
 mod broadcast;

@@ -1,5 +1,5 @@
-//! A network of machines under one seed and in virtual time: it delays, loses, doubles and cuts,
-//! and keeps a hash of everything that was said.
+//! A deterministic network in virtual time. It delays, drops and duplicates packets, creates partitions,
+//! and hashes all outputs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -39,11 +39,11 @@ enum Load {
     Datagram(Bytes),
     /// A frame on the receiver's stream.
     Frame(StreamId, Bytes),
-    /// The receiver's stream is over.
+    /// The receiver's stream has closed.
     Closed(StreamId),
 }
 
-/// Two ends of a stream: whose, and what each calls it.
+/// The address and the stream id at each end of a stream.
 #[derive(Clone, Copy, Debug)]
 struct Pipe {
     ends: [(SocketAddr, StreamId); 2],
@@ -63,13 +63,11 @@ pub struct Node {
     pub outputs: Vec<Output>,
     /// Seeds that answered.
     pub answered: Vec<SocketAddr>,
-    /// User events.
     pub told: Vec<(Instant, UserEvent)>,
     pub queries: Vec<Query>,
     pub replies: Vec<(Instant, Reply)>,
     /// Whether it answers each query with the query's payload.
     pub answers: bool,
-    /// It does nothing until then.
     paused_until: Instant,
 }
 
@@ -82,16 +80,16 @@ pub struct Network {
     pipes: Vec<Pipe>,
     /// Streams cannot be opened.
     pub no_streams: bool,
-    /// It sends, and nothing reaches it.
+    /// A node that can send but not receive.
     pub deaf: Option<NodeId>,
     /// Datagrams do not get through.
     pub no_datagrams: bool,
     sent: u64,
     pub dice: Dice,
     trace: u64,
-    /// Every datagram that was carried, if they are to be kept.
+    /// If set, records each datagram with its destination.
     pub kept: Option<Vec<(SocketAddr, Bytes)>>,
-    /// Whose datagrams are kept; all if nobody is named.
+    /// If set, restricts the recording to this sender.
     pub kept_of: Option<SocketAddr>,
     pub profile: Profile,
     pub keep: Duration,
@@ -210,7 +208,7 @@ impl Network {
             .paused_until = until;
     }
 
-    /// Cuts these nodes off from the rest; none heals.
+    /// Partitions these nodes from the rest. An empty list heals the partition.
     pub fn cut(&mut self, numbers: &[u8]) {
         for (node, process) in &mut self.nodes {
             process.side = u8::from(numbers.iter().any(|number| id(*number) == *node));
@@ -352,13 +350,12 @@ impl Network {
             .min()
     }
 
-    /// Runs for that long.
     pub fn run(&mut self, time: Duration) {
         let end = self.now + time;
         self.run_until(end, |_| false);
     }
 
-    /// Runs until something holds, at most for that long. How long it took, if it came to hold.
+    /// Runs until a condition holds. Returns the elapsed time, or `None` on timeout.
     pub fn run_till(
         &mut self,
         most: Duration,
@@ -398,7 +395,7 @@ impl Network {
         }
     }
 
-    /// What does not arrive on a stream ends it.
+    /// A lost frame closes its stream.
     fn lose(&mut self, flight: Flight) {
         let Load::Frame(theirs, _) = flight.load else {
             return;
@@ -445,7 +442,7 @@ impl Network {
         self.input(node, input);
     }
 
-    /// Everyone sees exactly these as alive, with names and tags.
+    /// Whether each of these nodes sees exactly this set as alive, with names and tags.
     pub fn agree_alive(&self, numbers: &[u8]) -> bool {
         numbers.iter().all(|at| {
             let alive: Vec<_> = self
@@ -462,7 +459,7 @@ impl Network {
         })
     }
 
-    /// All of the rest see that one so.
+    /// Whether all other nodes see node `of` with this status.
     pub fn all_see(&self, of: u8, status: MemberStatus) -> bool {
         let watched = id(of);
         self.nodes
@@ -476,7 +473,7 @@ impl Network {
             })
     }
 
-    /// Times at which somebody was declared failed, and by whom.
+    /// The time, observer and subject of each failure event.
     pub fn failures(&self) -> Vec<(Instant, NodeId, NodeId)> {
         let mut failures = Vec::new();
         for (at, process) in &self.nodes {

@@ -1,5 +1,4 @@
-//! Recorded packets: whatever they say, the second time they say nothing; and who is gone does not
-//! live again for a newcomer that hears them.
+//! Replayed packets have no effect, and do not revive departed members on a node that joins later.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -23,7 +22,7 @@ fn secrecy() -> Secrecy {
     Secrecy::required(Keyring::new(Key::new(KEY)))
 }
 
-/// The sections of a plain datagram, sealed under a number.
+/// Encrypts the sections of a plaintext datagram with the given sequence number.
 fn sealed(plain: &[u8], number: u64) -> Bytes {
     let mut head = vec![1, 0];
     head.extend(Key::new(KEY).id().0.to_be_bytes());
@@ -38,7 +37,7 @@ fn sealed(plain: &[u8], number: u64) -> Bytes {
     [&head[..], &nonce, &text, &tag[..]].concat().into()
 }
 
-/// Everything that can be seen of a machine, but for its counters.
+/// The observable state of a machine, except its counters.
 fn seen(machine: &Membership) -> (Vec<Member>, String) {
     let members = machine.members().cloned().collect();
     let rest = format!(
@@ -58,8 +57,8 @@ fn feed(machine: &mut Membership, now: Instant, input: Input) -> Vec<Output> {
     std::iter::from_fn(|| machine.poll_output()).collect()
 }
 
-/// Gives a member every recorded packet, and then again as a datagram and as a frame. The types of
-/// sections that counted the first time.
+/// Delivers each recorded packet, and then replays it as a datagram and as a frame. Returns the section
+/// types that were accepted the first time.
 fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)]) -> BTreeSet<u8> {
     machine.step(now, Input::SetSecrecy(secrecy()));
     let mut counted = BTreeSet::new();
@@ -84,8 +83,8 @@ fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)
             let (before, dropped) = (seen(machine), machine.stats().dropped_total());
             let said = feed(machine, now, again);
             let refused = machine.stats().dropped_total() > dropped;
-            assert!(refused, "{:?} is taken again", kinds(plain));
-            // An older life is told by one datagram that it is one.
+            assert!(refused, "the replay of {:?} was accepted", kinds(plain));
+            // A superseded generation is notified with one packet.
             let told = matches!(
                 said[..],
                 [] | [Output::Datagram { .. } | Output::Frame { .. }]
@@ -98,7 +97,7 @@ fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)
 }
 
 #[test]
-fn a_section_of_any_kind_counts_once() {
+fn each_section_type_is_accepted_only_once() {
     let (mut network, sample) = recorded();
     let now = network.now;
     let mut all = BTreeSet::new();
@@ -107,20 +106,20 @@ fn a_section_of_any_kind_counts_once() {
         all.extend(counted(&mut node.machine, now, &sample));
     }
     let every: BTreeSet<u8> = (1..=17).chain(20..=25).collect();
-    assert_eq!(all, every, "each kind counted the first time");
+    assert_eq!(all, every, "each type was accepted the first time");
 }
 
-/// Four members that live, one that left and one that crashed, and all that was said among them.
+/// Four live members, one that left and one that crashed, with a recording of their traffic.
 fn with_gone() -> (Network, Vec<(SocketAddr, Bytes)>) {
     with_gone_of(None)
 }
 
-/// The same, with what one of them said, if it is named.
+/// Like [`with_gone`], optionally recording only one sender.
 fn with_gone_of(sender: Option<SocketAddr>) -> (Network, Vec<(SocketAddr, Bytes)>) {
     let mut network = Network::new(31, Profile::Local);
     network.kept = Some(Vec::new());
     network.kept_of = sender;
-    // By datagrams, which can be recorded on their way, goes all that streams would carry, too.
+    // Without streams, all traffic uses datagrams and is recorded.
     network.no_streams = true;
     for number in 1..=6 {
         let mut config = network.config(number, 1);
@@ -140,7 +139,7 @@ fn with_gone_of(sender: Option<SocketAddr>) -> (Network, Vec<(SocketAddr, Bytes)
     (network, kept)
 }
 
-/// Gives a node all that was recorded.
+/// Replays the recording to a node.
 fn replayed(network: &mut Network, to: u8, kept: &[(SocketAddr, Bytes)]) {
     for (_, bytes) in kept {
         let input = Input::Datagram {
@@ -152,8 +151,8 @@ fn replayed(network: &mut Network, to: u8, kept: &[(SocketAddr, Bytes)]) {
 }
 
 #[test]
-fn the_gone_do_not_live_again_for_a_newcomer() {
-    // Before it was welcomed, while it is, and once it is inside.
+fn replays_do_not_revive_departed_members_on_a_joining_node() {
+    // Before the welcome, during the first sync, and after it.
     for (millis, no_streams) in [
         (0, false),
         (0, true),
@@ -188,7 +187,7 @@ fn the_gone_do_not_live_again_for_a_newcomer() {
 }
 
 #[test]
-fn the_gone_stay_away_once_nobody_remembers_them() {
+fn replays_do_not_revive_members_that_all_nodes_have_forgotten() {
     let (mut network, kept) = with_gone();
     for number in 1..=4 {
         network.crash(number);
@@ -209,8 +208,8 @@ fn the_gone_stay_away_once_nobody_remembers_them() {
     assert!(network.agree_alive(&numbers(4)));
 }
 
-/// Forgets the gone on an operator's word, starts the first node again, which does not know of that, and
-/// gives it what was recorded.
+/// Prunes the departed members, restarts node 1 so that it loses its tombstones, and replays the recording
+/// to it.
 fn replayed_after_prune(sender: Option<SocketAddr>) -> (Network, Instant) {
     let (mut network, kept) = with_gone_of(sender);
     for gone in [5, 6] {
@@ -231,7 +230,7 @@ fn replayed_after_prune(sender: Option<SocketAddr>) -> (Network, Instant) {
     (network, since)
 }
 
-/// Whether a node was told anything of the gone since.
+/// Whether a node has emitted an event about a departed member since `since`.
 fn heard_of_gone(network: &Network, at: u8, since: Instant) -> bool {
     let mut events = network.nodes[&id(at)].events.iter();
     events.any(|(time, event)| {
@@ -246,7 +245,7 @@ fn heard_of_gone(network: &Network, at: u8, since: Instant) -> bool {
 }
 
 #[test]
-fn what_a_pruned_member_said_does_not_bring_it_back() {
+fn replays_from_a_pruned_member_do_not_revive_it() {
     for gone in [5, 6] {
         let (mut network, since) = replayed_after_prune(Some(address(gone)));
         network.run(Duration::from_secs(30));
@@ -258,18 +257,18 @@ fn what_a_pruned_member_said_does_not_bring_it_back() {
 }
 
 #[test]
-fn what_others_said_of_a_pruned_member_convinces_nobody_who_knows_better() {
+fn replays_about_a_pruned_member_do_not_override_tombstones() {
     let (mut network, since) = replayed_after_prune(None);
     network.run(Duration::from_secs(60));
     for at in 2..=4 {
         assert!(!heard_of_gone(&network, at, since), "{at}");
     }
-    // The one that started again may have believed it, and was told.
+    // The restarted node may have accepted them, and was then corrected.
     assert_eq!(network.machine(1).members().count(), 4);
 }
 
 #[test]
-fn a_question_is_not_for_a_later_life_nor_for_who_came_later() {
+fn a_replayed_query_is_ignored_after_a_restart_or_a_later_join() {
     let mut network = Network::new(33, Profile::Local);
     network.kept = Some(Vec::new());
     network.no_streams = true;
@@ -309,9 +308,9 @@ fn a_question_is_not_for_a_later_life_nor_for_who_came_later() {
 }
 
 #[test]
-fn who_is_outside_keeps_what_comes_within_bounds_and_takes_it_later() {
+fn a_joining_node_buffers_early_packets_and_processes_them_later() {
     let mut network = Network::new(32, Profile::Local);
-    // Nobody answers at its seed, and others join through it all the same.
+    // Node 1's seed never answers, but the others join through node 1.
     network.begin(1, &[address(9)]);
     for number in 2..=6 {
         network.begin(number, &[address(1)]);
