@@ -12,8 +12,8 @@ fn envelope(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("envelope");
     for bytes in [120_usize, 1_300] {
         group.throughput(Throughput::Bytes(bytes as u64));
-        for (how, sealed) in [("sealed", true), ("plain", false)] {
-            let mut envelope = Envelope::new(sealed, bytes);
+        for (how, encrypted) in [("sealed", true), ("plain", false)] {
+            let mut envelope = Envelope::new(encrypted, bytes);
             let datagram = envelope.write();
             group.bench_function(format!("write {bytes} bytes, {how}"), |bencher| {
                 bencher.iter(|| black_box(envelope.write()));

@@ -14,13 +14,13 @@ use shoal_api::{Dice, NodeId};
 use crate::limits;
 
 const DIMENSIONS: usize = 8;
-const ERROR_MOST: f64 = 1.5;
+const MAX_ERROR: f64 = 1.5;
 /// The weight of one sample in the error and in the position: Vivaldi's `ce` and `cc`.
-const ERROR_SHARE: f64 = 0.25;
-const PLACE_SHARE: f64 = 0.25;
-const HEIGHT_LEAST: f64 = 10e-6;
-const ADJUSTMENTS: usize = 20;
-const TRIPS: usize = 3;
+const ERROR_GAIN: f64 = 0.25;
+const POSITION_GAIN: f64 = 0.25;
+const MIN_HEIGHT: f64 = 10e-6;
+const ADJUSTMENT_WINDOW: usize = 20;
+const RTT_WINDOW: usize = 3;
 /// Scales the pull towards the origin, which prevents drift. A higher value pulls less.
 const GRAVITY: f64 = 150.0;
 const NEARLY_ZERO: f64 = 1e-6;
@@ -42,19 +42,19 @@ impl Default for Coordinate {
     fn default() -> Coordinate {
         Coordinate {
             place: [0.0; DIMENSIONS],
-            height: HEIGHT_LEAST,
-            error: ERROR_MOST,
+            height: MIN_HEIGHT,
+            error: MAX_ERROR,
             adjustment: 0.0,
         }
     }
 }
 
 /// The largest encodable value: a signed 24-bit number of microseconds.
-const MICROS_MOST: i32 = (1 << 23) - 1;
+const MAX_MICROS: i32 = (1 << 23) - 1;
 
 fn put_micros(buffer: &mut impl BufMut, seconds: f64) {
-    let most = f64::from(MICROS_MOST);
-    let micros = (seconds * 1e6).round().clamp(-most, most) as i32;
+    let max = f64::from(MAX_MICROS);
+    let micros = (seconds * 1e6).round().clamp(-max, max) as i32;
     buffer.put_int(i64::from(micros), 3);
 }
 
@@ -89,7 +89,7 @@ impl Coordinate {
         coordinate.height = get_micros(&mut bytes)?;
         coordinate.adjustment = get_micros(&mut bytes)?;
         coordinate.error = f64::from(bytes.try_get_u16().ok()?) / 1e4;
-        let valid = coordinate.height >= 0.0 && coordinate.error <= ERROR_MOST;
+        let valid = coordinate.height >= 0.0 && coordinate.error <= MAX_ERROR;
         valid.then_some(coordinate)
     }
 
@@ -111,26 +111,28 @@ impl Coordinate {
     }
 
     /// Moves `force` seconds away from `from`, or towards it if `force` is negative.
-    fn push(&mut self, force: f64, from: &Coordinate, dice: &mut Dice) {
-        let mut away = [0.0; DIMENSIONS];
-        for (way, (here, there)) in away.iter_mut().zip(self.place.iter().zip(&from.place)) {
-            *way = here - there;
+    fn apply_force(&mut self, force: f64, from: &Coordinate, dice: &mut Dice) {
+        let mut direction = [0.0; DIMENSIONS];
+        for (component, (here, there)) in
+            direction.iter_mut().zip(self.place.iter().zip(&from.place))
+        {
+            *component = here - there;
         }
-        let mut length = norm(&away);
+        let mut length = norm(&direction);
         let apart = length > NEARLY_ZERO;
         if !apart {
             // Coincident nodes separate in a random direction.
-            for way in &mut away {
-                *way = dice.below(2_001) as f64 / 1_000.0 - 1.0;
+            for component in &mut direction {
+                *component = dice.below(2_001) as f64 / 1_000.0 - 1.0;
             }
-            length = norm(&away).max(NEARLY_ZERO);
+            length = norm(&direction).max(NEARLY_ZERO);
         }
-        for (here, way) in self.place.iter_mut().zip(away) {
-            *here += way / length * force;
+        for (here, component) in self.place.iter_mut().zip(direction) {
+            *here += component / length * force;
         }
         if apart {
             let height = self.height + (self.height + from.height) * force / length;
-            self.height = height.max(HEIGHT_LEAST);
+            self.height = height.max(MIN_HEIGHT);
         }
     }
 
@@ -140,8 +142,8 @@ impl Coordinate {
     }
 }
 
-fn norm(way: &[f64]) -> f64 {
-    way.iter().map(|x| x * x).sum::<f64>().sqrt()
+fn norm(vector: &[f64]) -> f64 {
+    vector.iter().map(|x| x * x).sum::<f64>().sqrt()
 }
 
 /// This node's coordinate and its recent samples.
@@ -149,9 +151,9 @@ fn norm(way: &[f64]) -> f64 {
 pub(crate) struct Vivaldi {
     own: Coordinate,
     /// The latest round-trip times per member. Their median filters out a single slow answer.
-    trips: BTreeMap<NodeId, Vec<f64>>,
+    samples: BTreeMap<NodeId, Vec<f64>>,
     adjustments: Vec<f64>,
-    turn: usize,
+    next_adjustment: usize,
 }
 
 impl Vivaldi {
@@ -160,43 +162,43 @@ impl Vivaldi {
     }
 
     pub fn forget(&mut self, node: NodeId) {
-        self.trips.remove(&node);
+        self.samples.remove(&node);
     }
 
-    fn median(&mut self, node: NodeId, trip: f64) -> f64 {
-        let trips = self.trips.entry(node).or_default();
-        if trips.len() == TRIPS {
-            trips.remove(0);
+    fn median(&mut self, node: NodeId, rtt: f64) -> f64 {
+        let samples = self.samples.entry(node).or_default();
+        if samples.len() == RTT_WINDOW {
+            samples.remove(0);
         }
-        trips.push(trip);
-        let mut sorted = trips.clone();
+        samples.push(rtt);
+        let mut sorted = samples.clone();
         sorted.sort_by(f64::total_cmp);
         sorted[sorted.len() / 2]
     }
 
     /// Applies one round-trip sample.
-    pub fn update(&mut self, node: NodeId, other: &Coordinate, trip: Duration, dice: &mut Dice) {
-        let trip = self.median(node, trip.as_secs_f64()).max(NEARLY_ZERO);
+    pub fn update(&mut self, node: NodeId, other: &Coordinate, rtt: Duration, dice: &mut Dice) {
+        let rtt = self.median(node, rtt.as_secs_f64()).max(NEARLY_ZERO);
         let mut own = self.own.clone();
         let distance = own.seconds(other);
-        let wrong = (distance - trip).abs() / trip;
+        let sample_error = (distance - rtt).abs() / rtt;
         let weight = own.error / (own.error + other.error).max(NEARLY_ZERO);
-        let share = ERROR_SHARE * weight;
-        own.error = (share * wrong + own.error * (1.0 - share)).min(ERROR_MOST);
-        own.push(PLACE_SHARE * weight * (trip - distance), other, dice);
+        let share = ERROR_GAIN * weight;
+        own.error = (share * sample_error + own.error * (1.0 - share)).min(MAX_ERROR);
+        own.apply_force(POSITION_GAIN * weight * (rtt - distance), other, dice);
 
-        let rest = trip - own.raw_distance(other);
-        if self.adjustments.len() < ADJUSTMENTS {
-            self.adjustments.push(rest);
+        let residual = rtt - own.raw_distance(other);
+        if self.adjustments.len() < ADJUSTMENT_WINDOW {
+            self.adjustments.push(residual);
         } else {
-            self.adjustments[self.turn] = rest;
+            self.adjustments[self.next_adjustment] = residual;
         }
-        self.turn = (self.turn + 1) % ADJUSTMENTS;
-        own.adjustment = self.adjustments.iter().sum::<f64>() / (2.0 * ADJUSTMENTS as f64);
+        self.next_adjustment = (self.next_adjustment + 1) % ADJUSTMENT_WINDOW;
+        own.adjustment = self.adjustments.iter().sum::<f64>() / (2.0 * ADJUSTMENT_WINDOW as f64);
 
         let origin = Coordinate::default();
         let pull = (origin.seconds(&own) / GRAVITY).powi(2);
-        own.push(-pull, &origin, dice);
+        own.apply_force(-pull, &origin, dice);
         // A malicious coordinate must not corrupt the local one.
         self.own = if own.is_finite() {
             own
@@ -227,7 +229,7 @@ mod tests {
     #[test]
     fn distances_converge_to_round_trip_times() {
         // Two sites, 1 ms inside and 40 ms between.
-        let trip = |a: usize, b: usize| match a % 2 == b % 2 {
+        let rtt = |a: usize, b: usize| match a % 2 == b % 2 {
             true => Duration::from_millis(1),
             false => Duration::from_millis(40),
         };
@@ -237,13 +239,13 @@ mod tests {
             let a = dice.below(10) as usize;
             let b = (a + 1 + dice.below(9) as usize) % 10;
             let other = nodes[b].coordinate().clone();
-            nodes[a].update(NodeId(b as u128), &other, trip(a, b), &mut dice);
+            nodes[a].update(NodeId(b as u128), &other, rtt(a, b), &mut dice);
         }
         for a in 0..10 {
             for b in 0..a {
-                let told = nodes[a].coordinate().distance(nodes[b].coordinate());
-                let (told, real) = (told.as_secs_f64(), trip(a, b).as_secs_f64());
-                assert!((told - real).abs() < 0.005, "{told} for {real}");
+                let estimate = nodes[a].coordinate().distance(nodes[b].coordinate());
+                let (estimate, real) = (estimate.as_secs_f64(), rtt(a, b).as_secs_f64());
+                assert!((estimate - real).abs() < 0.005, "{estimate} for {real}");
             }
         }
     }

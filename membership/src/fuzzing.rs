@@ -12,14 +12,14 @@ use bytes::Bytes;
 use shoal_api::{Generation, Instant, Name, NodeId};
 
 use crate::limits;
-use crate::wire::{Carrier, Life, Seal, Section, Writer, kind, proto};
+use crate::wire::{Carrier, Cipher, Life, Section, Writer, kind, proto};
 use crate::{
     Config, EventBody, EventName, Input, Key, Keyring, Label, Membership, Output, Policy,
     QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,
 };
 
 /// The number of section types for events and queries, starting at `kind::BROADCASTS`.
-const TALK_KINDS: u8 = 6;
+const BROADCAST_KINDS: u8 = 6;
 
 fn name(number: u8) -> Name {
     Name::new(&format!("n{number}")).expect("a name")
@@ -53,22 +53,22 @@ fn label() -> Label {
 }
 
 /// The machine under test. Its outputs are checked against the limits.
-struct Fed {
+struct Harness {
     machine: Membership,
     now: Instant,
 }
 
-impl Fed {
+impl Harness {
     /// Node 1, which knows node 2 and accepts both encrypted and plaintext packets.
-    fn new() -> Fed {
-        let mut fed = Fed {
+    fn new() -> Harness {
+        let mut harness = Harness {
             machine: machine(1, Policy::Incoming),
             now: Instant::ZERO,
         };
         for (from, bytes) in recorded() {
-            fed.take(*from, bytes.clone());
+            harness.take(*from, bytes.clone());
         }
-        fed
+        harness
     }
 
     fn take(&mut self, from: SocketAddr, bytes: Bytes) {
@@ -128,7 +128,7 @@ fn record(policy: Policy) -> Recorded {
         let now = Instant::ZERO + Duration::from_millis(50 * round);
         for machine in [&mut one, &mut two] {
             if round == 20 {
-                talk_to_all(machine, now);
+                send_event_and_query(machine, now);
             }
             if machine.next_deadline().is_some_and(|due| due <= now) {
                 machine.step(now, Input::Wake);
@@ -140,17 +140,17 @@ fn record(policy: Policy) -> Recorded {
             } else if let Output::Frame { bytes, .. } = &output {
                 recorded.frames.push(bytes.clone());
             }
-            carry(2, output, &mut one, now);
+            deliver(2, output, &mut one, now);
         }
         while let Some(output) = one.poll_output() {
-            carry(1, output, &mut two, now);
+            deliver(1, output, &mut two, now);
         }
     }
     recorded
 }
 
 /// Delivers an output to the other machine. Both ends of a stream use the same number.
-fn carry(from: u8, output: Output, to: &mut Membership, now: Instant) {
+fn deliver(from: u8, output: Output, to: &mut Membership, now: Instant) {
     let from = address(from);
     if let Output::Datagram { bytes, .. } = output {
         to.step(now, Input::Datagram { from, bytes });
@@ -169,7 +169,7 @@ fn carry(from: u8, output: Output, to: &mut Membership, now: Instant) {
 }
 
 /// A query for all members, with acknowledgements.
-fn question() -> QueryRequest {
+fn query() -> QueryRequest {
     let options = QueryOptions {
         tags: vec![("a".into(), "[0-9]*".into())],
         acks: true,
@@ -180,21 +180,21 @@ fn question() -> QueryRequest {
     QueryRequest::new(name, Bytes::from_static(b"now"), options).expect("it is short")
 }
 
-fn talk_to_all(machine: &mut Membership, now: Instant) {
+fn send_event_and_query(machine: &mut Membership, now: Instant) {
     let name = EventName::new("deploy").expect("a name");
     let body = EventBody::new(name, Bytes::from_static(b"1.4"), true).expect("it is short");
     machine.step(now, Input::TellEvent(body));
-    let (token, request) = (QueryToken(1), question());
+    let (token, request) = (QueryToken(1), query());
     machine.step(now, Input::Ask { token, request });
 }
 
 /// Fuzzes one raw datagram.
 pub fn datagram(input: &[u8]) -> bool {
-    let mut fed = Fed::new();
-    let before = fed.accepted();
-    fed.take(address(2), Bytes::copy_from_slice(input));
-    let accepted = fed.accepted() > before;
-    fed.wait(Duration::from_secs(2));
+    let mut harness = Harness::new();
+    let before = harness.accepted();
+    harness.take(address(2), Bytes::copy_from_slice(input));
+    let accepted = harness.accepted() > before;
+    harness.wait(Duration::from_secs(2));
     accepted
 }
 
@@ -214,30 +214,30 @@ pub fn datagrams() -> Vec<Vec<u8>> {
 /// Fuzzes the sections of datagrams. Each chunk of the input gets a valid envelope, and its first byte
 /// selects the source address and a delay.
 pub fn sections(input: &[u8]) -> bool {
-    let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
-    let mut fed = Fed::new();
-    let before = fed.accepted();
-    for (head, sections) in pieces(input) {
-        let mut writer = Writer::new(&seal, Carrier::Datagram);
+    let mut cipher = Cipher::new(label(), secrecy(Policy::Incoming), 1);
+    let mut harness = Harness::new();
+    let before = harness.accepted();
+    for (head, sections) in chunks(input) {
+        let mut writer = Writer::new(&cipher, Carrier::Datagram);
         writer.raw(sections);
-        fed.take(address(2 + head % 4), writer.finish(&mut seal));
-        fed.wait(Duration::from_millis(u64::from(head) * 20));
+        harness.take(address(2 + head % 4), writer.finish(&mut cipher));
+        harness.wait(Duration::from_millis(u64::from(head) * 20));
     }
-    fed.accepted() > before
+    harness.accepted() > before
 }
 
 /// Splits the input into chunks: a selector byte, a big-endian 16-bit length, and a body.
-fn pieces(mut input: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+fn chunks(mut input: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (head, rest) = input.split_first_chunk::<3>()?;
         let length = usize::from(u16::from_be_bytes([head[1], head[2]]));
-        let (piece, rest) = rest.split_at(length.min(rest.len()));
+        let (chunk, rest) = rest.split_at(length.min(rest.len()));
         input = rest;
-        Some((head[0], piece))
+        Some((head[0], chunk))
     })
 }
 
-fn piece(head: u8, body: &[u8]) -> Vec<u8> {
+fn chunk(head: u8, body: &[u8]) -> Vec<u8> {
     let length = u16::try_from(body.len()).expect("what is sent is short");
     [&[head][..], &length.to_be_bytes(), body].concat()
 }
@@ -245,23 +245,23 @@ fn piece(head: u8, body: &[u8]) -> Vec<u8> {
 /// Fuzzes the section bodies of events, queries, answers and event digests while a local query is open. The
 /// first byte of each chunk selects the section type.
 pub fn talk(input: &[u8]) -> bool {
-    let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
-    let mut fed = Fed::new();
-    let (token, request) = (QueryToken(1), question());
-    fed.step(Input::Ask { token, request });
-    let before = fed.accepted();
-    for (head, body) in pieces(input) {
-        let mut writer = Writer::new(&seal, Carrier::Datagram);
+    let mut cipher = Cipher::new(label(), secrecy(Policy::Incoming), 1);
+    let mut harness = Harness::new();
+    let (token, request) = (QueryToken(1), query());
+    harness.step(Input::Ask { token, request });
+    let before = harness.accepted();
+    for (head, body) in chunks(input) {
+        let mut writer = Writer::new(&cipher, Carrier::Datagram);
         let two = Life {
             node: NodeId(2),
             generation: Generation(2),
             version: 1,
         };
         writer.message(kind::SENDER, &proto::Life::from(two));
-        let kind = kind::BROADCASTS + head % TALK_KINDS;
+        let kind = kind::BROADCASTS + head % BROADCAST_KINDS;
         writer.section(kind, &body[..body.len().min(writer.room())]);
-        fed.take(address(2), writer.finish(&mut seal));
-        let machine = &fed.machine;
+        harness.take(address(2), writer.finish(&mut cipher));
+        let machine = &harness.machine;
         let most = machine.clocks().event.max(machine.clocks().query);
         assert!(
             most.0 < u64::MAX / 2,
@@ -270,18 +270,20 @@ pub fn talk(input: &[u8]) -> bool {
         assert!(machine.queued().1 <= limits::BROADCASTS);
         let (asked, open) = machine.queries_open();
         assert!(asked <= limits::QUERIES_ASKED && open <= limits::QUERIES_OPEN);
-        fed.wait(Duration::from_millis(u64::from(head / TALK_KINDS) * 20));
+        harness.wait(Duration::from_millis(
+            u64::from(head / BROADCAST_KINDS) * 20,
+        ));
     }
-    fed.accepted() > before
+    harness.accepted() > before
 }
 
 /// Seeds for [`talk`]: recorded sections, separately and concatenated.
 pub fn talk_sent() -> Vec<Vec<u8>> {
     let sections = opened(Carrier::Datagram, recorded().iter().map(|(_, bytes)| bytes));
-    let talk = (sections.iter().flatten())
+    let chunks = (sections.iter().flatten())
         .filter(|section| section.kind >= kind::BROADCASTS)
-        .map(|section| piece(section.kind - kind::BROADCASTS, &section.body));
-    let mut all: Vec<_> = talk.collect();
+        .map(|section| chunk(section.kind - kind::BROADCASTS, &section.body));
+    let mut all: Vec<_> = chunks.collect();
     all.sort_unstable();
     all.dedup();
     all.truncate(24);
@@ -292,30 +294,30 @@ pub fn talk_sent() -> Vec<Vec<u8>> {
 /// Fuzzes the sections of stream frames. The first byte of each chunk selects the stream, and an empty
 /// chunk closes it.
 pub fn frames(input: &[u8]) -> bool {
-    let mut seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
-    let mut fed = Fed::new();
-    let before = fed.accepted();
-    for (head, sections) in pieces(input) {
+    let mut cipher = Cipher::new(label(), secrecy(Policy::Incoming), 1);
+    let mut harness = Harness::new();
+    let before = harness.accepted();
+    for (head, sections) in chunks(input) {
         let number = u64::from(head % 4);
         let stream = match head & 4 {
             0 => StreamId::Accepted(number),
             _ => StreamId::Opened(number),
         };
         if sections.is_empty() {
-            fed.step(Input::Closed { stream });
+            harness.step(Input::Closed { stream });
             continue;
         }
-        let mut writer = Writer::new(&seal, Carrier::Frame);
+        let mut writer = Writer::new(&cipher, Carrier::Frame);
         writer.raw(sections);
         let frame = Input::Frame {
             stream,
             from: address(2),
-            bytes: writer.finish(&mut seal),
+            bytes: writer.finish(&mut cipher),
         };
-        fed.step(frame);
-        fed.wait(Duration::from_millis(u64::from(head / 8) * 20));
+        harness.step(frame);
+        harness.wait(Duration::from_millis(u64::from(head / 8) * 20));
     }
-    fed.accepted() > before
+    harness.accepted() > before
 }
 
 /// Seeds for [`frames`]: recorded frames, separately and concatenated.
@@ -323,7 +325,7 @@ pub fn frames_sent() -> Vec<Vec<u8>> {
     let recorded = record(Policy::Incoming).frames;
     let mut all: Vec<_> = opened(Carrier::Frame, &recorded)
         .iter()
-        .map(|sections| piece(1, &written(sections)))
+        .map(|sections| chunk(1, &written(sections)))
         .collect();
     all.push(all.concat());
     all.sort_unstable();
@@ -333,8 +335,8 @@ pub fn frames_sent() -> Vec<Vec<u8>> {
 
 /// Splits packets into their sections.
 fn opened<'a>(carrier: Carrier, all: impl IntoIterator<Item = &'a Bytes>) -> Vec<Vec<Section>> {
-    let seal = Seal::new(label(), secrecy(Policy::Incoming), 1);
-    let open = |bytes| seal.open(carrier, bytes).expect("a node's own").sections;
+    let cipher = Cipher::new(label(), secrecy(Policy::Incoming), 1);
+    let open = |bytes| cipher.open(carrier, bytes).expect("a node's own").sections;
     all.into_iter().map(open).collect()
 }
 
@@ -353,7 +355,7 @@ pub fn sections_sent() -> Vec<Vec<u8>> {
     let sent = opened(Carrier::Datagram, recorded().iter().map(|(_, bytes)| bytes));
     let mut all: Vec<_> = sent
         .iter()
-        .map(|sections| piece(0, &written(sections)))
+        .map(|sections| chunk(0, &written(sections)))
         .collect();
     let mut together = all.concat();
     all.sort_unstable();
@@ -367,32 +369,32 @@ pub fn sections_sent() -> Vec<Vec<u8>> {
 /// Exposes the envelope to the benchmark.
 #[derive(Debug)]
 pub struct Envelope {
-    seal: Seal,
+    cipher: Cipher,
     body: Vec<u8>,
 }
 
 impl Envelope {
     /// An encrypted or plaintext envelope with a body of `bytes` bytes.
-    pub fn new(sealed: bool, bytes: usize) -> Envelope {
-        let policy = match sealed {
+    pub fn new(encrypted: bool, bytes: usize) -> Envelope {
+        let policy = match encrypted {
             true => Policy::Required,
             false => Policy::Incoming,
         };
         Envelope {
-            seal: Seal::new(label(), secrecy(policy), 1),
+            cipher: Cipher::new(label(), secrecy(policy), 1),
             body: vec![7; bytes],
         }
     }
 
     /// Writes a datagram.
     pub fn write(&mut self) -> Bytes {
-        let mut writer = Writer::new(&self.seal, Carrier::Datagram);
+        let mut writer = Writer::new(&self.cipher, Carrier::Datagram);
         writer.section(kind::SWIM, &self.body);
-        writer.finish(&mut self.seal)
+        writer.finish(&mut self.cipher)
     }
 
     /// Returns whether a datagram is valid.
     pub fn read(&self, datagram: &Bytes) -> bool {
-        self.seal.open(Carrier::Datagram, datagram).is_ok()
+        self.cipher.open(Carrier::Datagram, datagram).is_ok()
     }
 }

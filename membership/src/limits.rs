@@ -39,7 +39,7 @@ pub const COORDINATE_BYTES: usize = 8 * 3 + 3 + 3 + 2;
 /// The encoded wall-clock time of a node.
 pub const TIME_BYTES: usize = 8;
 /// Bytes reserved for metadata and leave notices in a datagram whose SWIM section is full. Ours.
-pub const NEWS_BYTES_KEPT: usize = 120;
+pub const NOTICE_BYTES: usize = 120;
 /// Bytes in one SWIM packet: the space left in a datagram after the envelope and the other sections.
 pub const SWIM_BYTES: usize = DATAGRAM_BYTES
     - ENVELOPE_BYTES
@@ -47,7 +47,7 @@ pub const SWIM_BYTES: usize = DATAGRAM_BYTES
     - (SECTION_HEAD_BYTES + RUMOUR_BYTES)
     - (SECTION_HEAD_BYTES + COORDINATE_BYTES)
     - (SECTION_HEAD_BYTES + TIME_BYTES)
-    - (SECTION_HEAD_BYTES + NEWS_BYTES_KEPT)
+    - (SECTION_HEAD_BYTES + NOTICE_BYTES)
     - SECTION_HEAD_BYTES;
 
 /// Bytes in the payload of a direct datagram; a longer one is dropped. Ours.
@@ -77,44 +77,44 @@ pub const META_BYTES: usize =
 pub const MEMBERS: usize = 10_000;
 /// Minimum lifetime for a member to be retained for the configured time after it departs. A holder of the
 /// gossip key can forge or replay members, but such members do not stay alive this long. Ours.
-pub const BRIEF_LIFE: Duration = Duration::from_secs(60);
-/// How long a member that lived for less than [`BRIEF_LIFE`] is retained after it departs, at most. Ours:
+pub const SHORT_LIFETIME: Duration = Duration::from_secs(60);
+/// How long a member that lived for less than [`SHORT_LIFETIME`] is retained after it departs, at most. Ours:
 /// long enough to be noticed, and to cover a partition right after a start.
-pub const BRIEF_KEPT: Duration = Duration::from_secs(600);
+pub const SHORT_RETENTION: Duration = Duration::from_secs(600);
 /// How long after joining a cluster a node accepts new members without a rate limit. Ours.
-pub const WELCOME: Duration = Duration::from_secs(60);
-/// Burst of new members that one address may announce after [`WELCOME`]. Further ones are refused and
+pub const ADMISSION_GRACE: Duration = Duration::from_secs(60);
+/// Burst of new members that one address may announce after [`ADMISSION_GRACE`]. Further ones are refused and
 /// counted, but can still be learned from other addresses. Ours: normally reached only when clusters merge.
-pub const STRANGERS: u32 = 1_024;
-/// Interval at which one address may announce one more member after its [`STRANGERS`] burst.
-pub const STRANGER_PAUSE: Duration = Duration::from_secs(1);
+pub const ADMISSION_BURST: u32 = 1_024;
+/// Interval at which one address may announce one more member after its [`ADMISSION_BURST`] burst.
+pub const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
 /// Burst of new members that all addresses together may announce: half of the member table. Ours.
-pub const STRANGERS_OF_ALL: u32 = MEMBERS as u32 / 2;
-/// Interval at which one more member is accepted after the [`STRANGERS_OF_ALL`] burst.
-pub const STRANGER_PAUSE_OF_ALL: Duration = Duration::from_millis(100);
+pub const TOTAL_ADMISSION_BURST: u32 = MEMBERS as u32 / 2;
+/// Interval at which one more member is accepted after the [`TOTAL_ADMISSION_BURST`] burst.
+pub const TOTAL_ADMISSION_INTERVAL: Duration = Duration::from_millis(100);
 /// Addresses tracked by the rate limit on new members; at the limit, other addresses cannot announce any.
 /// Ours.
-pub const STRANGER_SOURCES: usize = 4_096;
+pub const ADMISSION_SOURCES: usize = 4_096;
 /// Seeds remembered from joins; further ones are ignored and counted. Ours.
 pub const SEEDS: usize = 64;
 /// Metadata and leave notices queued for gossip; at the limit, the most often sent one is dropped. Ours.
-pub const NEWS: usize = 4_096;
+pub const NOTICES: usize = 4_096;
 /// Packets that a joining node buffers until its first full state sync; further ones are dropped. Ours.
-pub const PACKETS_HELD: usize = 256;
+pub const JOIN_PACKETS: usize = 256;
 /// Packets from unknown nodes buffered until the sender answers a challenge; at the limit, the oldest is
 /// dropped. Ours.
-pub const PACKETS_KEPT: usize = 256;
+pub const CHALLENGE_PACKETS: usize = 256;
 /// How long a packet from an unknown node is buffered. Ours: far longer than a round trip.
-pub const PACKET_KEPT: Duration = Duration::from_secs(5);
+pub const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Unverified members (those that have never answered) probed concurrently; the rest wait. Ours.
-pub const CALLED: usize = 256;
+pub const BULK_PROBE_TARGETS: usize = 256;
 /// Members probed in one bulk probe round, of which there are 32 per probe period; the rest wait. Ours.
-pub const CALLS_AT_ONCE: usize = 16;
+pub const BULK_PROBE_BATCH: usize = 16;
 /// Confirmations recorded per suspicion; further ones are ignored. Ours.
 pub const CONFIRMATIONS: usize = 16;
 /// Concurrent indirect pings and suspicion checks on behalf of other members; further requests are dropped.
 /// Ours.
-pub const ERRANDS: usize = 256;
+pub const WITNESS_REQUESTS: usize = 256;
 /// Nodes in one metadata request; the rest wait for the next request. Ours.
 pub const PULLS_PER_DATAGRAM: usize = 32;
 /// Datagrams in the response to one metadata request; the rest is requested again. Ours.
@@ -147,7 +147,7 @@ pub const BROADCASTS_PER_SECTION: usize = 64;
 /// Datagrams of broadcasts to one member in one round of gossip. Ours.
 pub const BROADCAST_DATAGRAMS: usize = 4;
 /// Divisor of the gossip interval that gives the delay before a new broadcast is sent. Ours.
-pub const BROADCAST_HASTE: u32 = 8;
+pub const BROADCAST_DELAY_DIVISOR: u32 = 8;
 /// Fan-out multiplier for the first gossip round of a new broadcast. The total number of transmissions is
 /// unchanged. Ours: doubling the fan-out makes the first round miss 1 member in 400 instead of 1 in 17.
 pub const BROADCAST_BURST: usize = 2;
@@ -206,7 +206,7 @@ const _: () = assert!(SYNC_BUCKETS * 4 + 3 <= PAYLOAD_BYTES);
 const _: () = assert!(PULLS_PER_DATAGRAM * (LIFE_BYTES + 2) <= PAYLOAD_BYTES);
 // A SWIM header names at most three nodes, and one update must fit beside it.
 const _: () = assert!(3 * IDENTITY_BYTES + 8 + 2 + IDENTITY_BYTES + 4 <= SWIM_BYTES);
-const _: () = assert!(NEWS_BYTES_KEPT >= LIFE_BYTES + 2);
+const _: () = assert!(NOTICE_BYTES >= LIFE_BYTES + 2);
 const _: () = assert!(TAG_KEY_BYTES + TAG_VALUE_BYTES + TAG_OVERHEAD_BYTES <= TAGS_BYTES);
 const _: () = assert!(DATAGRAM_BYTES < 1 << 14);
 const _: () = assert!(REPLAY_WINDOW.is_multiple_of(64));

@@ -32,7 +32,7 @@ pub enum DropReason {
     /// This node is the sender.
     Own,
     /// From a superseded generation of a node.
-    OldLife,
+    OldGeneration,
     /// From a node that does not fit the table.
     Full,
     /// This node has left or was superseded.
@@ -47,7 +47,7 @@ pub enum DropReason {
     Early,
     /// From an unknown node that did not answer its challenge, or whose address exceeded the rate limit on
     /// new members.
-    Strangers,
+    Unadmitted,
 }
 
 impl DropReason {
@@ -66,14 +66,14 @@ impl DropReason {
         DropReason::Swim,
         DropReason::Refused,
         DropReason::Own,
-        DropReason::OldLife,
+        DropReason::OldGeneration,
         DropReason::Full,
         DropReason::Ended,
         DropReason::Plain,
         DropReason::Forged,
         DropReason::Replayed,
         DropReason::Early,
-        DropReason::Strangers,
+        DropReason::Unadmitted,
     ];
 
     /// The value of the metric label.
@@ -92,14 +92,14 @@ impl DropReason {
             DropReason::Swim => "swim",
             DropReason::Refused => "refused",
             DropReason::Own => "own",
-            DropReason::OldLife => "old_life",
+            DropReason::OldGeneration => "old_life",
             DropReason::Full => "full",
             DropReason::Ended => "ended",
             DropReason::Plain => "plain",
             DropReason::Forged => "forged",
             DropReason::Replayed => "replayed",
             DropReason::Early => "early",
-            DropReason::Strangers => "strangers",
+            DropReason::Unadmitted => "strangers",
         }
     }
 }
@@ -114,7 +114,7 @@ pub enum Traffic {
     /// Witness requests, calls, their answers and rumours.
     Suspicion,
     /// User events, queries, replies and direct datagrams.
-    Talk,
+    Broadcast,
     /// Joins, and reconnections to failed members.
     Join,
     /// Metadata fetches.
@@ -133,7 +133,7 @@ impl Traffic {
         Traffic::Probe,
         Traffic::Gossip,
         Traffic::Suspicion,
-        Traffic::Talk,
+        Traffic::Broadcast,
         Traffic::Join,
         Traffic::Meta,
         Traffic::Sync,
@@ -147,7 +147,7 @@ impl Traffic {
             Traffic::Probe => "probe",
             Traffic::Gossip => "gossip",
             Traffic::Suspicion => "suspicion",
-            Traffic::Talk => "talk",
+            Traffic::Broadcast => "talk",
             Traffic::Join => "join",
             Traffic::Meta => "meta",
             Traffic::Sync => "sync",

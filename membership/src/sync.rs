@@ -37,7 +37,7 @@ impl PushPull {
             self.quick_syncs -= 1;
             rt.timing.sync_quick
         } else {
-            rt.timing.sync_in(table.living())
+            rt.timing.sync_interval(table.living())
         };
         rt.set_timer(Timer::Sync, time);
     }
@@ -52,7 +52,7 @@ impl PushPull {
 
 /// Starts a sync on a new stream, or with datagrams if none can be opened.
 pub(crate) fn open(rt: &mut Runtime, table: &Table, broadcaster: &Broadcaster, to: SocketAddr) {
-    let stream = rt.open_stream(to, Purpose::Sync { heard: false });
+    let stream = rt.open_stream(to, Purpose::Sync { answered: false });
     send_digest(rt, table, broadcaster, stream.unwrap_or(to.into()));
 }
 

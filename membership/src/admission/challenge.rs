@@ -28,7 +28,7 @@ const RELEASE_BATCH: usize = 2;
 pub(crate) struct Challenges {
     /// Never advanced: nonces come from its children.
     secret: Dice,
-    /// In order of arrival. At [`limits::PACKETS_KEPT`], the oldest is dropped.
+    /// In order of arrival. At [`limits::CHALLENGE_PACKETS`], the oldest is dropped.
     buffer: VecDeque<(Instant, Via, Packet)>,
 }
 
@@ -78,9 +78,9 @@ impl Challenges {
         let sender = Identity::new(packet.sender.node, packet.sender.generation, via.address());
         self.call(rt, via, sender);
         self.expire(rt);
-        if self.buffer.len() >= limits::PACKETS_KEPT {
+        if self.buffer.len() >= limits::CHALLENGE_PACKETS {
             self.buffer.pop_front();
-            rt.stats.count_drop(DropReason::Strangers);
+            rt.stats.count_drop(DropReason::Unadmitted);
         }
         debug_assert!(self.buffer.back().is_none_or(|(at, ..)| *at <= rt.now));
         self.buffer.push_back((rt.now, via, packet));
@@ -99,10 +99,11 @@ impl Challenges {
 
     /// Drops the packets whose senders have not answered in time.
     pub fn expire(&mut self, rt: &mut Runtime) {
-        while (self.buffer.front()).is_some_and(|(at, ..)| rt.now.since(*at) >= limits::PACKET_KEPT)
+        while (self.buffer.front())
+            .is_some_and(|(at, ..)| rt.now.since(*at) >= limits::CHALLENGE_TIMEOUT)
         {
             self.buffer.pop_front();
-            rt.stats.count_drop(DropReason::Strangers);
+            rt.stats.count_drop(DropReason::Unadmitted);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::wire::{Packet, Part};
 #[derive(Debug, Default)]
 pub(crate) struct JoinGate {
     stage: Stage,
-    /// In order of arrival. At most [`limits::PACKETS_HELD`].
+    /// In order of arrival. At most [`limits::JOIN_PACKETS`].
     held: Vec<(Via, Packet)>,
     /// When this node last answered a hello with its own.
     asked_back: Option<Instant>,
@@ -80,7 +80,7 @@ impl JoinGate {
     /// Buffers a packet that does not pass.
     pub fn hold(&mut self, via: Via, packet: Packet) -> Result<(), DropReason> {
         debug_assert!(!self.is_open());
-        if self.held.len() >= limits::PACKETS_HELD {
+        if self.held.len() >= limits::JOIN_PACKETS {
             return Err(DropReason::Early);
         }
         self.held.push((via, packet));

@@ -11,7 +11,7 @@ use shoal_api::{Dice, Generation, NodeId};
 
 use crate::members::Table;
 use crate::runtime::{Runtime, Via};
-use crate::wire::{Carrier, Identity, Label, Life, Seal, Secrecy, Writer, kind, proto};
+use crate::wire::{Carrier, Cipher, Identity, Label, Life, Secrecy, Writer, kind, proto};
 
 /// A member's answer about the sought node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Location {
 /// Encodes the question and decodes the answers. Both fit a datagram and a stream frame.
 #[derive(Debug)]
 pub struct Locator {
-    seal: Seal,
+    cipher: Cipher,
     sought: NodeId,
     asker: NodeId,
     challenge: u64,
@@ -44,7 +44,7 @@ impl Locator {
     pub fn new(label: Label, secrecy: Secrecy, sought: NodeId, entropy: u128) -> Locator {
         let mut dice = Dice::new((entropy >> 64) as u64);
         Locator {
-            seal: Seal::new(label, secrecy, entropy as u64),
+            cipher: Cipher::new(label, secrecy, entropy as u64),
             sought,
             asker: NodeId(dice.next_u128().max(1)),
             challenge: dice.next_u64(),
@@ -70,17 +70,17 @@ impl Locator {
             challenge: self.challenge,
             seeks: Some(life(self.sought)),
         };
-        self.seal.take_turn(self.asked);
+        self.cipher.select_key(self.asked);
         self.asked = self.asked.wrapping_add(1);
-        let mut writer = Writer::new(&self.seal, Carrier::Datagram);
+        let mut writer = Writer::new(&self.cipher, Carrier::Datagram);
         writer.message(kind::SENDER, &life(self.asker));
         writer.message(kind::HELLO, &hello);
-        writer.finish(&mut self.seal)
+        writer.finish(&mut self.cipher)
     }
 
     /// Decodes a packet; `None` if it is no answer to this locator.
     pub fn answer(&self, packet: &Bytes) -> Option<Location> {
-        let sections = self.seal.open(Carrier::Frame, packet).ok()?.sections;
+        let sections = self.cipher.open(Carrier::Frame, packet).ok()?.sections;
         let section = sections.into_iter().find(|one| one.kind == kind::WELCOME)?;
         let welcome = proto::Welcome::decode(section.body).ok()?;
         if welcome.challenge != self.challenge {

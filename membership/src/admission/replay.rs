@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use shoal_api::{Generation, NodeId};
 
 use crate::limits;
-use crate::wire::{Life, Number};
+use crate::wire::{Life, Sequence};
 
 const WORDS: usize = limits::REPLAY_WINDOW / 64;
 
@@ -21,9 +21,14 @@ pub(crate) struct ReplayFilter {
 impl ReplayFilter {
     /// Records a sequence number. Returns false if it is a replay, or is too old to tell. A full filter
     /// first evicts the senders that `keep` rejects.
-    pub fn take(&mut self, sender: Life, number: Number, keep: impl Fn(NodeId) -> bool) -> bool {
+    pub fn accept(
+        &mut self,
+        sender: Life,
+        number: Sequence,
+        keep: impl Fn(NodeId) -> bool,
+    ) -> bool {
         if let Some(window) = self.senders.get_mut(&sender.node) {
-            return window.take(sender.generation, number);
+            return window.accept(sender.generation, number);
         }
         if self.senders.len() >= limits::MEMBERS {
             self.senders.retain(|node, _| keep(*node));
@@ -36,7 +41,7 @@ impl ReplayFilter {
     }
 
     /// Treats all numbers up to the sender's newest as seen.
-    pub fn begin(&mut self, sender: NodeId) {
+    pub fn reject_earlier(&mut self, sender: NodeId) {
         if let Some(window) = self.senders.get_mut(&sender) {
             window.bits = Some(Box::new([u64::MAX; WORDS]));
         }
@@ -48,12 +53,12 @@ impl ReplayFilter {
 #[derive(Debug)]
 struct Window {
     generation: Generation,
-    newest: Number,
+    newest: Sequence,
     bits: Option<Box<[u64; WORDS]>>,
 }
 
 impl Window {
-    fn new(generation: Generation, number: Number) -> Window {
+    fn new(generation: Generation, number: Sequence) -> Window {
         Window {
             generation,
             newest: number,
@@ -62,7 +67,7 @@ impl Window {
     }
 
     fn bits(&mut self) -> &mut [u64; WORDS] {
-        let (word, bit) = place(self.newest);
+        let (word, bit) = slot(self.newest);
         self.bits.get_or_insert_with(|| {
             let mut bits = Box::new([0; WORDS]);
             bits[word] = bit;
@@ -70,13 +75,13 @@ impl Window {
         })
     }
 
-    fn take(&mut self, generation: Generation, number: Number) -> bool {
+    fn accept(&mut self, generation: Generation, number: Sequence) -> bool {
         if generation < self.generation {
             return false;
         }
         // Two processes with the same generation, as from a copied disk, have unrelated counters. Both are
         // accepted until the one with the higher address supersedes the other.
-        if generation > self.generation || !number.is_of_the_run_of(self.newest) {
+        if generation > self.generation || !number.shares_counter_with(self.newest) {
             *self = Window::new(generation, number);
             return true;
         }
@@ -87,7 +92,7 @@ impl Window {
                 return true;
             }
             for step in 1..passed {
-                self.unmark(Number(self.newest.0 + step));
+                self.unmark(Sequence(self.newest.0 + step));
             }
             self.mark(number);
             self.newest = number;
@@ -101,18 +106,18 @@ impl Window {
         fresh
     }
 
-    fn mark(&mut self, number: Number) {
-        let (word, bit) = place(number);
+    fn mark(&mut self, number: Sequence) {
+        let (word, bit) = slot(number);
         self.bits()[word] |= bit;
     }
 
-    fn unmark(&mut self, number: Number) {
-        let (word, bit) = place(number);
+    fn unmark(&mut self, number: Sequence) {
+        let (word, bit) = slot(number);
         self.bits()[word] &= !bit;
     }
 
-    fn is_marked(&self, number: Number) -> bool {
-        let (word, bit) = place(number);
+    fn is_marked(&self, number: Sequence) -> bool {
+        let (word, bit) = slot(number);
         match &self.bits {
             Some(bits) => bits[word] & bit != 0,
             None => number == self.newest,
@@ -120,7 +125,7 @@ impl Window {
     }
 }
 
-fn place(number: Number) -> (usize, u64) {
+fn slot(number: Sequence) -> (usize, u64) {
     let at = (number.0 % limits::REPLAY_WINDOW as u128) as usize;
     (at / 64, 1 << (at % 64))
 }
@@ -143,29 +148,32 @@ mod tests {
 
     #[test]
     fn each_number_is_accepted_once_in_any_order() {
-        let mut heard = ReplayFilter::default();
+        let mut filter = ReplayFilter::default();
         let numbers = [5_u128, 3, 4, 9, 1_000, 8, 999, 1_500, 600, 2_000_000];
         for number in numbers {
-            assert!(heard.take(life(1, 1), Number(number), all), "{number}");
+            assert!(filter.accept(life(1, 1), Sequence(number), all), "{number}");
         }
         for number in numbers {
-            assert!(!heard.take(life(1, 1), Number(number), all), "{number}");
+            assert!(
+                !filter.accept(life(1, 1), Sequence(number), all),
+                "{number}"
+            );
         }
-        assert!(heard.take(life(1, 1), Number(1_999_999), all));
-        assert!(!heard.take(life(1, 1), Number(10_000), all), "too old");
+        assert!(filter.accept(life(1, 1), Sequence(1_999_999), all));
+        assert!(!filter.accept(life(1, 1), Sequence(10_000), all), "too old");
     }
 
     #[test]
     fn the_window_agrees_with_a_set() {
         let mut dice = shoal_api::Dice::new(7);
-        let (mut heard, mut taken) = (ReplayFilter::default(), std::collections::BTreeSet::new());
+        let (mut filter, mut taken) = (ReplayFilter::default(), std::collections::BTreeSet::new());
         let mut newest = 0;
         for _ in 0..20_000 {
             let number = (newest + dice.below(1_500)).saturating_sub(1_200);
             let recent = newest < number + limits::REPLAY_WINDOW as u64;
             let fresh = recent && !taken.contains(&number);
             assert_eq!(
-                heard.take(life(1, 1), Number(u128::from(number)), all),
+                filter.accept(life(1, 1), Sequence(u128::from(number)), all),
                 fresh,
                 "{number} of {newest}"
             );
@@ -176,36 +184,39 @@ mod tests {
 
     #[test]
     fn a_higher_generation_resets_the_window_and_a_lower_one_is_rejected() {
-        let mut heard = ReplayFilter::default();
-        assert!(heard.take(life(1, 1), Number(50), all));
-        assert!(heard.take(life(1, 2), Number(10), all));
-        assert!(!heard.take(life(1, 1), Number(51), all));
+        let mut filter = ReplayFilter::default();
+        assert!(filter.accept(life(1, 1), Sequence(50), all));
+        assert!(filter.accept(life(1, 2), Sequence(10), all));
+        assert!(!filter.accept(life(1, 1), Sequence(51), all));
         assert!(
-            heard.take(life(2, 1), Number(10), all),
+            filter.accept(life(2, 1), Sequence(10), all),
             "windows are per sender"
         );
     }
 
     #[test]
     fn numbers_before_the_start_are_rejected() {
-        let mut heard = ReplayFilter::default();
-        assert!(heard.take(life(1, 1), Number(500), all));
-        heard.begin(NodeId(1));
+        let mut filter = ReplayFilter::default();
+        assert!(filter.accept(life(1, 1), Sequence(500), all));
+        filter.reject_earlier(NodeId(1));
         for number in [1, 499, 500] {
-            assert!(!heard.take(life(1, 1), Number(number), all), "{number}");
+            assert!(
+                !filter.accept(life(1, 1), Sequence(number), all),
+                "{number}"
+            );
         }
         for number in [502, 501, 3_000, 2_999] {
-            assert!(heard.take(life(1, 1), Number(number), all), "{number}");
+            assert!(filter.accept(life(1, 1), Sequence(number), all), "{number}");
         }
     }
 
     #[test]
     fn senders_are_bounded() {
-        let mut heard = ReplayFilter::default();
+        let mut filter = ReplayFilter::default();
         for node in 1..=limits::MEMBERS as u128 + 1 {
-            assert!(heard.take(life(node, 1), Number(1), |node| node.0 < 10));
+            assert!(filter.accept(life(node, 1), Sequence(1), |node| node.0 < 10));
         }
-        assert_eq!(heard.senders.len(), 10);
-        assert!(!heard.take(life(9, 1), Number(1), all), "it was kept");
+        assert_eq!(filter.senders.len(), 10);
+        assert!(!filter.accept(life(9, 1), Sequence(1), all), "it was kept");
     }
 }

@@ -14,7 +14,7 @@ use crate::runtime::{Purpose, Runtime, Timer};
 use crate::wire::{kind, proto};
 
 /// Rounds in which a newly given seed is retried quickly, even if this node has joined.
-const QUICK_ASKS: u32 = 4;
+const QUICK_ROUNDS: u32 = 4;
 
 /// Invariants: there are at most [`limits::SEEDS`] seeds, and they include the unanswered ones.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Seeds {
     /// The challenges of the last two rounds, newest first.
     challenges: [u64; 2],
     /// Rounds since the last welcome. It drives the backoff and selects the key.
-    asked_in_vain: u32,
+    failed_rounds: u32,
 }
 
 impl Seeds {
@@ -36,7 +36,7 @@ impl Seeds {
 
     /// The number of unanswered rounds and the seeds, after at least one such round.
     pub fn silent(&self) -> Option<(u32, &[SocketAddr])> {
-        (self.asked_in_vain > 0 && !self.is_empty()).then_some((self.asked_in_vain, &self.seeds))
+        (self.failed_rounds > 0 && !self.is_empty()).then_some((self.failed_rounds, &self.seeds))
     }
 
     /// Adds a seed, which the next round contacts even if it is a member.
@@ -48,7 +48,7 @@ impl Seeds {
             }
             self.seeds.push(seed);
         }
-        self.unanswered.insert(seed, QUICK_ASKS);
+        self.unanswered.insert(seed, QUICK_ROUNDS);
         debug_assert!(self.unanswered.len() <= self.seeds.len());
     }
 
@@ -63,7 +63,7 @@ impl Seeds {
     /// Resets the backoff, and starts a round within `delay`.
     pub fn retry(&mut self, rt: &mut Runtime, delay: Duration) {
         if rt.is_running() && !self.is_empty() {
-            self.asked_in_vain = 0;
+            self.failed_rounds = 0;
             rt.schedule.hasten(rt.now + delay, Timer::Join);
         }
     }
@@ -77,25 +77,25 @@ impl Seeds {
         let hello = self.hello(rt, table);
         // After an unanswered round, also try a stream in case UDP is filtered, and the next key in case
         // this node has missed a rotation.
-        let by_stream = !table.is_joined() && self.asked_in_vain > 0;
-        rt.seal.take_turn(self.asked_in_vain);
-        self.asked_in_vain = self.asked_in_vain.saturating_add(1);
+        let by_stream = !table.is_joined() && self.failed_rounds > 0;
+        rt.cipher.select_key(self.failed_rounds);
+        self.failed_rounds = self.failed_rounds.saturating_add(1);
         for seed in self.targets(table) {
             rt.send_message(seed, kind::HELLO, &hello);
-            let again = (self.unanswered.get(&seed)).is_some_and(|left| *left < QUICK_ASKS);
+            let again = (self.unanswered.get(&seed)).is_some_and(|left| *left < QUICK_ROUNDS);
             if (by_stream || again)
                 && let Some(via) = rt.open_stream(seed, Purpose::Join)
             {
                 rt.send_message(via, kind::HELLO, &hello);
             }
         }
-        rt.seal.take_turn(0);
+        rt.cipher.select_key(0);
         self.unanswered.retain(|_, left| {
             *left -= 1;
             *left > 0
         });
         let time = match (table.is_joined(), self.unanswered.is_empty()) {
-            (false, _) => rt.timing.join_in(self.asked_in_vain),
+            (false, _) => rt.timing.join_interval(self.failed_rounds),
             (true, false) => rt.timing.join,
             (true, true) => rt.timing.join_again,
         };
@@ -137,7 +137,7 @@ impl Seeds {
         if self.unanswered.remove(&seed).is_some() {
             rt.emit(Output::SeedAnswered { seed });
         }
-        self.asked_in_vain = 0;
+        self.failed_rounds = 0;
         true
     }
 }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use prost::Message;
 use shoal_api::Instant;
 
-use super::history::{EventRing, Hearing};
-use super::reorder::Order;
+use super::history::{History, Outcome};
+use super::reorder::ReorderBuffer;
 use crate::io::Output;
 use crate::limits;
 use crate::runtime::Runtime;
@@ -15,19 +15,19 @@ use crate::wire::{EventBody, LamportTime, UserEvent, proto};
 #[derive(Debug)]
 pub(crate) struct Events {
     clock: LamportTime,
-    pub history: EventRing,
-    order: Order,
+    pub history: History,
+    order: ReorderBuffer,
     /// When to request the events that the buffered ones wait for.
     repair_at: Option<Instant>,
 }
 
 impl Events {
     pub(super) fn new(clock: LamportTime, replay: bool) -> Events {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         order.skip(clock);
         Events {
             clock,
-            history: EventRing::new(clock, replay),
+            history: History::new(clock, replay),
             order,
             repair_at: None,
         }
@@ -49,11 +49,11 @@ impl Events {
 
     /// Witnesses a peer's clock if it is plausible. With `is_start`, only later events are delivered.
     pub(super) fn on_clock(&mut self, theirs: LamportTime, is_start: bool) {
-        if self.clock.may_hear(theirs) {
+        if self.clock.is_plausible(theirs) {
             self.clock.witness(theirs);
         }
         if is_start {
-            self.history.begin(self.clock);
+            self.history.start_after(self.clock);
             self.order.skip(self.clock);
         }
     }
@@ -75,31 +75,31 @@ impl Events {
     /// Records a gossiped event. Returns whether to forward it.
     pub fn on_gossip(&mut self, rt: &mut Runtime, event: UserEvent) -> bool {
         let outcome = self.record(rt, event);
-        rt.stats.events_heard += u64::from(outcome == Some(Hearing::New));
-        matches!(outcome, Some(Hearing::New | Hearing::Before))
+        rt.stats.events_heard += u64::from(outcome == Some(Outcome::New));
+        matches!(outcome, Some(Outcome::New | Outcome::Before))
     }
 
     pub(super) fn on_synced(&mut self, rt: &mut Runtime, event: UserEvent) {
         let outcome = self.record(rt, event);
-        rt.stats.events_caught_up += u64::from(outcome == Some(Hearing::New));
+        rt.stats.events_caught_up += u64::from(outcome == Some(Outcome::New));
     }
 
     /// Buffers the event if it is new. Returns `None` if its time is implausible.
-    fn record(&mut self, rt: &mut Runtime, event: UserEvent) -> Option<Hearing> {
-        if !self.clock.may_hear(event.ltime) {
+    fn record(&mut self, rt: &mut Runtime, event: UserEvent) -> Option<Outcome> {
+        if !self.clock.is_plausible(event.ltime) {
             rt.stats.broadcasts_refused += 1;
             return None;
         }
         self.clock.witness(event.ltime);
-        let outcome = self.history.hear(self.clock, &event);
+        let outcome = self.history.record(self.clock, &event);
         match outcome {
-            Hearing::New => {
+            Outcome::New => {
                 let until = rt.now + rt.timing.gossip * limits::EVENT_ROUNDS;
-                self.order.take(event, until);
+                self.order.insert(event, until);
             }
-            Hearing::Before => rt.stats.events_before += 1,
-            Hearing::Known => rt.stats.broadcasts_known += 1,
-            Hearing::Old => rt.stats.broadcasts_refused += 1,
+            Outcome::Before => rt.stats.events_before += 1,
+            Outcome::Known => rt.stats.broadcasts_known += 1,
+            Outcome::Old => rt.stats.broadcasts_refused += 1,
         }
         Some(outcome)
     }

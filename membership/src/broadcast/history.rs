@@ -7,7 +7,7 @@ use crate::wire::{LamportTime, UserEvent};
 
 /// How a received event relates to the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hearing {
+pub(crate) enum Outcome {
     /// New, and to be delivered.
     New,
     /// New, but it precedes this node's join, so it is only forwarded.
@@ -20,61 +20,61 @@ pub(crate) enum Hearing {
 
 /// The newest [`limits::EVENTS_KEPT`] events, and the time from which this node delivers events.
 #[derive(Debug)]
-pub(crate) struct EventRing {
+pub(crate) struct History {
     kept: BTreeSet<UserEvent>,
     /// Older events are refused.
     floor: LamportTime,
     /// Older events are not delivered.
     first: LamportTime,
     /// Whether `first` is final.
-    begun: bool,
+    start_fixed: bool,
     /// Whether this node waits for its seed's clock to set `first`.
-    awaits: bool,
+    awaits_start: bool,
 }
 
-impl EventRing {
-    /// `heard` is the saved clock, or zero for a new node. With `replay`, a new node also delivers events
+impl History {
+    /// `saved` is the saved clock, or zero for a new node. With `replay`, a new node also delivers events
     /// from before its join.
-    pub fn new(heard: LamportTime, replay: bool) -> EventRing {
-        let restarted = heard > LamportTime(0);
-        EventRing {
+    pub fn new(saved: LamportTime, replay: bool) -> History {
+        let restarted = saved > LamportTime(0);
+        History {
             kept: BTreeSet::new(),
             floor: LamportTime(0),
-            first: LamportTime(heard.0 + u64::from(restarted)),
-            begun: restarted || replay,
-            awaits: false,
+            first: LamportTime(saved.0 + u64::from(restarted)),
+            start_fixed: restarted || replay,
+            awaits_start: false,
         }
     }
 
     /// Waits for the seed's clock, unless the start of delivery is already fixed.
-    pub fn await_begin(&mut self) {
-        self.awaits = !self.begun;
+    pub fn await_start(&mut self) {
+        self.awaits_start = !self.start_fixed;
     }
 
-    pub fn awaits_begin(&self) -> bool {
-        self.awaits
+    pub fn awaits_start(&self) -> bool {
+        self.awaits_start
     }
 
     /// Fixes the start of delivery at its current value. A node does so when it acts as a seed.
-    pub fn settle(&mut self) {
-        self.begun = true;
-        self.awaits = false;
+    pub fn fix_start(&mut self) {
+        self.start_fixed = true;
+        self.awaits_start = false;
     }
 
     /// Starts delivery after the seed's clock, if this node was waiting for it.
-    pub fn begin(&mut self, clock: LamportTime) {
-        if self.awaits {
-            self.settle();
+    pub fn start_after(&mut self, clock: LamportTime) {
+        if self.awaits_start {
+            self.fix_start();
             self.first = LamportTime(clock.0.saturating_add(1));
         }
     }
 
-    pub fn hear(&mut self, clock: LamportTime, event: &UserEvent) -> Hearing {
-        if event.ltime < self.floor || clock.forgot(event.ltime) {
-            return Hearing::Old;
+    pub fn record(&mut self, clock: LamportTime, event: &UserEvent) -> Outcome {
+        if event.ltime < self.floor || clock.is_expired(event.ltime) {
+            return Outcome::Old;
         }
         if !self.kept.insert(event.clone()) {
-            return Hearing::Known;
+            return Outcome::Known;
         }
         while self.kept.len() > limits::EVENTS_KEPT {
             // Evict all events with the oldest time, so that `floor` alone describes what is forgotten.
@@ -83,14 +83,14 @@ impl EventRing {
             self.kept.retain(|event| event.ltime > oldest);
         }
         if event.ltime < self.first {
-            Hearing::Before
+            Outcome::Before
         } else {
-            Hearing::New
+            Outcome::New
         }
     }
 
-    pub fn newest(&self, most: usize) -> impl Iterator<Item = &UserEvent> {
-        self.kept.iter().rev().take(most)
+    pub fn newest(&self, max: usize) -> impl Iterator<Item = &UserEvent> {
+        self.kept.iter().rev().take(max)
     }
 }
 
@@ -110,43 +110,43 @@ mod tests {
 
     #[test]
     fn duplicates_are_detected() {
-        let mut ring = EventRing::new(LamportTime(0), true);
+        let mut history = History::new(LamportTime(0), true);
         let clock = LamportTime(3);
-        assert_eq!(ring.hear(clock, &event(3, "a")), Hearing::New);
-        assert_eq!(ring.hear(clock, &event(3, "b")), Hearing::New);
-        assert_eq!(ring.hear(clock, &event(3, "a")), Hearing::Known);
+        assert_eq!(history.record(clock, &event(3, "a")), Outcome::New);
+        assert_eq!(history.record(clock, &event(3, "b")), Outcome::New);
+        assert_eq!(history.record(clock, &event(3, "a")), Outcome::Known);
         let later = LamportTime(3 + limits::LAMPORT_WINDOW);
-        assert_eq!(ring.hear(later, &event(3, "a")), Hearing::Old);
+        assert_eq!(history.record(later, &event(3, "a")), Outcome::Old);
     }
 
     #[test]
     fn earlier_events_are_delivered_only_on_replay_or_restart() {
-        for (heard, replay, expected) in [
-            (0, false, [Hearing::Before, Hearing::Before, Hearing::New]),
-            (0, true, [Hearing::New, Hearing::New, Hearing::New]),
-            (5, false, [Hearing::Before, Hearing::New, Hearing::New]),
+        for (saved, replay, expected) in [
+            (0, false, [Outcome::Before, Outcome::Before, Outcome::New]),
+            (0, true, [Outcome::New, Outcome::New, Outcome::New]),
+            (5, false, [Outcome::Before, Outcome::New, Outcome::New]),
         ] {
-            let mut ring = EventRing::new(LamportTime(heard), replay);
-            ring.begin(LamportTime(7));
-            ring.await_begin();
-            ring.begin(LamportTime(8));
-            ring.begin(LamportTime(2));
+            let mut history = History::new(LamportTime(saved), replay);
+            history.start_after(LamportTime(7));
+            history.await_start();
+            history.start_after(LamportTime(8));
+            history.start_after(LamportTime(2));
             let clock = LamportTime(9);
-            let all = [5, 8, 9].map(|ltime| ring.hear(clock, &event(ltime, "")));
-            assert_eq!(all, expected, "{heard} {replay}");
+            let all = [5, 8, 9].map(|ltime| history.record(clock, &event(ltime, "")));
+            assert_eq!(all, expected, "{saved} {replay}");
         }
     }
 
     #[test]
     fn an_evicted_event_is_not_new_again() {
-        let mut ring = EventRing::new(LamportTime(0), true);
-        let most = limits::EVENTS_KEPT as u64 + 3;
-        let clock = LamportTime(most);
-        for ltime in 1..=most {
-            assert_eq!(ring.hear(clock, &event(ltime, "")), Hearing::New);
+        let mut history = History::new(LamportTime(0), true);
+        let max = limits::EVENTS_KEPT as u64 + 3;
+        let clock = LamportTime(max);
+        for ltime in 1..=max {
+            assert_eq!(history.record(clock, &event(ltime, "")), Outcome::New);
         }
-        assert_eq!(ring.newest(usize::MAX).count(), limits::EVENTS_KEPT);
-        assert_eq!(ring.hear(clock, &event(3, "")), Hearing::Old);
-        assert_eq!(ring.hear(clock, &event(4, "")), Hearing::Known);
+        assert_eq!(history.newest(usize::MAX).count(), limits::EVENTS_KEPT);
+        assert_eq!(history.record(clock, &event(3, "")), Outcome::Old);
+        assert_eq!(history.record(clock, &event(4, "")), Outcome::Known);
     }
 }

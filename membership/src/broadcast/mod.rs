@@ -17,7 +17,7 @@ use shoal_api::Instant;
 
 use self::events::Events;
 use self::queries::Queries;
-use self::queue::Broadcasts;
+use self::queue::BroadcastQueue;
 use crate::io::Output;
 use crate::limits;
 use crate::members::Table;
@@ -29,7 +29,7 @@ use crate::wire::{
 /// Couples events and queries, which share the queue, a timer and the digest.
 #[derive(Debug)]
 pub(crate) struct Broadcaster {
-    pub queue: Broadcasts,
+    pub queue: BroadcastQueue,
     pub events: Events,
     pub queries: Queries,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Broadcaster {
 impl Broadcaster {
     pub fn new(clocks: Clocks, replay: bool) -> Broadcaster {
         Broadcaster {
-            queue: Broadcasts::default(),
+            queue: BroadcastQueue::default(),
             events: Events::new(clocks.event, replay),
             queries: Queries::new(clocks.query),
         }
@@ -88,13 +88,13 @@ impl Broadcaster {
             query_clock: self.queries.clock().0,
             newest: self.events.recent().map(UserEvent::fingerprint).collect(),
             last,
-            joining: self.events.history.awaits_begin() && !last,
+            joining: self.events.history.awaits_start() && !last,
         }
     }
 
     /// Adopts a peer's clocks, and sends it the events that it lacks.
     pub fn on_digest(&mut self, rt: &mut Runtime, to: Via, theirs: &proto::EventDigest) {
-        let is_start = theirs.last && self.events.history.awaits_begin();
+        let is_start = theirs.last && self.events.history.awaits_start();
         (self.events).on_clock(LamportTime(theirs.event_clock), is_start);
         (self.queries).on_clock(LamportTime(theirs.query_clock), is_start);
         let held: BTreeSet<u64> = theirs.newest.iter().copied().collect();
@@ -110,7 +110,7 @@ impl Broadcaster {
 
     /// Accepts events that this node missed. They are not forwarded, because the other members have them.
     pub fn catch_up(&mut self, rt: &mut Runtime, table: &Table, events: Vec<UserEvent>) {
-        if self.events.history.awaits_begin() {
+        if self.events.history.awaits_start() {
             // It is not known yet which of them precede the join. The next sync repeats them.
             return;
         }

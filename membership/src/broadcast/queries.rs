@@ -15,13 +15,13 @@ use crate::limits;
 use crate::members::Table;
 use crate::runtime::Runtime;
 use crate::wire::{
-    AnswerBody, AnswerPart, Asking, Identity, LamportTime, Query, QueryEnd, QueryKey, QueryRequest,
-    QueryToken, Reply, kind, proto,
+    AnswerBody, AnswerPart, Identity, LamportTime, Query, QueryEnd, QueryKey, QueryPart,
+    QueryRequest, QueryToken, Reply, kind, proto,
 };
 
 /// A query that this node started.
 #[derive(Debug)]
-struct Asked {
+struct LocalQuery {
     token: QueryToken,
     deadline: Instant,
     acked: BTreeSet<NodeId>,
@@ -30,7 +30,7 @@ struct Asked {
 
 /// A query that this node may answer.
 #[derive(Debug)]
-struct Open {
+struct OpenQuery {
     origin: Identity,
     relay: u8,
     deadline: Instant,
@@ -38,7 +38,7 @@ struct Open {
 
 /// A reply that is retransmitted until its receipt arrives.
 #[derive(Debug)]
-struct Outgoing {
+struct PendingReply {
     part: AnswerPart,
     origin: Identity,
     relay: u8,
@@ -55,10 +55,10 @@ pub(crate) struct Queries {
     seen: BTreeSet<QueryKey>,
     /// Earlier queries are forwarded but not answered: they precede this node's join or restart.
     first: LamportTime,
-    asked: BTreeMap<QueryKey, Asked>,
-    open: BTreeMap<QueryKey, Open>,
+    asked: BTreeMap<QueryKey, LocalQuery>,
+    open: BTreeMap<QueryKey, OpenQuery>,
     /// The flag is true for an answer, and false for an acknowledgement.
-    outgoing: BTreeMap<(QueryKey, bool), Outgoing>,
+    outgoing: BTreeMap<(QueryKey, bool), PendingReply>,
 }
 
 impl Queries {
@@ -82,7 +82,7 @@ impl Queries {
 
     /// Witnesses a peer's clock if it is plausible. With `is_start`, only later queries are answered.
     pub(super) fn on_clock(&mut self, theirs: LamportTime, is_start: bool) {
-        if self.clock.may_hear(theirs) {
+        if self.clock.is_plausible(theirs) {
             self.clock.witness(theirs);
         }
         if is_start {
@@ -117,7 +117,7 @@ impl Queries {
             id: query.id,
         };
         let deadline = rt.now + timeout;
-        let asked = Asked {
+        let asked = LocalQuery {
             token,
             deadline,
             acked: BTreeSet::new(),
@@ -129,16 +129,16 @@ impl Queries {
             query: Some(query.clone()),
             ..proto::Broadcast::default()
         };
-        let asking = query.check().expect("its bounds were checked");
-        self.on_gossip(rt, table, asking);
+        let part = query.check().expect("its bounds were checked");
+        self.on_gossip(rt, table, part);
         Ok(broadcast.encode_to_vec().into())
     }
 
     /// Records a query, and emits it if it targets this node. Returns whether to forward it.
-    pub fn on_gossip(&mut self, rt: &mut Runtime, table: &Table, asking: Asking) -> bool {
-        let key = asking.key;
+    pub fn on_gossip(&mut self, rt: &mut Runtime, table: &Table, part: QueryPart) -> bool {
+        let key = part.key;
         let clock = &mut self.clock;
-        if !clock.may_hear(key.ltime) || clock.forgot(key.ltime) {
+        if !clock.is_plausible(key.ltime) || clock.is_expired(key.ltime) {
             rt.stats.broadcasts_refused += 1;
             return false;
         }
@@ -152,33 +152,33 @@ impl Queries {
         }
         rt.stats.queries_heard += 1;
         let is_new = key.ltime >= self.first;
-        if is_new && asking.filter.matches(table.me().member()) && rt.is_running() {
-            self.open(rt, table, asking);
+        if is_new && part.filter.matches(table.me().member()) && rt.is_running() {
+            self.open(rt, table, part);
         }
         true
     }
 
-    fn open(&mut self, rt: &mut Runtime, table: &Table, asking: Asking) {
+    fn open(&mut self, rt: &mut Runtime, table: &Table, part: QueryPart) {
         if self.open.len() >= limits::QUERIES_OPEN {
             rt.stats.queries_unanswered += 1;
             return;
         }
-        let deadline = rt.now + asking.timeout;
-        let open = Open {
-            origin: asking.origin,
-            relay: asking.relay,
+        let deadline = rt.now + part.timeout;
+        let open = OpenQuery {
+            origin: part.origin,
+            relay: part.relay,
             deadline,
         };
         rt.wake_broadcast(deadline);
-        if asking.acks {
-            self.reply(rt, table, asking.key, &open, None);
+        if part.acks {
+            self.reply(rt, table, part.key, &open, None);
         }
-        self.open.insert(asking.key, open);
+        self.open.insert(part.key, open);
         rt.emit(Output::Query(Query {
-            key: asking.key,
-            name: asking.name,
-            payload: asking.payload,
-            from: asking.origin.node,
+            key: part.key,
+            name: part.name,
+            payload: part.payload,
+            from: part.origin.node,
             deadline,
         }));
     }
@@ -199,7 +199,7 @@ impl Queries {
         rt: &mut Runtime,
         table: &Table,
         key: QueryKey,
-        open: &Open,
+        open: &OpenQuery,
         answer: Option<Bytes>,
     ) {
         let is_answer = answer.is_some();
@@ -209,10 +209,10 @@ impl Queries {
             answer,
         };
         if open.origin.node == rt.me().node {
-            self.take_answer(rt, table, None, part);
+            self.on_answer(rt, table, None, part);
             return;
         }
-        let mut outgoing = Outgoing {
+        let mut outgoing = PendingReply {
             part,
             origin: open.origin,
             relay: open.relay,
@@ -225,7 +225,7 @@ impl Queries {
         self.outgoing.insert((key, is_answer), outgoing);
     }
 
-    fn send_reply(rt: &mut Runtime, table: &Table, outgoing: &mut Outgoing) {
+    fn send_reply(rt: &mut Runtime, table: &Table, outgoing: &mut PendingReply) {
         let known = table.get(outgoing.origin.node);
         let to = known.map_or(outgoing.origin.address(), |row| row.member().gossip);
         let answer = proto::Answer::from(&outgoing.part);
@@ -239,9 +239,9 @@ impl Queries {
             to: Some(proto::node(outgoing.origin.node)),
             answer: Some(answer),
         };
-        let asker = outgoing.origin.node;
+        let origin = outgoing.origin.node;
         for through in table.choose_up(usize::from(relays) + 1, &mut rt.dice) {
-            if through.node != asker {
+            if through.node != origin {
                 rt.send_message(through.address(), kind::RELAY, &relay);
             }
         }
@@ -253,7 +253,7 @@ impl Queries {
     /// Forwards a reply to the query's originator, if that member is up.
     pub fn on_relay(&mut self, rt: &mut Runtime, table: &Table, to: NodeId, answer: &AnswerPart) {
         if to == rt.me().node {
-            self.take_answer(rt, table, None, answer.clone());
+            self.on_answer(rt, table, None, answer.clone());
             return;
         }
         let known = table.get(to).filter(|row| row.is_up());
@@ -263,7 +263,7 @@ impl Queries {
         }
     }
 
-    pub fn take_answer(
+    pub fn on_answer(
         &mut self,
         rt: &mut Runtime,
         table: &Table,
@@ -284,11 +284,11 @@ impl Queries {
             rt.stats.replies_late += 1;
             return;
         };
-        let heard = match part.answer {
+        let responders = match part.answer {
             Some(_) => &mut asked.answered,
             None => &mut asked.acked,
         };
-        if heard.len() >= limits::MEMBERS || !heard.insert(part.node) {
+        if responders.len() >= limits::MEMBERS || !responders.insert(part.node) {
             rt.stats.replies_known += 1;
             return;
         }
@@ -303,7 +303,7 @@ impl Queries {
         rt.emit(Output::Reply { token, reply });
     }
 
-    pub fn take_receipt(&mut self, key: QueryKey, answer: bool) {
+    pub fn on_receipt(&mut self, key: QueryKey, answer: bool) {
         self.outgoing.remove(&(key, answer));
     }
 

@@ -13,9 +13,9 @@ use crate::runtime::{Runtime, Timer};
 const HEAD_BYTES: usize = 3;
 
 #[derive(Clone, Debug)]
-struct Piece {
+struct Item {
     bytes: Bytes,
-    left: u32,
+    remaining: u32,
     /// Breaks ties between items with equal remaining transmissions: the newer goes first.
     number: u64,
 }
@@ -23,22 +23,22 @@ struct Piece {
 /// At [`limits::BROADCASTS`] items, the most often sent one is dropped, because the other members most
 /// likely have it.
 #[derive(Debug, Default)]
-pub(crate) struct Broadcasts {
-    pieces: Vec<Piece>,
+pub(crate) struct BroadcastQueue {
+    items: Vec<Item>,
     added: u64,
     grown: bool,
     /// Forwarded broadcasts of unknown types, oldest first. At most [`limits::UNKNOWN_KEPT`].
     unknown: VecDeque<Bytes>,
 }
 
-impl Broadcasts {
+impl BroadcastQueue {
     /// Queues a broadcast, and brings the next gossip round forward.
     pub fn spread(&mut self, rt: &mut Runtime, table: &Table, bytes: Bytes) {
         let times = u32::from(rt.timing.transmissions(table.living()));
         if self.add(bytes, times) {
             rt.stats.broadcasts_dropped += 1;
         }
-        let soon = rt.after(rt.timing.gossip / limits::BROADCAST_HASTE);
+        let soon = rt.after(rt.timing.gossip / limits::BROADCAST_DELAY_DIVISOR);
         rt.schedule.hasten(soon, Timer::Gossip);
     }
 
@@ -65,27 +65,27 @@ impl Broadcasts {
         assert!(bytes.len() <= limits::BROADCAST_BYTES);
         self.added += 1;
         self.grown = true;
-        let full = self.pieces.len() >= limits::BROADCASTS;
+        let full = self.items.len() >= limits::BROADCASTS;
         if full {
-            let oldest = (0..self.pieces.len())
-                .min_by_key(|i| (self.pieces[*i].left, self.pieces[*i].number))
+            let oldest = (0..self.items.len())
+                .min_by_key(|i| (self.items[*i].remaining, self.items[*i].number))
                 .expect("it is full");
-            self.pieces.swap_remove(oldest);
+            self.items.swap_remove(oldest);
         }
-        self.pieces.push(Piece {
+        self.items.push(Item {
             bytes,
-            left: times,
+            remaining: times,
             number: self.added,
         });
         full
     }
 
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+        self.items.is_empty()
     }
 
     pub fn len(&self) -> usize {
-        self.pieces.len()
+        self.items.len()
     }
 
     /// Whether an item was added since the previous call.
@@ -96,11 +96,11 @@ impl Broadcasts {
     /// Packs up to `sections` bodies of at most `room` bytes for one receiver. Each item appears at most
     /// once, which counts as one transmission.
     pub fn take(&mut self, room: usize, sections: usize) -> Vec<Vec<u8>> {
-        self.pieces
-            .sort_by(|a, b| b.left.cmp(&a.left).then(b.number.cmp(&a.number)));
+        self.items
+            .sort_by(|a, b| b.remaining.cmp(&a.remaining).then(b.number.cmp(&a.number)));
         let mut bodies: Vec<(Vec<u8>, usize)> = Vec::new();
-        for piece in &mut self.pieces {
-            let length = HEAD_BYTES + piece.bytes.len();
+        for item in &mut self.items {
+            let length = HEAD_BYTES + item.bytes.len();
             let fits = |(body, items): &(Vec<u8>, usize)| {
                 body.len() + length <= room && *items < limits::BROADCASTS_PER_SECTION
             };
@@ -113,11 +113,11 @@ impl Broadcasts {
                 None => continue,
             };
             let (body, items) = &mut bodies[found];
-            prost::encoding::bytes::encode(1, &piece.bytes, body);
+            prost::encoding::bytes::encode(1, &item.bytes, body);
             *items += 1;
-            piece.left = piece.left.saturating_sub(1);
+            item.remaining = item.remaining.saturating_sub(1);
         }
-        self.pieces.retain(|piece| piece.left > 0);
+        self.items.retain(|item| item.remaining > 0);
         bodies.into_iter().map(|(body, _)| body).collect()
     }
 }
@@ -126,15 +126,15 @@ impl Broadcasts {
 mod tests {
     use super::*;
 
-    fn piece(byte: u8, length: usize) -> Bytes {
+    fn item(byte: u8, length: usize) -> Bytes {
         vec![byte; length].into()
     }
 
     #[test]
     fn one_receiver_gets_each_item_once() {
-        let mut queue = Broadcasts::default();
+        let mut queue = BroadcastQueue::default();
         for byte in 0..3 {
-            queue.add(piece(byte, 600), 2);
+            queue.add(item(byte, 600), 2);
         }
         let bodies = queue.take(1_300, 4);
         let sizes: Vec<_> = bodies.iter().map(Vec::len).collect();
@@ -145,22 +145,22 @@ mod tests {
 
     #[test]
     fn the_least_sent_item_goes_first_and_small_ones_fill_the_rest() {
-        let mut queue = Broadcasts::default();
-        queue.add(piece(1, 100), 1);
-        queue.add(piece(2, 600), 3);
+        let mut queue = BroadcastQueue::default();
+        queue.add(item(1, 100), 1);
+        queue.add(item(2, 600), 3);
         let bodies = queue.take(650, 1);
         assert_eq!(bodies[0][3], 2, "the one that was sent less often");
-        queue.add(piece(3, 20), 9);
+        queue.add(item(3, 20), 9);
         assert_eq!(queue.take(130, 1)[0].len(), 22 + 102);
     }
 
     #[test]
     fn the_queue_is_bounded() {
-        let mut queue = Broadcasts::default();
+        let mut queue = BroadcastQueue::default();
         let extra = 10;
         let mut dropped = 0;
         for i in 0..limits::BROADCASTS + extra {
-            dropped += usize::from(queue.add(piece(i as u8, 1), 5));
+            dropped += usize::from(queue.add(item(i as u8, 1), 5));
         }
         assert_eq!((queue.len(), dropped), (limits::BROADCASTS, extra));
     }

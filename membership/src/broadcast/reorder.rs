@@ -13,23 +13,23 @@ use crate::wire::{LamportTime, UserEvent};
 
 /// Beyond [`limits::EVENTS_WAITING`] events, the earliest is delivered despite a gap.
 ///
-/// Invariant: after [`Order::next`] returns `None`, all buffered events are later than `upto + 1`.
+/// Invariant: after [`ReorderBuffer::next`] returns `None`, all buffered events are later than `upto + 1`.
 #[derive(Debug, Default)]
-pub(crate) struct Order {
+pub(crate) struct ReorderBuffer {
     /// Gaps up to this time do not block delivery.
     upto: LamportTime,
     /// Each event with its delivery deadline.
     waiting: BTreeMap<UserEvent, Instant>,
 }
 
-impl Order {
+impl ReorderBuffer {
     /// Stops waiting for events up to `upto`.
     pub fn skip(&mut self, upto: LamportTime) {
         self.upto = self.upto.max(upto);
     }
 
     /// Buffers an event, at most until `until`.
-    pub fn take(&mut self, event: UserEvent, until: Instant) {
+    pub fn insert(&mut self, event: UserEvent, until: Instant) {
         self.waiting.insert(event, until);
     }
 
@@ -64,7 +64,7 @@ mod tests {
 
     const SOON: Instant = Instant::from_nanos(7);
 
-    fn given(order: &mut Order, ltimes: &[u64], now: Instant) -> Vec<u64> {
+    fn delivered(order: &mut ReorderBuffer, ltimes: &[u64], now: Instant) -> Vec<u64> {
         for ltime in ltimes {
             let event = UserEvent {
                 ltime: LamportTime(*ltime),
@@ -72,39 +72,39 @@ mod tests {
                 payload: "".into(),
                 coalesce: false,
             };
-            order.take(event, SOON);
+            order.insert(event, SOON);
         }
         std::iter::from_fn(|| order.next(now).map(|event| event.ltime.0)).collect()
     }
 
     #[test]
     fn events_wait_for_earlier_ones_until_their_deadline() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let now = Instant::ZERO;
-        assert_eq!(given(&mut order, &[3, 2, 1], now), [1, 2, 3]);
-        assert_eq!(given(&mut order, &[6, 5], now), []);
+        assert_eq!(delivered(&mut order, &[3, 2, 1], now), [1, 2, 3]);
+        assert_eq!(delivered(&mut order, &[6, 5], now), []);
         assert_eq!(
             (order.first(), order.due()),
             (Some(LamportTime(5)), Some(SOON))
         );
-        assert_eq!(given(&mut order, &[4], now), [4, 5, 6]);
-        assert_eq!(given(&mut order, &[9, 8], now), []);
-        assert_eq!(given(&mut order, &[], SOON), [8, 9]);
+        assert_eq!(delivered(&mut order, &[4], now), [4, 5, 6]);
+        assert_eq!(delivered(&mut order, &[9, 8], now), []);
+        assert_eq!(delivered(&mut order, &[], SOON), [8, 9]);
         assert_eq!(
-            given(&mut order, &[7], now),
+            delivered(&mut order, &[7], now),
             [7],
             "a late event is still delivered"
         );
         order.skip(LamportTime(20));
-        assert_eq!(given(&mut order, &[21], now), [21]);
+        assert_eq!(delivered(&mut order, &[21], now), [21]);
     }
 
     #[test]
     fn the_buffer_is_bounded() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let all: Vec<u64> = (0..=limits::EVENTS_WAITING as u64)
             .map(|n| 2 * n + 5)
             .collect();
-        assert_eq!(given(&mut order, &all, Instant::ZERO), [5]);
+        assert_eq!(delivered(&mut order, &all, Instant::ZERO), [5]);
     }
 }

@@ -205,7 +205,7 @@ impl Config {
     }
 
     /// How long a member with this status stays in the table. Short-lived members are reaped sooner.
-    pub(crate) fn retention(&self, status: MemberStatus, is_brief: bool) -> Duration {
+    pub(crate) fn retention(&self, status: MemberStatus, is_short_lived: bool) -> Duration {
         let keep = match status {
             MemberStatus::Failed => self.keep_failed,
             MemberStatus::Left => self.keep_left,
@@ -213,8 +213,8 @@ impl Config {
                 return Duration::MAX;
             }
         };
-        match is_brief {
-            true => keep.min(limits::BRIEF_KEPT),
+        match is_short_lived {
+            true => keep.min(limits::SHORT_RETENTION),
             false => keep,
         }
     }

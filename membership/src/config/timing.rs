@@ -18,7 +18,7 @@ pub(crate) struct Timing {
     /// The timeout of the second stage, the indirect and stream pings.
     pub indirect: Duration,
     /// How long a witness tries to reach the target.
-    pub jury: Duration,
+    pub witness: Duration,
     /// The minimum suspicion timeout for up to 50 members.
     pub suspicion: Duration,
     /// The ratio of the maximum suspicion timeout to the minimum.
@@ -58,9 +58,9 @@ const QUERY_ROUNDS: f64 = 16.0;
 /// Members that an indirect probe goes through. Source: memberlist.
 const RELAYS: usize = 3;
 /// log10(50): the suspicion timeout is constant up to 50 members.
-const PATIENT_SIZE: f64 = 1.7;
+const BASE_SIZE_LOG: f64 = 1.7;
 /// Unanswered join rounds after which their interval doubles.
-const PATIENT_ROUNDS: u32 = 8;
+const BACKOFF_ROUNDS: u32 = 8;
 
 impl Timing {
     pub fn new(config: &Config) -> Timing {
@@ -82,14 +82,14 @@ impl Timing {
         if let Some(interval) = tuning.probe_interval {
             let scale = interval.as_secs_f64() / self.probe_period.as_secs_f64();
             self.probe_period = interval;
-            for stage in [&mut self.probe_rtt, &mut self.indirect, &mut self.jury] {
+            for stage in [&mut self.probe_rtt, &mut self.indirect, &mut self.witness] {
                 *stage = stage.mul_f64(scale);
             }
         }
         if let Some(timeout) = tuning.probe_timeout {
             self.probe_rtt = timeout;
             self.indirect = timeout;
-            self.jury = timeout;
+            self.witness = timeout;
         }
         for (own, tuned) in [
             (&mut self.suspicion, tuning.suspicion),
@@ -107,7 +107,7 @@ impl Timing {
 
     /// Whether the stages of a probe fit the time between two probes.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let stages = self.probe_rtt + self.indirect + self.jury;
+        let stages = self.probe_rtt + self.indirect + self.witness;
         if stages > self.probe_period {
             return Err(ConfigError::Probe {
                 timeout: self.probe_rtt,
@@ -123,7 +123,7 @@ impl Timing {
             probe_period: millis(1_000),
             probe_rtt: millis(300),
             indirect: millis(250),
-            jury: millis(250),
+            witness: millis(250),
             suspicion: millis(1_100),
             suspicion_stretch: 4,
             confirmations: 3,
@@ -147,7 +147,7 @@ impl Timing {
                 probe_period: millis(3_000),
                 probe_rtt: millis(1_000),
                 indirect: millis(1_000),
-                jury: millis(800),
+                witness: millis(800),
                 suspicion: millis(5_000),
                 gossip: millis(500),
                 fanout: 4,
@@ -165,7 +165,7 @@ impl Timing {
                 probe_period: millis(500),
                 probe_rtt: millis(170),
                 indirect: millis(150),
-                jury: millis(150),
+                witness: millis(150),
                 suspicion: millis(2_000),
                 suspicion_stretch: 2,
                 gossip: millis(100),
@@ -190,9 +190,9 @@ impl Timing {
 
     /// The minimum and maximum suspicion timeout.
     pub fn suspicion(&self, members: usize) -> (Duration, Duration) {
-        let scale = (members.max(1) as f64).log10().max(PATIENT_SIZE) / PATIENT_SIZE;
-        let least = self.suspicion.mul_f64(scale);
-        (least, least * self.suspicion_stretch)
+        let scale = (members.max(1) as f64).log10().max(BASE_SIZE_LOG) / BASE_SIZE_LOG;
+        let min = self.suspicion.mul_f64(scale);
+        (min, min * self.suspicion_stretch)
     }
 
     /// The delay of the first gossip round after an idle period: short, so that updates spread quickly, but
@@ -209,19 +209,19 @@ impl Timing {
     }
 
     /// The interval of join rounds. It doubles after every eight unanswered rounds, up to `join_again`.
-    pub fn join_in(&self, asked_in_vain: u32) -> Duration {
-        let doublings = (asked_in_vain / PATIENT_ROUNDS).min(16);
+    pub fn join_interval(&self, failed_rounds: u32) -> Duration {
+        let doublings = (failed_rounds / BACKOFF_ROUNDS).min(16);
         (self.join * (1 << doublings)).min(self.join_again)
     }
 
     /// The default query timeout. Source: Serf.
     pub fn query(&self, members: usize) -> Duration {
-        let tenfolds = (members as f64 + 1.0).log10().ceil().max(1.0);
-        self.gossip.mul_f64(QUERY_ROUNDS * tenfolds)
+        let magnitude = (members as f64 + 1.0).log10().ceil().max(1.0);
+        self.gossip.mul_f64(QUERY_ROUNDS * magnitude)
     }
 
     /// The sync interval, which grows above 32 members as in memberlist.
-    pub fn sync_in(&self, members: usize) -> Duration {
+    pub fn sync_interval(&self, members: usize) -> Duration {
         if members <= 32 {
             return self.sync;
         }
@@ -283,8 +283,8 @@ mod tests {
             let timing = Timing::of(profile);
             assert!(grows(&|n| timing.suspicion(n).0));
             assert!(grows(&|n| timing.suspicion(n).1));
-            assert!(grows(&|n| timing.sync_in(n)));
-            let stages = timing.probe_rtt + timing.indirect + timing.jury;
+            assert!(grows(&|n| timing.sync_interval(n)));
+            let stages = timing.probe_rtt + timing.indirect + timing.witness;
             assert!(stages < timing.probe_period, "all stages fit one period");
         }
         let lan = Timing::of(Profile::Lan);
@@ -297,7 +297,8 @@ mod tests {
     #[test]
     fn join_retries_back_off_to_a_maximum() {
         let lan = Timing::of(Profile::Lan);
-        let seconds = [0, 7, 8, 16, 24, 32, 40, u32::MAX].map(|vain| lan.join_in(vain).as_secs());
+        let seconds =
+            [0, 7, 8, 16, 24, 32, 40, u32::MAX].map(|rounds| lan.join_interval(rounds).as_secs());
         assert_eq!(seconds, [1, 1, 2, 4, 8, 16, 30, 30]);
     }
 

@@ -27,7 +27,7 @@ const ROUNDS: u32 = 32;
 /// The state of a bulk probe; the default while none is running.
 #[derive(Debug, Default)]
 pub(crate) struct BulkProbe {
-    /// Attempts and next deadline of each target. At most [`limits::CALLED`], plus one per period.
+    /// Attempts and next deadline of each target. At most [`limits::BULK_PROBE_TARGETS`], plus one per period.
     called: BTreeMap<NodeId, (u32, Instant)>,
     /// When the next verified member is added.
     turn: Instant,
@@ -38,7 +38,7 @@ pub(crate) struct BulkProbe {
 fn silent(table: &Table, suspicions: &Suspicions) -> usize {
     let suspects = suspicions.suspects();
     let rows = suspects.filter_map(|node| table.get(node));
-    let silent = rows.filter(|row| row.is_up() && !row.proven);
+    let silent = rows.filter(|row| row.is_up() && !row.verified);
     silent.take(SILENT).count()
 }
 
@@ -55,7 +55,7 @@ impl BulkProbe {
 
     pub fn start_if_needed(rt: &mut Runtime, table: &Table, suspicions: &Suspicions) {
         if silent(table, suspicions) == SILENT {
-            rt.schedule.ensure(rt.now, Timer::RollCall);
+            rt.schedule.ensure(rt.now, Timer::BulkProbe);
         }
     }
 
@@ -79,14 +79,14 @@ impl BulkProbe {
             .map(|(node, (_, due))| (*due, *node))
             .collect();
         due.sort_unstable();
-        due.truncate(limits::CALLS_AT_ONCE);
+        due.truncate(limits::BULK_PROBE_BATCH);
         Some(due.into_iter().map(|(_, node)| node).collect())
     }
 
     /// Schedules the next round, replacing a timer that a new suspicion may have set.
     pub fn end_round(rt: &mut Runtime) {
         let next = rt.now + rt.timing.probe_period / ROUNDS;
-        rt.schedule.replace(next, Timer::RollCall);
+        rt.schedule.replace(next, Timer::BulkProbe);
     }
 
     /// Adds unverified members, and one verified member per period.
@@ -96,16 +96,16 @@ impl BulkProbe {
             let node = row.member().id;
             row.is_up() && !row.leaving && !called.contains_key(&node) && !suspicions.has(node)
         };
-        let room = limits::CALLED.saturating_sub(called.len());
+        let room = limits::BULK_PROBE_TARGETS.saturating_sub(called.len());
         let others = table.others().filter(free);
-        let silent = others.filter(|row| !row.proven).take(room);
+        let silent = others.filter(|row| !row.verified).take(room);
         let mut new: Vec<NodeId> = silent.map(|row| row.member().id).collect();
         if self.turn <= now {
             let others = table.others().filter(free);
-            let proven = others.filter(|row| row.proven);
-            let proven: Vec<NodeId> = proven.map(|row| row.member().id).collect();
-            if !proven.is_empty() {
-                new.push(proven[rt.dice.below(proven.len() as u64) as usize]);
+            let verified = others.filter(|row| row.verified);
+            let verified: Vec<NodeId> = verified.map(|row| row.member().id).collect();
+            if !verified.is_empty() {
+                new.push(verified[rt.dice.below(verified.len() as u64) as usize]);
             }
             self.turn = now + rt.timing.probe_period;
         }

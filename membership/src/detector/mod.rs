@@ -15,5 +15,5 @@ pub(crate) use bulk_probe::BulkProbe;
 pub(crate) use health::Health;
 pub(crate) use probe::Prober;
 pub(crate) use suspicion::{Suspicions, Timeout};
-pub(crate) use swim::{Fired, Swim, Wanted};
+pub(crate) use swim::{Effects, Fired, Swim};
 pub(crate) use witness::Witness;

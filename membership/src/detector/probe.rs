@@ -80,7 +80,7 @@ impl Prober {
         };
         rt.stats.probes_failed += 1;
         // While a bulk probe gets answers, a silent unverified member does not indicate a local fault.
-        if row.proven || !bulk.has_answer() {
+        if row.verified || !bulk.has_answer() {
             let missing = probe.relays - probe.nacks;
             health.worsen(if probe.relays == 0 { 1 } else { missing });
         }
@@ -123,7 +123,7 @@ impl Prober {
             rt.send(via, Traffic::Probe, writer);
         }
         let time = rt.timing.indirect * health.factor();
-        rt.schedule.replace(rt.now + time, Timer::Jury);
+        rt.schedule.replace(rt.now + time, Timer::ThirdStage);
     }
 
     /// Asks witnesses if the probe is still unanswered.
@@ -134,7 +134,7 @@ impl Prober {
         {
             probe.round = witness::ask(rt, table, probe.target, row.incarnation, row.is_suspect());
             // No answer can follow the witnesses' reports, so the probe ends early.
-            let time = (rt.timing.jury + rt.timing.jury / 4) * health.factor();
+            let time = (rt.timing.witness + rt.timing.witness / 4) * health.factor();
             let end = Timer::Swim(swim.probe_end());
             rt.schedule.advance(rt.now + time, end);
         }

@@ -17,9 +17,9 @@ use crate::runtime::{Runtime, Timer};
 use crate::wire::{Identity, Report};
 
 /// Caps the local health multiplier, so that an isolated node still declares failures in reasonable time.
-const PATIENCE: u32 = 3;
+const MAX_HEALTH_FACTOR: u32 = 3;
 /// The maximum rounds of witness requests per suspicion.
-const ASKS: u32 = 8;
+const MAX_ROUNDS: u32 = 8;
 
 #[derive(Clone, Debug)]
 struct Suspicion {
@@ -30,8 +30,8 @@ struct Suspicion {
     since: Instant,
     confirmed: BTreeSet<NodeId>,
     /// When to ask witnesses again.
-    ask: Instant,
-    asks: u32,
+    next_round: Instant,
+    rounds: u32,
 }
 
 /// The suspicion timeout for one cluster size and local health score.
@@ -46,7 +46,7 @@ pub(crate) struct Timeout {
 impl Timeout {
     pub fn new(timing: &Timing, table: &Table, health: Health) -> Timeout {
         let (min, max) = timing.suspicion(table.living());
-        let factor = health.factor().min(PATIENCE);
+        let factor = health.factor().min(MAX_HEALTH_FACTOR);
         Timeout {
             min: min * factor,
             max: max * factor,
@@ -60,7 +60,7 @@ impl Timeout {
     }
 
     fn needs_witnesses(self, suspicion: &Suspicion) -> bool {
-        suspicion.confirmed.len() < self.expected && suspicion.asks < ASKS
+        suspicion.confirmed.len() < self.expected && suspicion.rounds < MAX_ROUNDS
     }
 }
 
@@ -77,40 +77,40 @@ fn time_left(min: Duration, max: Duration, confirmed: usize, expected: usize) ->
 /// At most one suspicion per node.
 #[derive(Debug, Default)]
 pub(crate) struct Suspicions {
-    held: BTreeMap<NodeId, Suspicion>,
+    active: BTreeMap<NodeId, Suspicion>,
 }
 
 impl Suspicions {
     /// Extends all timeouts by the length of a local stall.
     pub fn postpone(&mut self, by: Duration) {
-        for suspicion in self.held.values_mut() {
+        for suspicion in self.active.values_mut() {
             suspicion.since = suspicion.since + by;
-            suspicion.ask = suspicion.ask + by;
+            suspicion.next_round = suspicion.next_round + by;
         }
     }
 
     pub fn suspects(&self) -> impl Iterator<Item = NodeId> {
-        self.held.keys().copied()
+        self.active.keys().copied()
     }
 
     pub fn has(&self, node: NodeId) -> bool {
-        self.held.contains_key(&node)
+        self.active.contains_key(&node)
     }
 
     pub fn count(&self) -> usize {
-        self.held.len()
+        self.active.len()
     }
 
     /// Requests no confirmations for a suspect, which therefore gets the maximum timeout.
-    pub fn ask_nobody_about(&mut self, node: NodeId) {
-        if let Some(suspicion) = self.held.get_mut(&node) {
-            suspicion.asks = ASKS;
+    pub fn skip_witnesses(&mut self, node: NodeId) {
+        if let Some(suspicion) = self.active.get_mut(&node) {
+            suspicion.rounds = MAX_ROUNDS;
         }
     }
 
     fn get_mut(&mut self, identity: Identity, incarnation: u16) -> Option<&mut Suspicion> {
-        let held = self.held.get_mut(&identity.node);
-        held.filter(|held| held.identity == identity && held.incarnation == incarnation)
+        let active = self.active.get_mut(&identity.node);
+        active.filter(|active| active.identity == identity && active.incarnation == incarnation)
     }
 
     /// Raises a suspicion, or adds confirmations to an existing one.
@@ -135,10 +135,10 @@ impl Suspicions {
                 timer,
                 since: now,
                 confirmed,
-                ask: now,
-                asks: 0,
+                next_round: now,
+                rounds: 0,
             };
-            let old = self.held.insert(identity.node, suspicion);
+            let old = self.active.insert(identity.node, suspicion);
             // A second suspicion of one node means that the first was refuted.
             rt.stats.suspicions_refuted += u64::from(old.is_some());
         }
@@ -158,9 +158,9 @@ impl Suspicions {
     }
 
     fn arm(&self, rt: &mut Runtime, timeout: Timeout) {
-        let held = self.held.values();
-        let next = held.map(|suspicion| match timeout.needs_witnesses(suspicion) {
-            true => timeout.deadline(suspicion).min(suspicion.ask),
+        let active = self.active.values();
+        let next = active.map(|suspicion| match timeout.needs_witnesses(suspicion) {
+            true => timeout.deadline(suspicion).min(suspicion.next_round),
             false => timeout.deadline(suspicion),
         });
         if let Some(next) = next.min() {
@@ -175,7 +175,7 @@ impl Suspicions {
         timeout: Timeout,
     ) -> Vec<(Identity, foca::Timer<Identity>)> {
         let mut expired = Vec::new();
-        self.held.retain(|_, suspicion| {
+        self.active.retain(|_, suspicion| {
             let is_due = timeout.deadline(suspicion) <= now;
             if is_due {
                 expired.push((suspicion.identity, suspicion.timer.clone()));
@@ -188,11 +188,11 @@ impl Suspicions {
     /// Requests confirmations for the suspicions that lack them, and sets the timer.
     pub fn ask_witnesses(&mut self, rt: &mut Runtime, table: &Table, health: Health) {
         let timeout = Timeout::new(&rt.timing, table, health);
-        for suspicion in self.held.values_mut() {
-            if suspicion.ask <= rt.now && timeout.needs_witnesses(suspicion) {
-                suspicion.asks += 1;
-                suspicion.ask = rt.now + rt.timing.jury * 2 * health.factor();
-                if table.stands(&suspicion.identity, suspicion.incarnation) {
+        for suspicion in self.active.values_mut() {
+            if suspicion.next_round <= rt.now && timeout.needs_witnesses(suspicion) {
+                suspicion.rounds += 1;
+                suspicion.next_round = rt.now + rt.timing.witness * 2 * health.factor();
+                if table.is_suspect_at(&suspicion.identity, suspicion.incarnation) {
                     witness::ask(rt, table, suspicion.identity, suspicion.incarnation, true);
                 }
             }
@@ -207,15 +207,11 @@ mod tests {
 
     #[test]
     fn each_confirmation_shortens_the_time() {
-        let (least, most) = (Duration::from_secs(1), Duration::from_secs(6));
+        let (min, max) = (Duration::from_secs(1), Duration::from_secs(6));
         let times: Vec<_> = (0..5)
-            .map(|confirmed| time_left(least, most, confirmed, 3).as_millis())
+            .map(|confirmed| time_left(min, max, confirmed, 3).as_millis())
             .collect();
         assert_eq!(times, [6_000, 3_500, 2_037, 1_000, 1_000]);
-        assert_eq!(
-            time_left(least, most, 0, 0),
-            least,
-            "there are no witnesses"
-        );
+        assert_eq!(time_left(min, max, 0, 0), min, "there are no witnesses");
     }
 }

@@ -16,9 +16,9 @@ use crate::wire::{Identity, SwimCodec, SwimPacket};
 
 /// Adapts the seeded RNG to `rand_core`.
 #[derive(Debug)]
-struct Chance(Dice);
+struct SeededRng(Dice);
 
-impl rand_core::TryRng for Chance {
+impl rand_core::TryRng for SeededRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -40,7 +40,7 @@ impl rand_core::TryRng for Chance {
 
 /// The effects of one call to `foca`.
 #[derive(Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct Effects {
     pub sends: Vec<(Identity, Bytes)>,
     pub timers: Vec<(foca::Timer<Identity>, Duration)>,
     /// Nodes whose state may have changed. It can hold duplicates.
@@ -59,12 +59,12 @@ pub(crate) enum Fired {
     /// A suspicion had been refuted.
     Refuted,
     /// Anything else.
-    Plain,
+    Other,
 }
 
 /// The SWIM member of this node.
 pub(crate) struct Swim {
-    foca: Foca<Identity, SwimCodec, Chance, NoCustomBroadcast>,
+    foca: Foca<Identity, SwimCodec, SeededRng, NoCustomBroadcast>,
     runtime: AccumulatingRuntime<Identity>,
     /// The token of valid timers, copied from the latest probe timer that `foca` set.
     token: foca::TimerToken,
@@ -83,7 +83,7 @@ impl fmt::Debug for Swim {
 impl Swim {
     pub fn new(identity: Identity, config: foca::Config, dice: Dice, plants: Plants) -> Swim {
         Swim {
-            foca: Foca::new(identity, config, Chance(dice), SwimCodec),
+            foca: Foca::new(identity, config, SeededRng(dice), SwimCodec),
             runtime: AccumulatingRuntime::new(),
             token: foca::TimerToken::default(),
             plants,
@@ -112,11 +112,11 @@ impl Swim {
             .collect()
     }
 
-    fn holds(&self, identity: &Identity, wanted: impl Fn(&Member<Identity>) -> bool) -> bool {
+    fn holds(&self, identity: &Identity, predicate: impl Fn(&Member<Identity>) -> bool) -> bool {
         self.foca
             .iter_membership_state()
             .find(|member| member.id().node == identity.node)
-            .is_some_and(|member| member.id() == identity && wanted(member))
+            .is_some_and(|member| member.id() == identity && predicate(member))
     }
 
     /// Whether exactly this identity is down.
@@ -126,36 +126,36 @@ impl Swim {
 
     /// Returns whether `foca` accepted the packet. The caller must add the sender to `touched` if its state
     /// may have changed.
-    pub fn receive(&mut self, packet: &SwimPacket) -> (bool, Wanted) {
+    pub fn receive(&mut self, packet: &SwimPacket) -> (bool, Effects) {
         let bytes = packet.encode();
         let outcome = self.foca.handle_data(&bytes, &mut self.runtime);
-        let mut wanted = self.collect();
-        wanted
+        let mut effects = self.collect();
+        effects
             .touched
             .extend(packet.updates.iter().map(|member| member.id().node));
-        (outcome.is_ok(), wanted)
+        (outcome.is_ok(), effects)
     }
 
-    pub fn fire(&mut self, timer: foca::Timer<Identity>) -> (Fired, Wanted) {
-        let mut fired = Fired::Plain;
+    pub fn fire(&mut self, timer: foca::Timer<Identity>) -> (Fired, Effects) {
+        let mut fired = Fired::Other;
         if let foca::Timer::ChangeSuspectToDown {
             member_id,
             incarnation,
             ..
         } = &timer
         {
-            let standing = |member: &Member<Identity>| {
+            let unrefuted = |member: &Member<Identity>| {
                 member.state() == State::Suspect && member.incarnation() == *incarnation
             };
-            if self.holds(member_id, standing) {
+            if self.holds(member_id, unrefuted) {
                 fired = Fired::Declared;
             } else if self.plants.has(Plant::IgnoreRefutations) {
                 let down = Member::new(*member_id, u16::MAX, State::Down);
                 return (Fired::Declared, self.apply(down, true));
             } else if self.holds_down(member_id) {
-                return (Fired::Plain, Wanted::default());
+                return (Fired::Other, Effects::default());
             } else {
-                return (Fired::Refuted, Wanted::default());
+                return (Fired::Refuted, Effects::default());
             }
         }
         // The only error is a probe cycle that a stall cut short, from which it recovers itself.
@@ -164,31 +164,31 @@ impl Swim {
     }
 
     /// Applies an update that did not arrive in a SWIM packet.
-    pub fn apply(&mut self, member: Member<Identity>, spread: bool) -> Wanted {
+    pub fn apply(&mut self, member: Member<Identity>, spread: bool) -> Effects {
         let node = member.id().node;
         let outcome = self
             .foca
             .apply_many(std::iter::once(member), spread, &mut self.runtime);
         assert!(outcome.is_ok(), "identities always encode");
-        let mut wanted = self.collect();
-        wanted.touched.push(node);
-        wanted
+        let mut effects = self.collect();
+        effects.touched.push(node);
+        effects
     }
 
     /// Adds live members without gossiping them.
-    pub fn acquaint(&mut self, identities: impl Iterator<Item = Identity>) -> Wanted {
+    pub fn acquaint(&mut self, identities: impl Iterator<Item = Identity>) -> Effects {
         let members = identities.map(Member::alive);
         let outcome = self.foca.apply_many(members, false, &mut self.runtime);
         assert!(outcome.is_ok(), "identities always encode");
-        let mut wanted = self.collect();
-        wanted.touched.clear();
+        let mut effects = self.collect();
+        effects.touched.clear();
         // Free the capacity that the queues have grown to.
         self.runtime = AccumulatingRuntime::new();
-        wanted
+        effects
     }
 
     /// A timer that declares a suspect dead, for a suspicion that `foca` did not raise itself.
-    pub fn doom(&self, identity: Identity, incarnation: u16) -> foca::Timer<Identity> {
+    pub fn suspicion_timer(&self, identity: Identity, incarnation: u16) -> foca::Timer<Identity> {
         foca::Timer::ChangeSuspectToDown {
             member_id: identity,
             incarnation,
@@ -201,14 +201,14 @@ impl Swim {
         foca::Timer::ProbeRandomMember(self.token)
     }
 
-    pub fn announce(&mut self, to: Identity) -> Wanted {
+    pub fn announce(&mut self, to: Identity) -> Effects {
         let outcome = self.foca.announce(to, &mut self.runtime);
         assert!(outcome.is_ok(), "a header always fits a packet");
         self.collect()
     }
 
     /// Sends the queued updates to random members.
-    pub fn gossip(&mut self) -> Wanted {
+    pub fn gossip(&mut self) -> Effects {
         let outcome = self.foca.gossip(&mut self.runtime);
         assert!(outcome.is_ok(), "a header always fits a packet");
         self.collect()
@@ -220,7 +220,7 @@ impl Swim {
     }
 
     /// Declares this node dead, which is how SWIM leaves.
-    pub fn leave(&mut self) -> Wanted {
+    pub fn leave(&mut self) -> Effects {
         let outcome = self.foca.leave_cluster(&mut self.runtime);
         assert!(outcome.is_ok(), "a header always fits a packet");
         self.collect()
@@ -233,15 +233,15 @@ impl Swim {
         assert!(outcome.is_ok(), "forgetting cannot fail");
     }
 
-    fn collect(&mut self) -> Wanted {
-        let mut wanted = Wanted::default();
+    fn collect(&mut self) -> Effects {
+        let mut effects = Effects::default();
         while let Some(send) = self.runtime.to_send() {
-            wanted.sends.push(send);
+            effects.sends.push(send);
         }
         while let Some((delay, timer)) = self.runtime.to_schedule() {
             match &timer {
                 foca::Timer::ChangeSuspectToDown { member_id, .. } => {
-                    wanted.touched.push(member_id.node);
+                    effects.touched.push(member_id.node);
                 }
                 foca::Timer::ProbeRandomMember(token) => self.token = *token,
                 foca::Timer::SendIndirectProbe { .. }
@@ -250,20 +250,20 @@ impl Swim {
                 | foca::Timer::PeriodicGossip(_)
                 | foca::Timer::RemoveDown(_) => {}
             }
-            wanted.timers.push((timer, delay));
+            effects.timers.push((timer, delay));
         }
         while let Some(notification) = self.runtime.to_notify() {
             match notification {
                 OwnedNotification::MemberUp(id) | OwnedNotification::MemberDown(id) => {
-                    wanted.touched.push(id.node);
+                    effects.touched.push(id.node);
                 }
-                OwnedNotification::Rename(_, id) => wanted.touched.push(id.node),
-                OwnedNotification::Rejoin(_) => wanted.renewed = true,
-                OwnedNotification::Active => wanted.connected = true,
+                OwnedNotification::Rename(_, id) => effects.touched.push(id.node),
+                OwnedNotification::Rejoin(_) => effects.renewed = true,
+                OwnedNotification::Active => effects.connected = true,
                 OwnedNotification::Idle | OwnedNotification::Defunct => {}
             }
         }
-        wanted
+        effects
     }
 }
 
@@ -293,8 +293,8 @@ mod tests {
             // The indirect stage first, as it comes first in time.
             timers.sort_by_key(|(_, delay)| *delay);
             let (timer, _) = timers.remove(0);
-            let (_, wanted) = swim.fire(timer);
-            timers.extend(wanted.timers);
+            let (_, effects) = swim.fire(timer);
+            timers.extend(effects.timers);
         }
         panic!("no suspicion was raised");
     }
@@ -317,9 +317,9 @@ mod tests {
     fn a_refuted_suspicion_sends_no_death_notice() {
         let (mut swim, two, timer) = suspecting();
         refute(&mut swim, two);
-        let (fired, wanted) = swim.fire(timer);
+        let (fired, effects) = swim.fire(timer);
         assert_eq!(fired, Fired::Refuted);
-        assert!(wanted.sends.is_empty());
+        assert!(effects.sends.is_empty());
     }
 
     /// The reason for the guard in `fire`. If this test fails, `foca` has been fixed.
@@ -330,11 +330,11 @@ mod tests {
         let outcome = swim.foca.handle_timer(timer, &mut swim.runtime);
         assert!(outcome.is_ok());
         let sends = swim.collect().sends;
-        let told = sends.iter().any(|(to, bytes)| {
+        let notified = sends.iter().any(|(to, bytes)| {
             let packet = SwimPacket::decode(bytes).expect("foca's packets decode");
             *to == two && packet.header.message == Message::TurnUndead
         });
-        assert!(told, "{sends:?}");
+        assert!(notified, "{sends:?}");
         assert!(
             !swim.holds_down(&two),
             "foca itself considers the member alive"

@@ -71,21 +71,21 @@ enum Request {
 /// The checks and indirect pings that this node performs for other members.
 #[derive(Debug, Default)]
 pub(crate) struct Witness {
-    /// Each with its deadline. Beyond [`limits::ERRANDS`], a request is ignored as if its datagram had been lost.
+    /// Each with its deadline. Beyond [`limits::WITNESS_REQUESTS`], a request is ignored as if its datagram had been lost.
     open: Vec<(Instant, Request)>,
 }
 
 impl Witness {
     /// Starts a check for another member.
     pub fn on_doubt(&mut self, rt: &mut Runtime, requester: SocketAddr, doubt: Doubt) {
-        if self.open.len() < limits::ERRANDS {
+        if self.open.len() < limits::WITNESS_REQUESTS {
             self.call(rt, requester, doubt, 1);
             self.arm(rt);
         }
     }
 
     fn call(&mut self, rt: &mut Runtime, requester: SocketAddr, doubt: Doubt, calls: u32) {
-        debug_assert!(calls <= CALLS && self.open.len() < limits::ERRANDS);
+        debug_assert!(calls <= CALLS && self.open.len() < limits::WITNESS_REQUESTS);
         let to = doubt.identity.address();
         rt.send_message(to, kind::CALL, &proto::Doubt::from(doubt));
         let check = Request::Check {
@@ -93,7 +93,7 @@ impl Witness {
             doubt,
             calls,
         };
-        self.open.push((rt.now + rt.timing.jury / CALLS, check));
+        self.open.push((rt.now + rt.timing.witness / CALLS, check));
     }
 
     /// Forwards a target's answer to the members that asked for it.
@@ -118,7 +118,7 @@ impl Witness {
         target: NodeId,
         number: u8,
     ) {
-        if self.open.len() < limits::ERRANDS {
+        if self.open.len() < limits::WITNESS_REQUESTS {
             // The last fifth of the requester's timeout is left for the nack to arrive.
             let due = rt.now + rt.timing.indirect * 4 / 5;
             let relay = Request::Relay {
@@ -141,7 +141,7 @@ impl Witness {
 
     fn arm(&self, rt: &mut Runtime) {
         if let Some(next) = self.open.iter().map(|(due, _)| *due).min() {
-            rt.schedule.replace(next, Timer::Errand);
+            rt.schedule.replace(next, Timer::Witness);
         }
     }
 

@@ -25,7 +25,7 @@ impl Membership {
                         self.rt.stats.count_trip(trip);
                         self.inbound.rtt = Some((src.node, trip));
                     }
-                    self.table.prove(src.node);
+                    self.table.mark_verified(src.node);
                 }
             }
             Message::ForwardedAck {
@@ -33,7 +33,7 @@ impl Membership {
                 probe_number,
             } => {
                 if self.prober.on_ack(origin, *probe_number).is_some() {
-                    self.table.prove(origin.node);
+                    self.table.mark_verified(origin.node);
                 }
             }
             Message::PingReq {
@@ -73,13 +73,7 @@ impl Membership {
     }
 
     /// Refutes a member's claim that this node is suspect or dead.
-    pub(super) fn take_rumour(
-        &mut self,
-        via: Via,
-        identity: Identity,
-        incarnation: u16,
-        gone: bool,
-    ) {
+    pub(super) fn on_rumour(&mut self, via: Via, identity: Identity, incarnation: u16, gone: bool) {
         if identity == self.swim.identity() {
             // A suspicion is piggybacked on a ping, whose ack carries the refutation.
             self.refute(identity, incarnation);
@@ -92,8 +86,8 @@ impl Membership {
     /// Refutes a suspicion or a death of this node, unless its incarnation is already higher.
     pub(super) fn refute(&mut self, accused: Identity, incarnation: u16) {
         let me = self.table.me();
-        let news = accused == me.identity() && incarnation >= me.incarnation;
-        if !news || !self.rt.is_running() {
+        let is_current = accused == me.identity() && incarnation >= me.incarnation;
+        if !is_current || !self.rt.is_running() {
             return;
         }
         self.rt.stats.refutations += 1;
@@ -103,8 +97,8 @@ impl Membership {
             self.table.me_mut().incarnation = incarnation + 1;
         }
         let suspect = Member::new(accused, incarnation, State::Suspect);
-        let wanted = self.swim.apply(suspect, true);
-        self.absorb(wanted);
+        let effects = self.swim.apply(suspect, true);
+        self.apply_effects(effects);
     }
 
     /// Handles the answer to a call, sent by the target or forwarded by a witness.
@@ -122,16 +116,16 @@ impl Membership {
             return;
         }
         let called = round == self.challenges.nonce(identity.node, identity.generation);
-        let forgotten = called && self.table.take_back(&identity);
-        self.hear(Member::new(identity, incarnation, State::Alive), true);
+        let was_pruned = called && self.table.remove_tombstone(&identity);
+        self.apply_update(Member::new(identity, incarnation, State::Alive), true);
         if called {
-            self.table.prove(identity.node);
+            self.table.mark_verified(identity.node);
             self.bulk_probe.on_answer(identity.node, &mut self.health);
         }
-        if forgotten {
+        if was_pruned {
             // The other members have pruned it too. They accept it again once it refutes with a higher
             // incarnation.
-            self.table.tell_dead(&mut self.rt, identity);
+            self.table.notify_dead(&mut self.rt, identity);
         }
         if round == 0 {
             return;
@@ -142,10 +136,10 @@ impl Membership {
             let me = self.swim.identity();
             let answer = SwimPacket::bare(identity, incarnation, me, Message::Ack(number));
             self.rt.stats.vouched += 1;
-            self.table.prove(identity.node);
-            let (_accepted, mut wanted) = self.swim.receive(&answer);
-            wanted.touched.push(identity.node);
-            self.absorb(wanted);
+            self.table.mark_verified(identity.node);
+            let (_accepted, mut effects) = self.swim.receive(&answer);
+            effects.touched.push(identity.node);
+            self.apply_effects(effects);
         }
     }
 
@@ -160,49 +154,49 @@ impl Membership {
 
     /// Raises a suspicion outside a probe: a peer reports the member as dead, or it has missed a bulk
     /// probe.
-    pub(super) fn accuse(&mut self, identity: Identity, incarnation: u16) {
+    pub(super) fn suspect(&mut self, identity: Identity, incarnation: u16) {
         let suspect = Member::new(identity, incarnation, State::Suspect);
-        let wanted = self.swim.apply(suspect, true);
-        self.absorb(wanted);
-        let doom = self.swim.doom(identity, incarnation);
+        let effects = self.swim.apply(suspect, true);
+        self.apply_effects(effects);
+        let timer = self.swim.suspicion_timer(identity, incarnation);
         let rt = &mut self.rt;
         let timeout = Timeout::new(&rt.timing, &self.table, self.health);
-        (self.suspicions).raise(rt, timeout, doom, identity, incarnation, BTreeSet::new());
+        (self.suspicions).raise(rt, timeout, timer, identity, incarnation, BTreeSet::new());
     }
 
     /// Declares expired suspects dead, and requests confirmations for the rest.
-    pub(super) fn look_at_suspicions(&mut self) {
+    pub(super) fn expire_suspicions(&mut self) {
         let timeout = Timeout::new(&self.rt.timing, &self.table, self.health);
         for (identity, timer) in self.suspicions.expire(self.rt.now, timeout) {
-            let (fired, wanted) = self.swim.fire(timer);
+            let (fired, effects) = self.swim.fire(timer);
             match fired {
                 Fired::Declared => self.rt.stats.declared += 1,
                 Fired::Refuted => {
                     self.rt.stats.suspicions_refuted += 1;
                     // The refutation shows that the member exists.
-                    self.table.prove(identity.node);
+                    self.table.mark_verified(identity.node);
                 }
-                Fired::Plain => {}
+                Fired::Other => {}
             }
-            self.absorb(wanted);
+            self.apply_effects(effects);
             if fired == Fired::Declared {
-                self.table.tell_dead(&mut self.rt, identity);
+                self.table.notify_dead(&mut self.rt, identity);
             }
         }
         (self.suspicions).ask_witnesses(&mut self.rt, &self.table, self.health);
     }
 
     /// Runs one round of the bulk probe, and suspects the targets that have missed all calls.
-    pub(super) fn call_roll(&mut self) {
+    pub(super) fn run_bulk_probe(&mut self) {
         let targets = (self.bulk_probe).begin_round(&mut self.rt, &self.table, &self.suspicions);
         let Some(targets) = targets else { return };
         for node in targets {
             let silent = (self.bulk_probe).call(&mut self.rt, &self.table, &self.challenges, node);
             let Some(row) = silent else { continue };
-            let (identity, incarnation, proven) = (row.identity(), row.incarnation, row.proven);
-            self.accuse(identity, incarnation);
-            if !proven && self.suspicions.count() > FEW_SUSPECTS {
-                self.suspicions.ask_nobody_about(node);
+            let (identity, incarnation, verified) = (row.identity(), row.incarnation, row.verified);
+            self.suspect(identity, incarnation);
+            if !verified && self.suspicions.count() > FEW_SUSPECTS {
+                self.suspicions.skip_witnesses(node);
             }
         }
         BulkProbe::end_round(&mut self.rt);

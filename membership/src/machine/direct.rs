@@ -38,7 +38,7 @@ impl Membership {
         self.rt.send_message(address, kind::DIRECT, &direct);
     }
 
-    pub(super) fn take_direct(&mut self, from: NodeId, to: Life, bytes: Bytes) {
+    pub(super) fn on_direct(&mut self, from: NodeId, to: Life, bytes: Bytes) {
         if to.node == self.config.id && to.generation == self.config.generation {
             self.rt.emit(Output::Direct { from, bytes });
         }

@@ -34,24 +34,24 @@ impl Membership {
 
     /// Replaces the keys. A silent seed may accept one of the new ones, so a joining node retries.
     pub(super) fn set_secrecy(&mut self, secrecy: Secrecy) {
-        self.rt.seal.set_secrecy(secrecy);
+        self.rt.cipher.set_secrecy(secrecy);
         if !self.is_joined() {
             self.seeds.retry(&mut self.rt, Duration::ZERO);
         }
     }
 
     /// Replies with this node's identity, and with the holder of the sender's name if it is taken.
-    pub(super) fn answer_hello(&mut self, to: Via, asker: &Identity, name: &Name, challenge: u64) {
+    pub(super) fn on_hello(&mut self, to: Via, joiner: &Identity, name: &Name, challenge: u64) {
         if !self.rt.is_running() {
             return;
         }
-        self.broadcaster.events.history.settle();
-        if asker.node != self.config.id && *name == self.config.name {
+        self.broadcaster.events.history.fix_start();
+        if joiner.node != self.config.id && *name == self.config.name {
             self.rt.stats.name_conflicts += 1;
         }
         // Between two joining nodes the lower id gets the name; otherwise each would refuse the other.
-        let holder = (self.table.holder_of(name, asker.node))
-            .filter(|holder| *holder < asker.node || !self.gate.is_closed());
+        let holder = (self.table.holder_of(name, joiner.node))
+            .filter(|holder| *holder < joiner.node || !self.gate.is_closed());
         let welcome = proto::Welcome {
             identity: self.swim.identity().to_bytes(),
             challenge,
@@ -66,7 +66,7 @@ impl Membership {
     }
 
     /// Announces this node to a seed that has identified itself, and starts a sync with it.
-    pub(super) fn take_welcome(
+    pub(super) fn on_welcome(
         &mut self,
         from: Via,
         seed: Identity,
@@ -85,23 +85,23 @@ impl Membership {
         }
         if !self.table.is_joined() {
             self.name = NameClaim::default();
-            self.limiter.open(rt.now);
+            self.limiter.suspend(rt.now);
         }
         // The hellos tried several keys. The welcome uses the seed's primary key, so this node adopts it.
         self.foreign_key = None;
         if let Some(key) = self.inbound.key
-            && rt.seal.prefer(key)
+            && rt.cipher.prefer(key)
         {
             rt.emit(Output::SealsWith { key });
         }
         if !self.gate.is_open() {
             // Only the seed's packets after this welcome are known to be fresh.
-            self.replays.begin(seed.node);
+            self.replays.reject_earlier(seed.node);
         }
         self.gate.on_welcome(rt, seed.node);
-        let wanted = self.swim.announce(seed);
-        self.absorb(wanted);
-        self.broadcaster.events.history.await_begin();
+        let effects = self.swim.announce(seed);
+        self.apply_effects(effects);
+        self.broadcaster.events.history.await_start();
         let (rt, table) = (&mut self.rt, &self.table);
         match from {
             Via::Datagram(address) => sync::open(rt, table, &self.broadcaster, address),
@@ -113,7 +113,7 @@ impl Membership {
     /// Contacts a random failed member. If it is alive, it learns that it was declared dead and refutes
     /// that.
     pub(super) fn reconnect(&mut self) {
-        let failed: Vec<_> = match self.table.has_gone() {
+        let failed: Vec<_> = match self.table.has_departed() {
             true => (self.table.others())
                 .filter(|row| row.member().status == MemberStatus::Failed)
                 .map(Row::identity)
@@ -122,9 +122,9 @@ impl Membership {
         };
         if !failed.is_empty() && self.rt.is_running() {
             let chosen = failed[self.rt.dice.below(failed.len() as u64) as usize];
-            let wanted = self.swim.announce(chosen);
-            self.absorb(wanted);
-            self.table.tell_dead(&mut self.rt, chosen);
+            let effects = self.swim.announce(chosen);
+            self.apply_effects(effects);
+            self.table.notify_dead(&mut self.rt, chosen);
             self.rt.stats.reconnects += 1;
         }
         self.rt

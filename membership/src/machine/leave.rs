@@ -26,7 +26,7 @@ impl Membership {
             .emit(Output::Event(event.expect("it was not leaving before")));
         self.notices
             .spread(&mut self.rt, &self.table, Topic::Leaving, life);
-        self.gossip_once();
+        self.gossip_queues();
         let time = match self.is_joined() {
             true => self.rt.timing.leave_spread,
             false => Duration::ZERO,
@@ -43,8 +43,8 @@ impl Membership {
         let member = me.member().clone();
         self.rt
             .emit(Output::Event(MemberEvent::StatusChanged(member)));
-        let wanted = self.swim.leave();
-        self.absorb(wanted);
+        let effects = self.swim.leave();
+        self.apply_effects(effects);
         if !self.is_joined() {
             self.end_leaving();
         } else {

@@ -25,13 +25,13 @@ impl Membership {
         self.table.acquaint(self.rt.now, &new);
         let identities =
             (new.iter()).map(|member| Identity::new(member.id, member.generation, member.gossip));
-        let wanted = self.swim.acquaint(identities);
-        self.absorb(wanted);
-        self.settle();
+        let effects = self.swim.acquaint(identities);
+        self.apply_effects(effects);
+        self.finish_step();
     }
 
     /// Emits a member event, after updating the metadata fetches and the name claim.
-    pub(super) fn say(&mut self, event: MemberEvent) {
+    pub(super) fn emit_event(&mut self, event: MemberEvent) {
         let (rt, table) = (&mut self.rt, &mut self.table);
         match &event {
             MemberEvent::Joined(member) => {
@@ -64,7 +64,7 @@ impl Membership {
             .spread(&mut self.rt, &self.table, Topic::Version, life);
     }
 
-    pub(super) fn take_news(&mut self, from: SocketAddr, held: Vec<Life>, leaving: Vec<Life>) {
+    pub(super) fn on_news(&mut self, from: SocketAddr, held: Vec<Life>, leaving: Vec<Life>) {
         for life in held.iter().chain(&leaving) {
             if life.node == self.config.id && life.generation > self.config.generation {
                 self.end_superseded(life.generation);
@@ -72,7 +72,7 @@ impl Membership {
             }
         }
         for life in leaving {
-            self.hear_leaving(life);
+            self.on_leaving(life);
         }
         for life in held {
             self.fetcher
@@ -81,12 +81,12 @@ impl Membership {
     }
 
     /// Records a member's intent to leave, and gossips it if it is new.
-    pub(super) fn hear_leaving(&mut self, life: Life) {
+    pub(super) fn on_leaving(&mut self, life: Life) {
         if life.node == self.config.id {
             return;
         }
         if let Some(event) = self.table.set_leaving(self.rt.now, life) {
-            self.say(event);
+            self.emit_event(event);
             self.notices
                 .spread(&mut self.rt, &self.table, Topic::Leaving, life);
         }
@@ -94,10 +94,10 @@ impl Membership {
 
     /// Stores metadata, and advertises its version. The first fetch for a generation is not advertised:
     /// every node fetches it anyway, and a cluster that starts or merges would flood the queue.
-    pub(super) fn learn(&mut self, meta: &Meta) {
+    pub(super) fn on_meta(&mut self, meta: &Meta) {
         let first = (self.table.get(meta.life.node)).is_none_or(|row| row.version == 0);
         if let Some(event) = self.table.set_meta(meta) {
-            self.say(event);
+            self.emit_event(event);
             if !first {
                 self.notices
                     .spread(&mut self.rt, &self.table, Topic::Version, meta.life);
@@ -107,12 +107,15 @@ impl Membership {
 
     /// Forgets the members whose retention has expired, and does the other periodic clean-up.
     pub(super) fn reap(&mut self) {
-        if self.table.has_gone() {
+        if self.table.has_departed() {
             let gone = self.table.others().filter(|row| !row.is_up());
-            let over = gone.filter(|row| {
-                row.age(self.rt.now) >= self.config.retention(row.member().status, row.is_brief())
+            let expired = gone.filter(|row| {
+                row.age(self.rt.now)
+                    >= self
+                        .config
+                        .retention(row.member().status, row.is_short_lived())
             });
-            for identity in over.map(Row::identity).collect::<Vec<_>>() {
+            for identity in expired.map(Row::identity).collect::<Vec<_>>() {
                 self.forget(identity);
             }
         }
@@ -126,13 +129,13 @@ impl Membership {
         self.table.remove(identity.node);
         self.swim.forget(identity);
         self.vivaldi.forget(identity.node);
-        self.say(MemberEvent::Reaped(identity.node));
+        self.emit_event(MemberEvent::Reaped(identity.node));
     }
 
     /// Evicts departed members until `count` more members fit, or none is left.
     pub(super) fn make_room(&mut self, count: usize) {
         while self.table.len() + count > limits::MEMBERS {
-            let Some(first) = self.table.dispensable(self.rt.now) else {
+            let Some(first) = self.table.eviction_candidate(self.rt.now) else {
                 return;
             };
             self.forget(first);
@@ -146,7 +149,7 @@ impl Membership {
             return;
         };
         let identity = row.identity();
-        if !self.rt.is_running() || !self.hear_removal(identity, prune) {
+        if !self.rt.is_running() || !self.on_removal(identity, prune) {
             return;
         }
         let removal = proto::removal(identity, prune);
@@ -156,9 +159,9 @@ impl Membership {
     }
 
     /// Applies a removal, unless the member is up or has another identity. Returns whether to forward it.
-    pub(super) fn hear_removal(&mut self, identity: Identity, prune: bool) -> bool {
+    pub(super) fn on_removal(&mut self, identity: Identity, prune: bool) -> bool {
         let Some(row) = self.table.get(identity.node) else {
-            return prune && self.table.note_pruned(identity, 0);
+            return prune && self.table.add_tombstone(identity, 0);
         };
         if row.is_up() || row.identity() != identity {
             return false;
@@ -166,12 +169,12 @@ impl Membership {
         if prune {
             let incarnation = row.incarnation;
             self.table.remove(identity.node);
-            self.table.note_pruned(identity, incarnation);
+            self.table.add_tombstone(identity, incarnation);
             self.swim.forget(identity);
-            self.say(MemberEvent::Reaped(identity.node));
+            self.emit_event(MemberEvent::Reaped(identity.node));
             return true;
         }
         let event = self.table.set_removed(identity);
-        event.map(|event| self.say(event)).is_some()
+        event.map(|event| self.emit_event(event)).is_some()
     }
 }

@@ -12,7 +12,7 @@ use crate::runtime::{Phase, Via};
 use crate::wire::{Entry, Life, proto};
 
 impl Membership {
-    pub(super) fn take_entries(&mut self, via: Via, entries: Vec<Entry>) {
+    pub(super) fn on_entries(&mut self, via: Via, entries: Vec<Entry>) {
         let before = self.rt.outputs().len();
         for entry in entries {
             if self.rt.phase == Phase::Ended {
@@ -38,8 +38,8 @@ impl Membership {
             }
             return;
         }
-        let stranger = self.table.get(identity.node).is_none();
-        if stranger && !self.table.was_pruned(&identity) && !self.limiter.admit(&mut self.rt, via) {
+        let unknown = self.table.get(identity.node).is_none();
+        if unknown && !self.table.was_pruned(&identity) && !self.limiter.admit(&mut self.rt, via) {
             return;
         }
         if !entry.gone && !self.table.fits(identity.node) {
@@ -60,36 +60,36 @@ impl Membership {
                     .queue
                     .spread(&mut self.rt, &self.table, removal);
             }
-            None if entry.gone => self.remember(entry),
-            None => self.hear_alive(entry),
+            None if entry.gone => self.merge_unknown_departed(entry),
+            None => self.merge_alive(entry),
             Some((held, _)) if identity < held => return,
             Some((held, up)) => match (entry.gone, up) {
-                (true, true) => self.hear_gone(entry),
+                (true, true) => self.merge_departed(entry),
                 (true, false) if identity > held => {
-                    self.hear(Member::new(identity, entry.incarnation, State::Down), false);
+                    self.apply_update(Member::new(identity, entry.incarnation, State::Down), false);
                 }
                 (false, false) if identity == held && !is_newer => {
-                    self.table.tell_dead(&mut self.rt, identity);
+                    self.table.notify_dead(&mut self.rt, identity);
                 }
                 (true, false) => {}
-                (false, true | false) => self.hear_alive(entry),
+                (false, true | false) => self.merge_alive(entry),
             },
         }
         if entry.leaving {
-            self.hear_leaving(Life::unversioned(identity.node, identity.generation));
+            self.on_leaving(Life::unversioned(identity.node, identity.generation));
         }
         if entry.removed
             && let Some(event) = self.table.set_removed(identity)
         {
-            self.say(event);
+            self.emit_event(event);
         }
         if let Some(meta) = &entry.meta {
-            self.learn(meta);
+            self.on_meta(meta);
         }
     }
 
     /// Adds an unknown departed member, for the remainder of its retention.
-    fn remember(&mut self, entry: &Entry) {
+    fn merge_unknown_departed(&mut self, entry: &Entry) {
         let status = match entry.leaving || entry.removed {
             true => MemberStatus::Left,
             false => MemberStatus::Failed,
@@ -97,32 +97,32 @@ impl Membership {
         if entry.age >= self.config.retention(status, entry.brief) {
             return;
         }
-        let mut event = self.table.remember(self.rt.now, entry);
+        let mut event = self.table.insert_departed(self.rt.now, entry);
         // The event includes the name, by which operators know the member.
         if let Some(MemberEvent::Updated(member)) =
             (entry.meta.as_ref()).and_then(|meta| self.table.set_meta(meta))
         {
             event = MemberEvent::StatusChanged(member);
         }
-        self.say(event);
+        self.emit_event(event);
         let down = Member::new(entry.identity, entry.incarnation, State::Down);
-        let wanted = self.swim.apply(down, false);
-        self.absorb(wanted);
+        let effects = self.swim.apply(down, false);
+        self.apply_effects(effects);
     }
 
-    fn hear_alive(&mut self, entry: &Entry) {
+    fn merge_alive(&mut self, entry: &Entry) {
         let alive = Member::new(entry.identity, entry.incarnation, State::Alive);
         // The members on this side of a partition also consider it dead, so a revival is gossiped.
-        let back = (self.table.get(entry.identity.node)).is_some_and(|row| !row.is_up());
-        self.hear(alive, back);
+        let is_revived = (self.table.get(entry.identity.node)).is_some_and(|row| !row.is_up());
+        self.apply_update(alive, is_revived);
     }
 
     /// Handles a peer's claim that a member that is up here has departed.
-    fn hear_gone(&mut self, entry: &Entry) {
+    fn merge_departed(&mut self, entry: &Entry) {
         let identity = entry.identity;
         if entry.leaving {
-            self.hear_leaving(Life::unversioned(identity.node, identity.generation));
-            self.hear(Member::new(identity, u16::MAX, State::Down), true);
+            self.on_leaving(Life::unversioned(identity.node, identity.generation));
+            self.apply_update(Member::new(identity, u16::MAX, State::Down), true);
             return;
         }
         let row = self.table.get(identity.node).expect("the member is up");
@@ -134,7 +134,7 @@ impl Membership {
             true => row.incarnation,
             false => entry.incarnation,
         };
-        self.table.tell_dead(&mut self.rt, identity);
-        self.accuse(identity, incarnation);
+        self.table.notify_dead(&mut self.rt, identity);
+        self.suspect(identity, incarnation);
     }
 }

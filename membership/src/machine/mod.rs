@@ -154,9 +154,9 @@ impl Membership {
             Input::Remove { node, prune } => self.remove_member(node, prune),
         }
         if self.rt.phase != Phase::Ended {
-            self.settle();
+            self.finish_step();
         }
-        self.assert_sound();
+        self.assert_invariants();
     }
 
     /// The next output, in order. Poll until `None` before the next step.
@@ -283,13 +283,13 @@ impl Membership {
                 Timer::Join => self.seeds.on_timer(rt, table),
                 Timer::Gossip => self.gossip(),
                 Timer::Reconnect => self.reconnect(),
-                Timer::Jury => self.prober.third_stage(rt, table, self.health, &self.swim),
-                Timer::Suspicion => self.look_at_suspicions(),
-                Timer::RollCall => self.call_roll(),
-                Timer::Errand => self.witness.on_timer(rt, self.health),
+                Timer::ThirdStage => self.prober.third_stage(rt, table, self.health, &self.swim),
+                Timer::Suspicion => self.expire_suspicions(),
+                Timer::BulkProbe => self.run_bulk_probe(),
+                Timer::Witness => self.witness.on_timer(rt, self.health),
                 Timer::Sync => self.push_pull.on_timer(rt, table, &self.broadcaster),
                 Timer::Pull => {}
-                Timer::Talk => self.broadcaster.on_timer(rt, table),
+                Timer::Broadcast => self.broadcaster.on_timer(rt, table),
                 Timer::Reap => self.reap(),
                 Timer::Leave => self.leave(),
                 Timer::Ended => self.end_leaving(),
@@ -298,20 +298,20 @@ impl Membership {
     }
 
     /// Reacts to the state that a step has left: sends due fetches, and adapts to the size of the cluster.
-    fn settle(&mut self) {
+    fn finish_step(&mut self) {
         if self.gate.is_overdue(self.rt.now) {
             self.open_gate();
         }
         self.fetcher.send_due(&mut self.rt, &mut self.table);
         let is_joined = self.is_joined();
         if !is_joined {
-            self.table.doubt_deaths();
+            self.table.suppress_deaths();
         }
         if self.was_joined && !is_joined {
             let delay = self.rt.timing.join;
             self.seeds.retry(&mut self.rt, delay);
         } else if is_joined && !self.was_joined {
-            self.limiter.open(self.rt.now);
+            self.limiter.suspend(self.rt.now);
         }
         self.was_joined = is_joined;
         if self.wants_gossip() && matches!(self.rt.phase, Phase::Running | Phase::Leaving) {
@@ -325,9 +325,9 @@ impl Membership {
         }
     }
 
-    fn assert_sound(&self) {
+    fn assert_invariants(&self) {
         if cfg!(debug_assertions) {
-            self.table.assert_sound();
+            self.table.assert_invariants();
         }
         debug_assert_eq!(self.table.me().life(), self.rt.me());
         assert_eq!(self.table.me().identity(), self.swim.identity());

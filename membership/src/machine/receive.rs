@@ -16,7 +16,7 @@ use crate::members::Fetcher;
 use crate::runtime::{Phase, Purpose, Via};
 use crate::stats::{DropReason, Traffic};
 use crate::sync;
-use crate::wire::{Heard, KeyId, Life, Packet, Part, Seal, What, kind, proto, third_party};
+use crate::wire::{Cipher, Content, KeyId, Life, Packet, Part, Received, kind, proto, third_party};
 
 /// Facts about the packet that is being processed.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Membership {
         // for it.
         let awaits = self.prober.awaits(from);
         match self.rt.stream_purpose(stream) {
-            Some(Purpose::Sync { heard }) => *heard = true,
+            Some(Purpose::Sync { answered }) => *answered = true,
             Some(Purpose::Probe) if !awaits => self.rt.close_stream(Via::Stream(stream, from)),
             Some(Purpose::Probe | Purpose::Join) | None => {}
         }
@@ -55,7 +55,7 @@ impl Membership {
             return;
         };
         self.rt.stats.streams_failed += 1;
-        if purpose == (Purpose::Sync { heard: false }) && self.rt.is_running() {
+        if purpose == (Purpose::Sync { answered: false }) && self.rt.is_running() {
             sync::send_digest(&mut self.rt, &self.table, &self.broadcaster, to.into());
         }
     }
@@ -70,7 +70,7 @@ impl Membership {
         self.rt.stats.count_received(traffic, bytes.len());
         if let Err(reason) = read {
             if reason == DropReason::Key {
-                self.foreign_key = Seal::named_key(bytes);
+                self.foreign_key = Cipher::named_key(bytes);
             }
             self.rt.stats.count_drop(reason);
         }
@@ -80,14 +80,14 @@ impl Membership {
         if matches!(self.rt.phase, Phase::Lingering | Phase::Ended) {
             return Err(DropReason::Ended);
         }
-        let opened = self.rt.seal.open(via.carrier(), bytes)?;
+        let opened = self.rt.cipher.open(via.carrier(), bytes)?;
         let packet = Packet::read(opened.sections)?;
         self.validate(via.address(), &packet)?;
-        self.inbound.key = opened.sealed.map(|(_, key)| key);
-        if let Some((number, _)) = opened.sealed {
+        self.inbound.key = opened.encrypted.map(|(_, key)| key);
+        if let Some((number, _)) = opened.encrypted {
             let table = &self.table;
             let member = |node| table.get(node).is_some();
-            if !self.replays.take(packet.sender, number, member) {
+            if !self.replays.accept(packet.sender, number, member) {
                 return Err(DropReason::Replayed);
             }
         }
@@ -122,7 +122,7 @@ impl Membership {
                 };
                 debug_assert!(news.encoded_len() <= limits::LIFE_BYTES + 2);
                 self.rt.send_message(from, kind::NEWS, &news);
-                return Err(DropReason::OldLife);
+                return Err(DropReason::OldGeneration);
             }
         }
         if !self.table.fits_living(sender.node) {
@@ -192,10 +192,10 @@ impl Membership {
     fn dispatch(&mut self, via: Via, from: SocketAddr, sender: NodeId, part: Part) {
         let (rt, table, broadcaster) = (&mut self.rt, &self.table, &mut self.broadcaster);
         match part {
-            Part::Swim(packet) => self.take_swim(via, packet),
-            Part::News { held, leaving } => self.take_news(from, held, leaving),
+            Part::Swim(packet) => self.on_swim(via, packet),
+            Part::News { held, leaving } => self.on_news(from, held, leaving),
             Part::Pull(nodes) => Fetcher::answer(rt, table, via, &nodes),
-            Part::Meta(metas) => metas.iter().for_each(|meta| self.learn(meta)),
+            Part::Meta(metas) => metas.iter().for_each(|meta| self.on_meta(meta)),
             Part::Hello {
                 challenge,
                 seeks: Some(node),
@@ -206,19 +206,19 @@ impl Membership {
                 name,
                 challenge,
                 seeks: None,
-            } => self.answer_hello(via, &identity, &name, challenge),
+            } => self.on_hello(via, &identity, &name, challenge),
             Part::Welcome {
                 identity,
                 challenge,
                 holder,
-            } => self.take_welcome(via, identity, challenge, holder),
+            } => self.on_welcome(via, identity, challenge, holder),
             Part::Rumour {
                 identity,
                 incarnation,
                 gone,
-            } => self.take_rumour(via, identity, incarnation, gone),
+            } => self.on_rumour(via, identity, incarnation, gone),
             Part::Digest(buckets) => sync::answer_digest(rt, table, via, &buckets),
-            Part::Entries(entries) => self.take_entries(via, entries),
+            Part::Entries(entries) => self.on_entries(via, entries),
             Part::Want(buckets) => {
                 sync::answer_want(rt, table, via, buckets);
                 // The want follows the seed's last entries, but only a stream preserves that order.
@@ -233,30 +233,30 @@ impl Membership {
             Part::Here(report) => self.on_here(via, report),
             Part::Confirm(report) => self.on_confirm(sender, report),
             Part::Nack(number) => self.prober.on_nack(number),
-            Part::Coordinate(coordinate) => self.take_coordinate(sender, coordinate),
-            Part::Time(time) => self.take_time(sender, time),
-            Part::Broadcasts(heard) => self.take_broadcasts(heard),
-            Part::Answer(part) => broadcaster.queries.take_answer(rt, table, Some(from), part),
+            Part::Coordinate(coordinate) => self.on_coordinate(sender, coordinate),
+            Part::Time(time) => self.on_time(sender, time),
+            Part::Broadcasts(items) => self.on_broadcasts(items),
+            Part::Answer(part) => broadcaster.queries.on_answer(rt, table, Some(from), part),
             Part::Relay { to, answer } => broadcaster.queries.on_relay(rt, table, to, &answer),
-            Part::Receipt { key, answer } => broadcaster.queries.take_receipt(key, answer),
+            Part::Receipt { key, answer } => broadcaster.queries.on_receipt(key, answer),
             Part::EventDigest(digest) => broadcaster.on_digest(rt, via, &digest),
             Part::Events(events) => broadcaster.catch_up(rt, table, events),
-            Part::Direct { to, bytes } => self.take_direct(sender, to, bytes),
+            Part::Direct { to, bytes } => self.on_direct(sender, to, bytes),
         }
     }
 
     /// Applies broadcasts, and forwards the new ones.
-    pub(super) fn take_broadcasts(&mut self, heard: Vec<Heard>) {
-        for Heard { bytes, what } in heard {
+    pub(super) fn on_broadcasts(&mut self, items: Vec<Received>) {
+        for Received { bytes, content } in items {
             if self.rt.phase == Phase::Ended {
                 return;
             }
             let (rt, table, broadcaster) = (&mut self.rt, &self.table, &mut self.broadcaster);
-            let is_new = match what {
-                What::Event(event) => broadcaster.events.on_gossip(rt, event),
-                What::Query(asking) => broadcaster.queries.on_gossip(rt, table, *asking),
-                What::Removal { identity, prune } => self.hear_removal(identity, prune),
-                What::Unknown => broadcaster.queue.on_unknown(rt, &bytes),
+            let is_new = match content {
+                Content::Event(event) => broadcaster.events.on_gossip(rt, event),
+                Content::Query(part) => broadcaster.queries.on_gossip(rt, table, *part),
+                Content::Removal { identity, prune } => self.on_removal(identity, prune),
+                Content::Unknown => broadcaster.queue.on_unknown(rt, &bytes),
             };
             if is_new {
                 self.broadcaster
@@ -269,7 +269,7 @@ impl Membership {
 
     /// Reports a member's wall-clock time, but only from an ack of the current probe, which cannot be
     /// stale.
-    fn take_time(&mut self, node: NodeId, time: Timestamp) {
+    fn on_time(&mut self, node: NodeId, time: Timestamp) {
         if let Some((_, trip)) = self.inbound.rtt.filter(|(measured, _)| *measured == node) {
             let time = time + trip / 2;
             self.rt.emit(Output::Time { node, time });
@@ -277,7 +277,7 @@ impl Membership {
     }
 
     /// Stores a member's coordinate, and updates the local one if the packet gave a round-trip sample.
-    fn take_coordinate(&mut self, node: NodeId, coordinate: Coordinate) {
+    fn on_coordinate(&mut self, node: NodeId, coordinate: Coordinate) {
         if let Some((measured, trip)) = self.inbound.rtt.take()
             && measured == node
         {

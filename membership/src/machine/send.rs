@@ -65,12 +65,12 @@ impl Membership {
     pub(super) fn gossip(&mut self) {
         let updates = self.swim.backlog() > 0 || self.rt.phase == Phase::Lingering;
         if updates {
-            let wanted = self.swim.gossip();
-            self.absorb(wanted);
+            let effects = self.swim.gossip();
+            self.apply_effects(effects);
         }
         // A broadcast may be too large to piggyback.
         if !updates || !self.broadcaster.queue.is_empty() {
-            self.gossip_once();
+            self.gossip_queues();
         }
         if self.wants_gossip() || self.rt.phase == Phase::Lingering {
             self.rt.set_timer(Timer::Gossip, self.rt.timing.gossip);
@@ -85,7 +85,7 @@ impl Membership {
     }
 
     /// Sends the queued broadcasts and notices to random members, without a SWIM packet.
-    pub(super) fn gossip_once(&mut self) {
+    pub(super) fn gossip_queues(&mut self) {
         let (rt, queue) = (&mut self.rt, &mut self.broadcaster.queue);
         if self.notices.is_empty() && queue.is_empty() {
             return;
@@ -101,7 +101,7 @@ impl Membership {
                 let mut writer = rt.writer(Carrier::Datagram);
                 writer.section(kind::BROADCASTS, &body);
                 notified = notified || self.notices.piggyback(&mut writer);
-                rt.send(to.address().into(), Traffic::Talk, writer);
+                rt.send(to.address().into(), Traffic::Broadcast, writer);
             }
             if !notified && let Some(news) = self.notices.take(limits::PAYLOAD_BYTES) {
                 rt.send_message(to.address(), kind::NEWS, &news);
@@ -118,7 +118,8 @@ impl Membership {
 ///   stale.
 fn amended<'a>(table: &Table, packet: &'a [u8], mut read: SwimPacket) -> Cow<'a, [u8]> {
     let all = read.updates.len();
-    (read.updates).retain(|update| update.state() != State::Down || !table.doubts(update.id()));
+    (read.updates)
+        .retain(|update| update.state() != State::Down || !table.is_death_suppressed(update.id()));
     let mut changed = read.updates.len() != all;
     let me = table.me().identity();
     for update in &mut read.updates {

@@ -7,15 +7,15 @@ use shoal_api::NodeId;
 
 use super::Membership;
 use crate::config::jittered;
-use crate::detector::{BulkProbe, Timeout, Wanted};
+use crate::detector::{BulkProbe, Effects, Timeout};
 use crate::limits;
-use crate::members::precedence::{self, Weight};
+use crate::members::precedence::{self, Verdict};
 use crate::runtime::{Timer, Via};
 use crate::stats::DropReason;
 use crate::wire::{Identity, SwimPacket};
 
 impl Membership {
-    pub(super) fn take_swim(&mut self, via: Via, mut packet: SwimPacket) {
+    pub(super) fn on_swim(&mut self, via: Via, mut packet: SwimPacket) {
         let me = self.swim.identity();
         if let Some(other) = packet.identities().find(|id| id.supersedes(&me)) {
             let by = other.generation;
@@ -32,17 +32,17 @@ impl Membership {
         if packet.header.dst.node == me.node {
             packet.header.dst = packet.header.dst.max(me);
         }
-        if !self.weigh_packet(&mut packet) {
+        if !self.filter_updates(&mut packet) {
             return;
         }
         let src = packet.header.src;
         if self.table.get(src.node).is_none() && !self.limiter.admit(&mut self.rt, via) {
-            self.rt.stats.count_drop(DropReason::Strangers);
+            self.rt.stats.count_drop(DropReason::Unadmitted);
             return;
         }
         self.track_probes(via, &packet);
-        self.fit(via, &mut packet);
-        let (accepted, mut wanted) = self.swim.receive(&packet);
+        self.limit_unknown(via, &mut packet);
+        let (accepted, mut effects) = self.swim.receive(&packet);
         if !accepted {
             self.rt.stats.count_drop(DropReason::Refused);
         }
@@ -50,22 +50,22 @@ impl Membership {
         let known = (self.table.get_up(&src))
             .is_some_and(|row| row.incarnation >= packet.header.src_incarnation);
         if !known {
-            wanted.touched.push(src.node);
+            effects.touched.push(src.node);
         }
-        self.absorb(wanted);
+        self.apply_effects(effects);
     }
 
     /// Removes updates about unknown members that exceed the rate limit or do not fit the table. Live
     /// members have priority over departed ones.
-    fn fit(&mut self, via: Via, packet: &mut SwimPacket) {
+    fn limit_unknown(&mut self, via: Via, packet: &mut SwimPacket) {
         packet.updates.retain(|update| {
             self.table.get(update.id().node).is_some() || self.limiter.admit(&mut self.rt, via)
         });
         let sender = usize::from(self.table.get(packet.header.src.node).is_none());
-        let strangers = (packet.updates.iter())
+        let unknown = (packet.updates.iter())
             .filter(|update| self.table.get(update.id().node).is_none())
             .filter(|update| update.state() != State::Down);
-        let living = strangers.count();
+        let living = unknown.count();
         self.make_room(sender + living);
         let room = limits::MEMBERS.saturating_sub(self.table.len() + sender);
         let mut rooms = (room, room.saturating_sub(living));
@@ -86,15 +86,15 @@ impl Membership {
     }
 
     /// Whether an update should reach `foca`. For a revived member, makes `foca` forget the death first.
-    fn admit_heard(&mut self, heard: &Member<Identity>) -> bool {
-        let Some(row) = self.table.get(heard.id().node) else {
-            let (incarnation, state) = (heard.incarnation(), heard.state());
-            return !self.table.is_forgotten(heard.id(), incarnation, state);
+    fn accept_update(&mut self, update: &Member<Identity>) -> bool {
+        let Some(row) = self.table.get(update.id().node) else {
+            let (incarnation, state) = (update.incarnation(), update.state());
+            return !self.table.is_tombstoned(update.id(), incarnation, state);
         };
-        match precedence::weigh(row, heard) {
-            Weight::Nothing => false,
-            Weight::News => true,
-            Weight::Back => {
+        match precedence::compare(row, update) {
+            Verdict::Ignore => false,
+            Verdict::Apply => true,
+            Verdict::Revive => {
                 let identity = row.identity();
                 self.rt.stats.revived += 1;
                 self.swim.forget(identity);
@@ -104,22 +104,22 @@ impl Membership {
     }
 
     /// Applies an update about another member that did not arrive in a SWIM packet.
-    pub(super) fn hear(&mut self, heard: Member<Identity>, spread: bool) {
-        if heard.id().node != self.config.id && self.admit_heard(&heard) {
-            let wanted = self.swim.apply(heard, spread);
-            self.absorb(wanted);
+    pub(super) fn apply_update(&mut self, update: Member<Identity>, spread: bool) {
+        if update.id().node != self.config.id && self.accept_update(&update) {
+            let effects = self.swim.apply(update, spread);
+            self.apply_effects(effects);
         }
     }
 
     /// Removes stale updates from a packet, and refutes those that accuse this node. Returns false if the
     /// sender is dead here and has not refuted that; the whole packet is then ignored.
-    fn weigh_packet(&mut self, packet: &mut SwimPacket) -> bool {
+    fn filter_updates(&mut self, packet: &mut SwimPacket) -> bool {
         let src = packet.header.src;
         let alive = Member::new(src, packet.header.src_incarnation, State::Alive);
         let dead = (self.table.get(src.node))
             .is_some_and(|row| row.state == State::Down && row.identity() == src);
-        if dead && !self.admit_heard(&alive) {
-            self.table.tell_dead(&mut self.rt, src);
+        if dead && !self.accept_update(&alive) {
+            self.table.notify_dead(&mut self.rt, src);
             return false;
         }
         let updates = std::mem::take(&mut packet.updates);
@@ -127,7 +127,7 @@ impl Membership {
         for update in updates {
             if update.id().node == self.config.id {
                 own = own.max(precedence::accusation(self.table.me(), &update));
-            } else if self.admit_heard(&update) {
+            } else if self.accept_update(&update) {
                 packet.updates.push(update);
             }
         }
@@ -138,35 +138,35 @@ impl Membership {
     }
 
     pub(super) fn fire_swim(&mut self, timer: foca::Timer<Identity>) {
-        let (_fired, wanted) = self.swim.fire(timer.clone());
-        self.absorb(wanted);
+        let (_fired, effects) = self.swim.fire(timer.clone());
+        self.apply_effects(effects);
         if let foca::Timer::SendIndirectProbe { probed_id, .. } = timer {
             (self.prober).second_stage(&mut self.rt, self.table.me(), self.health, &probed_id);
         }
     }
 
     /// Applies the effects of a call to `foca`: state changes first, then timers, then packets.
-    pub(super) fn absorb(&mut self, wanted: Wanted) {
-        if wanted.renewed {
+    pub(super) fn apply_effects(&mut self, effects: Effects) {
+        if effects.renewed {
             self.rt.stats.renewals += 1;
             let identity = self.swim.identity();
             let me = self.table.me_mut();
             me.set_identity(identity);
             me.incarnation = 0;
-            self.table.doubt_deaths();
+            self.table.suppress_deaths();
         }
-        self.reconcile(wanted.touched);
-        for (timer, delay) in wanted.timers {
-            self.plan_swim(timer, delay, wanted.connected);
+        self.reconcile(effects.touched);
+        for (timer, delay) in effects.timers {
+            self.schedule_swim(timer, delay, effects.connected);
         }
-        for (to, bytes) in wanted.sends {
+        for (to, bytes) in effects.sends {
             self.send_swim(to, &bytes);
         }
     }
 
-    /// Schedules one of `foca`'s timers, scaled by local health. [`Suspicions`] takes over suspicion
+    /// Schedules one of `foca`'s timers, scaled by local health. `Suspicions` takes over suspicion
     /// timers.
-    fn plan_swim(&mut self, timer: foca::Timer<Identity>, delay: Duration, connected: bool) {
+    fn schedule_swim(&mut self, timer: foca::Timer<Identity>, delay: Duration, connected: bool) {
         let factor = self.health.factor();
         let delay = match timer {
             foca::Timer::SendIndirectProbe { .. } => delay * factor,
@@ -216,7 +216,7 @@ impl Membership {
                 self.table
                     .observe(self.rt.now, identity, member.incarnation(), member.state());
             if let Some(event) = event {
-                self.say(event);
+                self.emit_event(event);
             }
         }
     }

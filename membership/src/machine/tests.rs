@@ -12,7 +12,8 @@ use crate::limits;
 use crate::stats::DropReason;
 use crate::wire::identity::tests::identity;
 use crate::wire::{
-    Carrier, EventBody, Heard, Identity, Label, Life, Meta, Part, SwimPacket, Writer, kind, proto,
+    Carrier, EventBody, Identity, Label, Life, Meta, Part, Received, SwimPacket, Writer, kind,
+    proto,
 };
 
 fn machine() -> Membership {
@@ -42,7 +43,7 @@ fn gossip_of(machine: &mut Membership, from: Identity, updates: Vec<Member<Ident
         },
         updates,
     };
-    let mut writer = Writer::new(&machine.rt.seal, Carrier::Datagram);
+    let mut writer = Writer::new(&machine.rt.cipher, Carrier::Datagram);
     let life = Life {
         node: from.node,
         generation: from.generation,
@@ -50,12 +51,12 @@ fn gossip_of(machine: &mut Membership, from: Identity, updates: Vec<Member<Ident
     };
     writer.message(kind::SENDER, &proto::Life::from(life));
     writer.section(kind::SWIM, &packet.encode());
-    writer.finish(&mut machine.rt.seal)
+    writer.finish(&mut machine.rt.cipher)
 }
 
 /// Adds a member, so that its packets are admitted.
-fn meet(machine: &mut Membership, whom: Identity) {
-    machine.hear(Member::alive(whom), false);
+fn add_member(machine: &mut Membership, member: Identity) {
+    machine.apply_update(Member::alive(member), false);
     while machine.poll_output().is_some() {}
 }
 
@@ -70,7 +71,7 @@ fn the_table_is_bounded() {
     let mut machine = machine();
     let named = |node: u128| identity(node, 1, 0, "10.0.0.3:1");
     let sender = identity(2, 1, 0, "10.0.0.2:1");
-    meet(&mut machine, sender);
+    add_member(&mut machine, sender);
     let beyond = limits::MEMBERS as u128 + 40;
     for first in (3..beyond).step_by(30) {
         let some: Vec<_> = (first..first + 30).map(named).collect();
@@ -79,8 +80,8 @@ fn the_table_is_bounded() {
     }
     assert_eq!(machine.members().count(), limits::MEMBERS);
     assert!(machine.stats().updates_skipped > 0);
-    let stranger = gossip(&mut machine, named(u128::MAX), &[]);
-    feed(&mut machine, stranger);
+    let unknown = gossip(&mut machine, named(u128::MAX), &[]);
+    feed(&mut machine, unknown);
     assert_eq!(machine.stats().dropped(DropReason::Full), 1);
 }
 
@@ -90,7 +91,7 @@ fn a_live_member_evicts_the_longest_departed_one() {
     let named = |node: u128| identity(node, 1, 0, "10.0.0.3:1");
     let sender = identity(2, 1, 0, "10.0.0.2:1");
     let from = "10.0.0.2:1".parse().expect("an address");
-    meet(&mut machine, sender);
+    add_member(&mut machine, sender);
     // Node 3 departs first, then node 4, and so on.
     for first in (3..=limits::MEMBERS as u128).step_by(30) {
         let some: Vec<_> = (first..(first + 30).min(limits::MEMBERS as u128 + 1))
@@ -110,8 +111,8 @@ fn a_live_member_evicts_the_longest_departed_one() {
         1,
         "a departed member evicts no other"
     );
-    let strangers = gossip(&mut machine, sender, &[named(1 << 71), named(1 << 72)]);
-    feed(&mut machine, strangers);
+    let unknown = gossip(&mut machine, sender, &[named(1 << 71), named(1 << 72)]);
+    feed(&mut machine, unknown);
     assert_eq!(machine.members().count(), limits::MEMBERS);
     assert_eq!(machine.living(), 4);
     assert_eq!(machine.stats().members_displaced, 2);
@@ -121,29 +122,29 @@ fn a_live_member_evicts_the_longest_departed_one() {
 #[test]
 fn packets_of_an_unknown_node_apply_once_it_answers_the_challenge() {
     let mut machine = machine();
-    let (stranger, other) = (
+    let (unknown, other) = (
         identity(2, 1, 0, "10.0.0.2:1"),
         identity(3, 1, 0, "10.0.0.3:1"),
     );
-    let bytes = gossip(&mut machine, stranger, &[other]);
+    let bytes = gossip(&mut machine, unknown, &[other]);
     feed(&mut machine, bytes);
     assert_eq!(machine.members().count(), 1);
-    let number = machine.challenges.nonce(stranger.node, stranger.generation);
+    let number = machine.challenges.nonce(unknown.node, unknown.generation);
     for (round, members) in [(number ^ 1, 1), (number, 3)] {
-        let mut writer = Writer::new(&machine.rt.seal, Carrier::Datagram);
+        let mut writer = Writer::new(&machine.rt.cipher, Carrier::Datagram);
         let life = Life {
-            node: stranger.node,
-            generation: stranger.generation,
+            node: unknown.node,
+            generation: unknown.generation,
             version: 1,
         };
         writer.message(kind::SENDER, &proto::Life::from(life));
         let here = proto::Here {
-            identity: stranger.to_bytes(),
+            identity: unknown.to_bytes(),
             incarnation: 0,
             round,
         };
         writer.message(kind::HERE, &here);
-        let bytes = writer.finish(&mut machine.rt.seal);
+        let bytes = writer.finish(&mut machine.rt.cipher);
         feed(&mut machine, bytes);
         assert_eq!(machine.members().count(), members);
     }
@@ -153,7 +154,7 @@ fn packets_of_an_unknown_node_apply_once_it_answers_the_challenge() {
 fn a_revived_higher_id_does_not_keep_the_name() {
     let mut machine = machine();
     let two = identity(2, 1, 0, "10.0.0.2:1");
-    meet(&mut machine, two);
+    add_member(&mut machine, two);
     let meta = Meta {
         life: Life {
             node: two.node,
@@ -163,12 +164,12 @@ fn a_revived_higher_id_does_not_keep_the_name() {
         name: machine.config.name.clone(),
         tags: Tags::new(),
     };
-    machine.learn(&meta);
-    machine.hear(Member::new(two, 0, State::Down), false);
+    machine.on_meta(&meta);
+    machine.apply_update(Member::new(two, 0, State::Down), false);
     machine
         .name
         .refuse(&mut machine.rt, &machine.table, two.node);
-    machine.hear(Member::new(two, 1, State::Alive), false);
+    machine.apply_update(Member::new(two, 1, State::Alive), false);
     assert!(machine.is_joined());
     assert_eq!(machine.name_holder(), None);
 }
@@ -190,11 +191,11 @@ fn a_higher_generation_supersedes_this_node() {
     }
 }
 
-fn heard(item: &[u8]) -> Option<Vec<Heard>> {
+fn decode(item: &[u8]) -> Option<Vec<Received>> {
     let items = vec![Bytes::copy_from_slice(item)];
     let section = proto::Broadcasts { items };
     match section.check()? {
-        Part::Broadcasts(heard) => Some(heard),
+        Part::Broadcasts(items) => Some(items),
         other => panic!("unexpected part {other:?}"),
     }
 }
@@ -204,8 +205,8 @@ fn an_unknown_broadcast_is_forwarded_once() {
     let mut machine = machine();
     // Field 15 of a broadcast, which no version knows, with three bytes.
     let item = [0x7a, 3, 1, 2, 3];
-    machine.take_broadcasts(heard(&item).expect("it decodes"));
-    machine.take_broadcasts(heard(&item).expect("it decodes"));
+    machine.on_broadcasts(decode(&item).expect("it decodes"));
+    machine.on_broadcasts(decode(&item).expect("it decodes"));
     assert_eq!(machine.queued().1, 1);
     assert_eq!(machine.stats().broadcasts_known, 1);
     let bodies = machine.broadcaster.queue.take(100, 1);
@@ -213,7 +214,7 @@ fn an_unknown_broadcast_is_forwarded_once() {
     for number in 0..limits::UNKNOWN_KEPT as u16 + 10 {
         let [high, low] = number.to_be_bytes();
         let item = [0x7a, 2, high, low];
-        machine.take_broadcasts(heard(&item).expect("it decodes"));
+        machine.on_broadcasts(decode(&item).expect("it decodes"));
     }
     assert_eq!(
         machine.broadcaster.queue.unknown_len(),
@@ -229,7 +230,7 @@ fn an_ambiguous_or_oversized_broadcast_is_malformed() {
         &[0x0a, 0, 0x12, 0],
         &vec![0; limits::BROADCAST_BYTES + 1],
     ] {
-        assert!(heard(bad).is_none(), "{bad:?}");
+        assert!(decode(bad).is_none(), "{bad:?}");
     }
 }
 

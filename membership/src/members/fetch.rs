@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use shoal_api::{Instant, NodeId};
 
 use super::Table;
-use super::table::Wish;
+use super::table::Fetch;
 use crate::limits;
 use crate::runtime::{Runtime, Timer, Via};
 use crate::wire::{Identity, Life, kind, proto};
@@ -48,11 +48,11 @@ impl Fetcher {
         let Some(row) = table.get_mut(node) else {
             return;
         };
-        let wished = row.wish().is_some_and(|wish| wish.version >= version);
-        if row.version >= version || wished {
+        let is_pending = row.fetch().is_some_and(|fetch| fetch.version >= version);
+        if row.version >= version || is_pending {
             return;
         }
-        row.set_wish(Wish {
+        row.set_fetch(Fetch {
             version,
             due: now,
             tries: 0,
@@ -82,28 +82,28 @@ impl Fetcher {
                 continue;
             };
             let (up, address, life) = (row.is_up(), row.member().gossip, row.life());
-            let Some(wish) = row.wish_mut().filter(|_| up) else {
-                row.drop_wish();
+            let Some(fetch) = row.fetch_mut().filter(|_| up) else {
+                row.cancel_fetch();
                 self.pending.remove(&node);
                 continue;
             };
-            if wish.due <= now {
-                let to = match (wish.tries, wish.source) {
+            if fetch.due <= now {
+                let to = match (fetch.tries, fetch.source) {
                     (0, Some(source)) => source,
                     (tries, _) if tries % 2 == 0 => address,
                     (_, _) => random.unwrap_or(address),
                 };
                 let asked = asks.entry(to).or_default();
-                let doublings = wish.tries.saturating_sub(QUICK_TRIES).min(DOUBLINGS);
+                let doublings = fetch.tries.saturating_sub(QUICK_TRIES).min(DOUBLINGS);
                 if asked.len() < limits::PULLS_PER_DATAGRAM {
                     asked.push(Life { version: 0, ..life }.into());
-                    wish.due = now + rt.timing.pull * (1 << doublings);
-                    wish.tries += 1;
+                    fetch.due = now + rt.timing.pull * (1 << doublings);
+                    fetch.tries += 1;
                 } else {
-                    wish.due = now + rt.timing.pull;
+                    fetch.due = now + rt.timing.pull;
                 }
             }
-            next = next.min(wish.due);
+            next = next.min(fetch.due);
         }
         for (to, nodes) in asks {
             rt.stats.pulls += 1;

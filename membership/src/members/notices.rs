@@ -20,16 +20,16 @@ pub(crate) enum Topic {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Piece {
+struct Item {
     life: Life,
-    left: u32,
+    remaining: u32,
 }
 
-/// At [`limits::NEWS`] notices, the most often sent one is dropped, because the other members most likely
+/// At [`limits::NOTICES`] notices, the most often sent one is dropped, because the other members most likely
 /// have it.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
-    pieces: BTreeMap<Key, Piece>,
+    items: BTreeMap<Key, Item>,
     /// Indexes all notices, those with the most remaining transmissions first.
     order: BTreeSet<(Reverse<u32>, Key)>,
 }
@@ -60,51 +60,57 @@ impl Notices {
     fn add(&mut self, topic: Topic, life: Life, times: u32) -> bool {
         let key = (topic, life.node);
         let mut dropped = false;
-        if self.pieces.len() >= limits::NEWS && !self.pieces.contains_key(&key) {
+        if self.items.len() >= limits::NOTICES && !self.items.contains_key(&key) {
             let oldest = self.order.last().map(|(_, oldest)| *oldest);
             self.remove(oldest.expect("it is full"));
             dropped = true;
         }
         self.remove(key);
-        self.pieces.insert(key, Piece { life, left: times });
+        self.items.insert(
+            key,
+            Item {
+                life,
+                remaining: times,
+            },
+        );
         self.order.insert((Reverse(times), key));
-        debug_assert_eq!(self.order.len(), self.pieces.len());
+        debug_assert_eq!(self.order.len(), self.items.len());
         dropped
     }
 
     fn remove(&mut self, key: Key) {
-        if let Some(piece) = self.pieces.remove(&key) {
-            self.order.remove(&(Reverse(piece.left), key));
+        if let Some(item) = self.items.remove(&key) {
+            self.order.remove(&(Reverse(item.remaining), key));
         }
     }
 
     pub fn len(&self) -> usize {
-        self.pieces.len()
+        self.items.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+        self.items.is_empty()
     }
 
     /// Returns the least often sent notices that fit in `room` bytes, and counts one transmission of each.
     pub fn take(&mut self, room: usize) -> Option<proto::News> {
         let fit = room / (limits::LIFE_BYTES + 2);
-        if fit == 0 || self.pieces.is_empty() {
+        if fit == 0 || self.items.is_empty() {
             return None;
         }
         let freshest: Vec<Key> = self.order.iter().take(fit).map(|(_, key)| *key).collect();
         let mut news = proto::News::default();
         for key in freshest {
-            let Piece { life, left } = self.pieces[&key];
+            let Item { life, remaining } = self.items[&key];
             match key.0 {
                 Topic::Leaving => news.leaving.push(life.into()),
                 Topic::Version => news.held.push(life.into()),
             }
             self.remove(key);
-            if left > 1 {
-                let left = left - 1;
-                self.pieces.insert(key, Piece { life, left });
-                self.order.insert((Reverse(left), key));
+            if remaining > 1 {
+                let remaining = remaining - 1;
+                self.items.insert(key, Item { life, remaining });
+                self.order.insert((Reverse(remaining), key));
             }
         }
         assert!(news.encoded_len() <= room);
@@ -146,9 +152,9 @@ mod tests {
     fn the_queue_is_bounded() {
         let mut news = Notices::default();
         let mut dropped = 0;
-        for node in 1..=limits::NEWS as u128 + 10 {
+        for node in 1..=limits::NOTICES as u128 + 10 {
             dropped += usize::from(news.add(Topic::Leaving, life(node), 5));
         }
-        assert_eq!((news.pieces.len(), dropped), (limits::NEWS, 10));
+        assert_eq!((news.items.len(), dropped), (limits::NOTICES, 10));
     }
 }

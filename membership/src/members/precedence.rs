@@ -16,34 +16,38 @@ use super::Row;
 use crate::wire::Identity;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Weight {
+pub(crate) enum Verdict {
     /// The update is known or stale.
-    Nothing,
-    News,
+    Ignore,
+    Apply,
     /// A dead member is alive. `foca` must forget the death before it receives the update.
-    Back,
+    Revive,
 }
 
 /// Compares an update with the row of the same node. `foca` decides between different identities.
-pub(crate) fn weigh(row: &Row, heard: &Member<Identity>) -> Weight {
-    if row.identity() != *heard.id() {
-        return Weight::News;
+pub(crate) fn compare(row: &Row, update: &Member<Identity>) -> Verdict {
+    if row.identity() != *update.id() {
+        return Verdict::Apply;
     }
-    let newer = heard.incarnation() > row.incarnation;
-    let same = heard.incarnation() == row.incarnation;
-    let news = match (row.state, heard.state()) {
+    let newer = update.incarnation() > row.incarnation;
+    let same = update.incarnation() == row.incarnation;
+    let applies = match (row.state, update.state()) {
         (State::Down, State::Down) => false,
         (State::Down, State::Alive | State::Suspect) => {
             return match newer && !row.leaving {
-                true => Weight::Back,
-                false => Weight::Nothing,
+                true => Verdict::Revive,
+                false => Verdict::Ignore,
             };
         }
         (State::Alive | State::Suspect, State::Down) => newer || same || row.leaving,
         (State::Alive, State::Suspect) => newer || same,
         (State::Alive | State::Suspect, State::Alive) | (State::Suspect, State::Suspect) => newer,
     };
-    if news { Weight::News } else { Weight::Nothing }
+    if applies {
+        Verdict::Apply
+    } else {
+        Verdict::Ignore
+    }
 }
 
 /// The incarnation at which `update` suspects this node or declares it dead, unless that is already refuted.
@@ -77,23 +81,27 @@ mod tests {
     #[test]
     fn the_incarnation_decides() {
         use State::{Alive, Down, Suspect};
-        for (known, at, heard, of, weight) in [
-            (Alive, 3, Down, 2, Weight::Nothing),
-            (Alive, 3, Down, 3, Weight::News),
-            (Suspect, 3, Down, 2, Weight::Nothing),
-            (Down, 3, Alive, 3, Weight::Nothing),
-            (Down, 3, Alive, 4, Weight::Back),
-            (Down, 3, Suspect, 4, Weight::Back),
-            (Down, 3, Down, 9, Weight::Nothing),
-            (Alive, 3, Alive, 3, Weight::Nothing),
-            (Alive, 3, Suspect, 3, Weight::News),
-            (Suspect, 3, Suspect, 3, Weight::Nothing),
-            (Suspect, 3, Alive, 4, Weight::News),
+        for (known, at, update, of, verdict) in [
+            (Alive, 3, Down, 2, Verdict::Ignore),
+            (Alive, 3, Down, 3, Verdict::Apply),
+            (Suspect, 3, Down, 2, Verdict::Ignore),
+            (Down, 3, Alive, 3, Verdict::Ignore),
+            (Down, 3, Alive, 4, Verdict::Revive),
+            (Down, 3, Suspect, 4, Verdict::Revive),
+            (Down, 3, Down, 9, Verdict::Ignore),
+            (Alive, 3, Alive, 3, Verdict::Ignore),
+            (Alive, 3, Suspect, 3, Verdict::Apply),
+            (Suspect, 3, Suspect, 3, Verdict::Ignore),
+            (Suspect, 3, Alive, 4, Verdict::Apply),
         ] {
             let (table, two) = row(known, at);
             let row = table.get(NodeId(2)).expect("known");
-            let case = (known, at, heard, of);
-            assert_eq!(weigh(row, &Member::new(two, of, heard)), weight, "{case:?}");
+            let case = (known, at, update, of);
+            assert_eq!(
+                compare(row, &Member::new(two, of, update)),
+                verdict,
+                "{case:?}"
+            );
         }
     }
 
@@ -102,6 +110,6 @@ mod tests {
         let (table, _) = row(State::Down, 9);
         let newer = identity(2, 2, 0, "10.0.0.2:1");
         let row = table.get(NodeId(2)).expect("known");
-        assert_eq!(weigh(row, &Member::alive(newer)), Weight::News);
+        assert_eq!(compare(row, &Member::alive(newer)), Verdict::Apply);
     }
 }

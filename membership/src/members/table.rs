@@ -18,7 +18,7 @@ use crate::wire::{Entry, Identity, Life, Meta, kind, proto};
 
 /// A pending fetch of a member's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct Fetch {
     /// The advertised version, or 1 for a new generation.
     pub version: u64,
     pub due: Instant,
@@ -46,14 +46,14 @@ pub(crate) struct Row {
     /// The version of the stored metadata.
     pub version: u64,
     /// The member failed while this node was isolated, so its death is not gossiped.
-    pub doubted: bool,
+    pub death_suppressed: bool,
     /// An operator has removed this departed identity.
     pub removed: bool,
-    /// The member is known to have been up for [`limits::BRIEF_LIFE`].
-    lasted: bool,
+    /// The member is known to have been up for [`limits::SHORT_LIFETIME`].
+    long_lived: bool,
     /// The member has answered this node or a witness, or has refuted a suspicion.
-    pub proven: bool,
-    rest: Option<Box<Rest>>,
+    pub verified: bool,
+    extra: Option<Box<Extra>>,
 }
 
 // Tables of thousands of rows are scanned periodically, and a simulation has thousands of tables.
@@ -61,12 +61,12 @@ const _: () = assert!(size_of::<Row>() <= 48);
 
 /// Fields that few rows use, boxed to keep the other rows small.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Rest {
+struct Extra {
     /// How long the member had its status before this node learned of it.
-    aged: Duration,
-    wish: Option<Wish>,
+    prior_age: Duration,
+    fetch: Option<Fetch>,
     /// When it was last notified that it is considered dead.
-    told: Option<Instant>,
+    death_notified: Option<Instant>,
     /// From its latest ack.
     coordinate: Option<Coordinate>,
 }
@@ -88,11 +88,11 @@ impl Row {
             leaving: false,
             since: now,
             version: 0,
-            doubted: false,
+            death_suppressed: false,
             removed: false,
-            lasted: false,
-            proven: false,
-            rest: None,
+            long_lived: false,
+            verified: false,
+            extra: None,
         };
         let status = row.status_of(state);
         row.member_mut().status = status;
@@ -104,7 +104,7 @@ impl Row {
             node: self.member.id,
             generation: self.member.generation,
             renewal: self.renewal,
-            place: self.member.gossip.into(),
+            endpoint: self.member.gossip.into(),
         }
     }
 
@@ -130,37 +130,37 @@ impl Row {
         Arc::make_mut(&mut self.member)
     }
 
-    fn rest_mut(&mut self) -> &mut Rest {
-        self.rest.get_or_insert_default()
+    fn extra_mut(&mut self) -> &mut Extra {
+        self.extra.get_or_insert_default()
     }
 
-    pub fn wish(&self) -> Option<&Wish> {
-        self.rest.as_ref()?.wish.as_ref()
+    pub fn fetch(&self) -> Option<&Fetch> {
+        self.extra.as_ref()?.fetch.as_ref()
     }
 
-    pub fn wish_mut(&mut self) -> Option<&mut Wish> {
-        self.rest.as_mut()?.wish.as_mut()
+    pub fn fetch_mut(&mut self) -> Option<&mut Fetch> {
+        self.extra.as_mut()?.fetch.as_mut()
     }
 
-    pub fn set_wish(&mut self, wish: Wish) {
-        self.rest_mut().wish = Some(wish);
+    pub fn set_fetch(&mut self, fetch: Fetch) {
+        self.extra_mut().fetch = Some(fetch);
     }
 
-    pub fn drop_wish(&mut self) {
-        if let Some(rest) = &mut self.rest {
-            rest.wish = None;
-            if **rest == Rest::default() {
-                self.rest = None;
+    pub fn cancel_fetch(&mut self) {
+        if let Some(extra) = &mut self.extra {
+            extra.fetch = None;
+            if **extra == Extra::default() {
+                self.extra = None;
             }
         }
     }
 
     pub fn coordinate(&self) -> Option<&Coordinate> {
-        self.rest.as_ref()?.coordinate.as_ref()
+        self.extra.as_ref()?.coordinate.as_ref()
     }
 
     pub fn set_coordinate(&mut self, coordinate: Coordinate) {
-        self.rest_mut().coordinate = Some(coordinate);
+        self.extra_mut().coordinate = Some(coordinate);
     }
 
     /// Whether SWIM's state is alive or suspect.
@@ -168,9 +168,9 @@ impl Row {
         self.state != State::Down
     }
 
-    /// Whether the member is not known to have been up for [`limits::BRIEF_LIFE`].
-    pub fn is_brief(&self) -> bool {
-        !self.lasted
+    /// Whether the member is not known to have been up for [`limits::SHORT_LIFETIME`].
+    pub fn is_short_lived(&self) -> bool {
+        !self.long_lived
     }
 
     /// Whether SWIM's state is suspect, even if the status is leaving.
@@ -199,7 +199,10 @@ impl Row {
     /// How long the member has had its status. That can predate the local clock, which starts with the
     /// process.
     pub fn age(&self, now: Instant) -> Duration {
-        let before = self.rest.as_ref().map_or(Duration::ZERO, |rest| rest.aged);
+        let before = self
+            .extra
+            .as_ref()
+            .map_or(Duration::ZERO, |extra| extra.prior_age);
         now.since(self.since).saturating_add(before)
     }
 
@@ -211,7 +214,7 @@ impl Row {
             gone,
             leaving: self.leaving,
             removed: self.removed,
-            brief: gone && self.is_brief(),
+            brief: gone && self.is_short_lived(),
             age: if gone { self.age(now) } else { Duration::ZERO },
             meta: self.meta(),
         }
@@ -241,11 +244,11 @@ impl Row {
     fn set_status(&mut self, now: Instant, status: MemberStatus) {
         if self.member.status != status {
             let lived = is_up(self.member.status);
-            self.lasted |= lived && self.age(now) >= limits::BRIEF_LIFE;
+            self.long_lived |= lived && self.age(now) >= limits::SHORT_LIFETIME;
             self.member_mut().status = status;
             self.since = now;
-            if let Some(rest) = &mut self.rest {
-                rest.aged = Duration::ZERO;
+            if let Some(extra) = &mut self.extra {
+                extra.prior_age = Duration::ZERO;
             }
         }
     }
@@ -343,18 +346,18 @@ impl Table {
 
     /// Like [`Table::fits`], but allows for evicting a departed member.
     pub fn fits_living(&self, node: NodeId) -> bool {
-        self.fits(node) || self.has_gone()
+        self.fits(node) || self.has_departed()
     }
 
     /// Whether another member has departed.
-    pub fn has_gone(&self) -> bool {
+    pub fn has_departed(&self) -> bool {
         self.living.len() + 1 < self.rows.len()
     }
 
     /// The departed member to evict first: short-lived ones before others, then the longest departed.
-    pub fn dispensable(&self, now: Instant) -> Option<Identity> {
+    pub fn eviction_candidate(&self, now: Instant) -> Option<Identity> {
         let gone = self.others().filter(|row| !row.is_up());
-        let first = gone.max_by_key(|row| (row.is_brief(), row.age(now)));
+        let first = gone.max_by_key(|row| (row.is_short_lived(), row.age(now)));
         first.map(Row::identity)
     }
 
@@ -382,15 +385,15 @@ impl Table {
         };
         let before = Arc::clone(&row.member);
         let known = row.identity();
-        let reborn = identity.generation > known.generation;
-        if reborn {
+        let restarted = identity.generation > known.generation;
+        if restarted {
             // Tags belong to a generation. The name stays until new metadata replaces it.
             row.leaving = false;
             row.version = 0;
-            row.drop_wish();
+            row.cancel_fetch();
             row.member_mut().tags = Tags::new();
         }
-        row.doubted &= known == identity && state == State::Down;
+        row.death_suppressed &= known == identity && state == State::Down;
         row.removed &= known == identity && state == State::Down;
         row.set_identity(identity);
         row.incarnation = incarnation;
@@ -398,9 +401,9 @@ impl Table {
         let status = row.status_of(state);
         row.set_status(now, status);
         let member = Arc::clone(&row.member);
-        self.count_living(identity.node, is_up(member.status));
-        let back = is_up(member.status) && (reborn || !is_up(before.status));
-        if back {
+        self.index_living(identity.node, is_up(member.status));
+        let joined = is_up(member.status) && (restarted || !is_up(before.status));
+        if joined {
             Some(MemberEvent::Joined((*member).clone()))
         } else if before.status != member.status {
             Some(MemberEvent::StatusChanged((*member).clone()))
@@ -423,7 +426,7 @@ impl Table {
         let up = row.is_up();
         self.rows.insert(identity.node, row);
         if up {
-            self.count_living(identity.node, true);
+            self.index_living(identity.node, true);
             MemberEvent::Joined(member)
         } else {
             MemberEvent::StatusChanged(member)
@@ -441,11 +444,11 @@ impl Table {
                 leaving: false,
                 since: now,
                 version: 1,
-                doubted: false,
+                death_suppressed: false,
                 removed: false,
-                lasted: false,
-                proven: true,
-                rest: None,
+                long_lived: false,
+                verified: true,
+                extra: None,
             };
             (member.id, row)
         });
@@ -485,7 +488,7 @@ impl Table {
     }
 
     /// Adds a tombstone. Returns false if it exists.
-    pub fn note_pruned(&mut self, identity: Identity, incarnation: u16) -> bool {
+    pub fn add_tombstone(&mut self, identity: Identity, incarnation: u16) -> bool {
         let mut known = self.pruned.iter_mut();
         if let Some((_, last)) = known.find(|(pruned, _)| *pruned == identity) {
             *last = incarnation.max(*last);
@@ -504,36 +507,36 @@ impl Table {
     }
 
     /// Whether a tombstone makes this update stale.
-    pub fn is_forgotten(&self, identity: &Identity, incarnation: u16, state: State) -> bool {
+    pub fn is_tombstoned(&self, identity: &Identity, incarnation: u16, state: State) -> bool {
         let old = |last: u16| state == State::Down || incarnation <= last;
         (self.pruned.iter()).any(|(pruned, last)| pruned == identity && old(*last))
     }
 
     /// Removes the tombstone of an identity that has proved to be alive. Returns whether there was one.
-    pub fn take_back(&mut self, identity: &Identity) -> bool {
+    pub fn remove_tombstone(&mut self, identity: &Identity) -> bool {
         let before = self.pruned.len();
         self.pruned.retain(|(pruned, _)| pruned != identity);
         self.pruned.len() < before
     }
 
-    pub fn prove(&mut self, node: NodeId) {
+    pub fn mark_verified(&mut self, node: NodeId) {
         if let Some(row) = self.rows.get_mut(&node) {
-            row.proven = true;
+            row.verified = true;
         }
     }
 
     /// Stores another member's metadata, if it is a newer version for the known generation.
     pub fn set_meta(&mut self, meta: &Meta) -> Option<MemberEvent> {
         let row = self.rows.get_mut(&meta.life.node)?;
-        let news = meta.life.generation == row.member.generation
+        let is_newer = meta.life.generation == row.member.generation
             && meta.life.version > row.version
             && meta.life.node != self.me;
-        if !news {
+        if !is_newer {
             return None;
         }
         row.version = meta.life.version;
-        if (row.wish()).is_some_and(|wish| wish.version <= row.version) {
-            row.drop_wish();
+        if (row.fetch()).is_some_and(|fetch| fetch.version <= row.version) {
+            row.cancel_fetch();
         }
         let member = row.member_mut();
         member.name = Some(meta.name.clone());
@@ -542,31 +545,31 @@ impl Table {
     }
 
     /// Inserts a departed member from a sync.
-    pub fn remember(&mut self, now: Instant, entry: &Entry) -> MemberEvent {
+    pub fn insert_departed(&mut self, now: Instant, entry: &Entry) -> MemberEvent {
         assert!(entry.gone);
-        let _unheard = self.insert(now, entry.identity, entry.incarnation, State::Down);
+        let _event = self.insert(now, entry.identity, entry.incarnation, State::Down);
         let row = self.rows.get_mut(&entry.identity.node).expect("inserted");
         row.leaving = entry.leaving;
         row.removed = entry.removed;
-        row.lasted = !entry.brief;
-        row.rest_mut().aged = entry.age;
+        row.long_lived = !entry.brief;
+        row.extra_mut().prior_age = entry.age;
         let status = row.status_of(State::Down);
         row.member_mut().status = status;
         MemberEvent::StatusChanged(row.member().clone())
     }
 
     /// Whether this identity is a suspect at exactly this incarnation.
-    pub fn stands(&self, identity: &Identity, incarnation: u16) -> bool {
+    pub fn is_suspect_at(&self, identity: &Identity, incarnation: u16) -> bool {
         (self.get_up(identity))
             .is_some_and(|row| row.incarnation == incarnation && row.is_suspect())
     }
 
     /// Notifies a member that it is considered dead, so that it can refute. At most once per probe period.
-    pub fn tell_dead(&mut self, rt: &mut Runtime, identity: Identity) {
+    pub fn notify_dead(&mut self, rt: &mut Runtime, identity: Identity) {
         let Some(row) = self.get_mut(identity.node) else {
             return;
         };
-        let notified = &mut row.rest_mut().told;
+        let notified = &mut row.extra_mut().death_notified;
         if notified.is_some_and(|at| rt.now.since(at) < rt.timing.probe_period) {
             return;
         }
@@ -598,7 +601,7 @@ impl Table {
         chosen.into_iter().map(identity).collect()
     }
 
-    fn count_living(&mut self, node: NodeId, up: bool) {
+    fn index_living(&mut self, node: NodeId, up: bool) {
         match (self.living.binary_search(&node), up) {
             (Err(at), true) => self.living.insert(at, node),
             (Ok(at), false) => drop(self.living.remove(at)),
@@ -607,19 +610,19 @@ impl Table {
     }
 
     /// Stops the gossip of all current failures, because this node's own isolation may have caused them.
-    pub fn doubt_deaths(&mut self) {
-        if !self.has_gone() {
+    pub fn suppress_deaths(&mut self) {
+        if !self.has_departed() {
             return;
         }
         for row in self.rows.values_mut() {
-            row.doubted = row.member.status == MemberStatus::Failed;
+            row.death_suppressed = row.member.status == MemberStatus::Failed;
         }
     }
 
-    pub fn doubts(&self, identity: &Identity) -> bool {
+    pub fn is_death_suppressed(&self, identity: &Identity) -> bool {
         self.rows
             .get(&identity.node)
-            .is_some_and(|row| row.doubted && row.identity() == *identity)
+            .is_some_and(|row| row.death_suppressed && row.identity() == *identity)
     }
 
     /// Removes a departed member.
@@ -644,13 +647,13 @@ impl Table {
     }
 
     /// Checks the invariants of each [`Row`], and the counts.
-    pub fn assert_sound(&self) {
+    pub fn assert_invariants(&self) {
         let mut up = 0;
         for (node, row) in &self.rows {
             assert_eq!(row.member.id, *node);
             assert_eq!(row.is_up(), is_up(row.member.status));
             assert!(row.version > 0 || row.member.tags.is_empty());
-            assert!((row.wish()).is_none_or(|wish| wish.version > row.version));
+            assert!((row.fetch()).is_none_or(|fetch| fetch.version > row.version));
             up += usize::from(row.is_up() && *node != self.me);
         }
         assert_eq!(up, self.living.len());
@@ -689,12 +692,12 @@ mod tests {
         assert_eq!(status(&table), MemberStatus::Failed);
         table.set_leaving(NOW, life);
         assert_eq!(status(&table), MemberStatus::Left);
-        let reborn = identity(2, 2, 0, "10.0.0.2:1");
-        let event = table.observe(NOW, reborn, 0, State::Alive);
+        let restarted = identity(2, 2, 0, "10.0.0.2:1");
+        let event = table.observe(NOW, restarted, 0, State::Alive);
         assert!(matches!(event, Some(MemberEvent::Joined(_))));
         assert_eq!(table.set_leaving(NOW, life), None);
         assert_eq!(status(&table), MemberStatus::Alive);
-        table.assert_sound();
+        table.assert_invariants();
     }
 
     #[test]
@@ -703,15 +706,15 @@ mod tests {
         let two = identity(2, 1, 0, "10.0.0.2:1");
         let three = identity(3, 1, 0, "10.0.0.3:1");
         table.observe(NOW, two, 0, State::Alive);
-        let later = NOW + limits::BRIEF_LIFE;
+        let later = NOW + limits::SHORT_LIFETIME;
         table.observe(later, two, 0, State::Down);
         table.observe(later, three, 0, State::Alive);
         let last = later + Duration::from_secs(1);
         table.observe(last, three, 0, State::Down);
-        assert_eq!(table.dispensable(last), Some(three));
+        assert_eq!(table.eviction_candidate(last), Some(three));
         table.remove(three.node);
-        assert_eq!(table.dispensable(last), Some(two));
-        table.assert_sound();
+        assert_eq!(table.eviction_candidate(last), Some(two));
+        table.assert_invariants();
     }
 
     #[test]
@@ -735,6 +738,6 @@ mod tests {
         assert_eq!(row.member.name.as_ref().map(Name::as_str), Some("two"));
         assert!(row.member.tags.is_empty() && row.version == 0);
         assert_eq!(table.set_meta(&meta), None, "a lower generation is refused");
-        table.assert_sound();
+        table.assert_invariants();
     }
 }

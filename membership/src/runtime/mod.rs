@@ -17,7 +17,7 @@ use crate::config::{Config, Timing, jittered};
 use crate::io::Output;
 use crate::limits;
 use crate::stats::{Stats, Traffic};
-use crate::wire::{Carrier, Life, Seal, Writer, kind, proto};
+use crate::wire::{Carrier, Cipher, Life, Writer, kind, proto};
 
 pub(crate) use schedule::Timer;
 pub(crate) use streams::{Purpose, Via};
@@ -45,8 +45,8 @@ pub(crate) struct Runtime {
     pub dice: Dice,
     pub schedule: Schedule,
     pub stats: Stats,
-    pub seal: Seal,
-    /// The deadline of [`Timer::Talk`].
+    pub cipher: Cipher,
+    /// The deadline of [`Timer::Broadcast`].
     pub broadcast_due: Instant,
     me: Life,
     streams: Streams,
@@ -62,7 +62,7 @@ impl Runtime {
             dice,
             schedule: Schedule::default(),
             stats: Stats::default(),
-            seal: Seal::new(config.label.clone(), config.secrecy.clone(), config.entropy),
+            cipher: Cipher::new(config.label.clone(), config.secrecy.clone(), config.entropy),
             broadcast_due: Instant::NEVER,
             me,
             streams: Streams::default(),
@@ -109,24 +109,24 @@ impl Runtime {
         self.schedule.set(at, timer);
     }
 
-    /// Makes [`Timer::Talk`] fire no later than `at`.
+    /// Makes [`Timer::Broadcast`] fire no later than `at`.
     pub fn wake_broadcast(&mut self, at: Instant) {
         if at < self.broadcast_due {
             self.broadcast_due = at;
-            self.schedule.hasten(at, Timer::Talk);
+            self.schedule.hasten(at, Timer::Broadcast);
         }
     }
 
     /// Starts a packet with its sender section.
     pub fn writer(&self, carrier: Carrier) -> Writer {
-        let mut writer = Writer::new(&self.seal, carrier);
+        let mut writer = Writer::new(&self.cipher, carrier);
         writer.message(kind::SENDER, &proto::Life::from(self.me));
         writer
     }
 
     /// Finishes a packet and emits it.
     pub fn send(&mut self, via: Via, traffic: Traffic, writer: Writer) {
-        let bytes = writer.finish(&mut self.seal);
+        let bytes = writer.finish(&mut self.cipher);
         match via {
             Via::Datagram(to) => {
                 self.stats.count_sent(traffic, bytes.len());

@@ -18,17 +18,17 @@ pub(crate) enum Timer {
     /// Try to reach a failed member.
     Reconnect,
     /// Ask witnesses about an unanswered probe.
-    Jury,
+    ThirdStage,
     /// Expire suspicions, or request confirmations.
     Suspicion,
     /// Call unverified members.
-    RollCall,
+    BulkProbe,
     /// Continue a check or an indirect ping for another member.
-    Errand,
+    Witness,
     /// Start a state sync.
     Sync,
     /// Deliver buffered events, end queries and retransmit replies.
-    Talk,
+    Broadcast,
     /// Retry metadata fetches. It only causes a step, at whose end they are sent.
     Pull,
     /// Remove departed members whose retention has expired.
@@ -101,14 +101,14 @@ impl Schedule {
         let timers = std::mem::take(&mut self.timers);
         for ((at, set), timer) in timers {
             let at = match timer {
-                Timer::Swim(_) | Timer::Jury | Timer::Suspicion => at + by,
+                Timer::Swim(_) | Timer::ThirdStage | Timer::Suspicion => at + by,
                 Timer::Join
-                | Timer::Errand
-                | Timer::RollCall
+                | Timer::Witness
+                | Timer::BulkProbe
                 | Timer::Gossip
                 | Timer::Reconnect
                 | Timer::Sync
-                | Timer::Talk
+                | Timer::Broadcast
                 | Timer::Pull
                 | Timer::Reap
                 | Timer::Leave

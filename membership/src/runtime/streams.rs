@@ -42,8 +42,8 @@ impl From<SocketAddr> for Via {
 /// What the machine opened a stream for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A state sync. `heard` is set by the peer's first frame.
-    Sync { heard: bool },
+    /// A state sync. `answered` is set by the peer's first frame.
+    Sync { answered: bool },
     /// A hello to a seed.
     Join,
     /// A ping or a call to a member that does not answer datagrams.

@@ -17,15 +17,15 @@ use crate::limits;
 
 /// A decoded broadcast with its original bytes, which are forwarded unchanged.
 #[derive(Clone, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct Received {
     pub bytes: Bytes,
-    pub what: What,
+    pub content: Content,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum Content {
     Event(UserEvent),
-    Query(Box<Asking>),
+    Query(Box<QueryPart>),
     /// An operator's removal of a departed member.
     Removal {
         identity: Identity,
@@ -37,7 +37,7 @@ pub(crate) enum What {
 
 /// A validated query, with its filter compiled.
 #[derive(Clone, Debug)]
-pub(crate) struct Asking {
+pub(crate) struct QueryPart {
     pub key: QueryKey,
     pub name: EventName,
     pub payload: Bytes,
@@ -68,24 +68,24 @@ impl Broadcasts {
         if self.items.is_empty() || self.items.len() > limits::BROADCASTS_PER_SECTION {
             return None;
         }
-        let heard: Option<Vec<_>> = self.items.into_iter().map(read).collect();
-        Some(Part::Broadcasts(heard?))
+        let items: Option<Vec<_>> = self.items.into_iter().map(read).collect();
+        Some(Part::Broadcasts(items?))
     }
 }
 
-fn read(bytes: Bytes) -> Option<Heard> {
+fn read(bytes: Bytes) -> Option<Received> {
     if bytes.is_empty() || bytes.len() > limits::BROADCAST_BYTES {
         return None;
     }
     let broadcast = Broadcast::decode(bytes.clone()).ok()?;
-    let what = match (broadcast.event, broadcast.query, broadcast.removal) {
-        (Some(event), None, None) => What::Event(event.check()?),
-        (None, Some(query), None) => What::Query(Box::new(query.check()?)),
+    let content = match (broadcast.event, broadcast.query, broadcast.removal) {
+        (Some(event), None, None) => Content::Event(event.check()?),
+        (None, Some(query), None) => Content::Query(Box::new(query.check()?)),
         (None, None, Some(removal)) => removal.check()?,
-        (None, None, None) => What::Unknown,
+        (None, None, None) => Content::Unknown,
         (Some(_), _, _) | (_, Some(_), _) => return None,
     };
-    Some(Heard { bytes, what })
+    Some(Received { bytes, content })
 }
 
 /// One broadcast: exactly one of its fields.
@@ -177,7 +177,7 @@ impl Query {
         }
     }
 
-    pub fn check(self) -> Option<Asking> {
+    pub fn check(self) -> Option<QueryPart> {
         let name = EventName::new(&self.name).ok()?;
         let nodes: Result<Vec<_>, _> = self.nodes.iter().map(|name| Name::new(name)).collect();
         let tags = self.tags.into_iter();
@@ -192,7 +192,7 @@ impl Query {
         };
         let request = QueryRequest::new(name, self.payload, options).ok()?;
         let options = request.options;
-        Some(Asking {
+        Some(QueryPart {
             key: key(self.ltime, self.id),
             name: request.name,
             payload: request.payload,
@@ -214,8 +214,8 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    fn check(self) -> Option<What> {
-        Some(What::Removal {
+    fn check(self) -> Option<Content> {
+        Some(Content::Removal {
             identity: Identity::decode_all(&self.identity)?,
             prune: self.prune,
         })

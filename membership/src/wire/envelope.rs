@@ -35,11 +35,11 @@ const NO_FLAGS: u8 = 0;
 const NO_KEY: u32 = 0;
 const KEY_HEAD_BYTES: usize = 1 + 1 + 4;
 const NONCE_BYTES: usize = 12;
-const SEALED_HEAD_BYTES: usize = KEY_HEAD_BYTES + NONCE_BYTES;
+const ENCRYPTED_HEAD_BYTES: usize = KEY_HEAD_BYTES + NONCE_BYTES;
 const TAG_BYTES: usize = 16;
 const CHECKED_HEAD_BYTES: usize = KEY_HEAD_BYTES + 4;
 const PLAIN_HEAD_BYTES: usize = CHECKED_HEAD_BYTES + 4;
-const _: () = assert!(SEALED_HEAD_BYTES + TAG_BYTES == limits::ENVELOPE_BYTES);
+const _: () = assert!(ENCRYPTED_HEAD_BYTES + TAG_BYTES == limits::ENVELOPE_BYTES);
 const _: () = assert!(PLAIN_HEAD_BYTES <= limits::ENVELOPE_BYTES);
 
 /// Why a cluster label is refused. Nothing changed.
@@ -105,11 +105,11 @@ impl Carrier {
 
 /// The sequence number of an encrypted packet, which is also its nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Number(pub u128);
+pub(crate) struct Sequence(pub u128);
 
-impl Number {
-    fn first(entropy: u64) -> Number {
-        Number(u128::from(entropy >> 1) << 32)
+impl Sequence {
+    fn first(entropy: u64) -> Sequence {
+        Sequence(u128::from(entropy >> 1) << 32)
     }
 
     fn nonce(self) -> [u8; NONCE_BYTES] {
@@ -118,28 +118,28 @@ impl Number {
         nonce
     }
 
-    fn of_nonce(nonce: [u8; NONCE_BYTES]) -> Number {
+    fn of_nonce(nonce: [u8; NONCE_BYTES]) -> Sequence {
         let number = nonce
             .iter()
             .fold(0, |sum, byte| sum << 8 | u128::from(*byte));
-        Number(number)
+        Sequence(number)
     }
 
     /// Whether both numbers appear to come from the counter of one process.
-    pub fn is_of_the_run_of(self, other: Number) -> bool {
+    pub fn shares_counter_with(self, other: Sequence) -> bool {
         (self.0 >> 32).abs_diff(other.0 >> 32) <= 1
     }
 }
 
 /// Protects and verifies envelopes. It owns the label, the keys and the nonce counter.
 #[derive(Debug)]
-pub(crate) struct Seal {
+pub(crate) struct Cipher {
     label: Label,
     hash: u32,
     secrecy: Secrecy,
     /// The index of the encryption key, modulo the size of the keyring. 0 is the primary key.
-    turn: u32,
-    next: Number,
+    key_index: u32,
+    next: Sequence,
 }
 
 /// The contents of a verified envelope.
@@ -147,19 +147,19 @@ pub(crate) struct Seal {
 pub(crate) struct Opened {
     pub sections: Vec<Section>,
     /// The sequence number and the key; `None` for plaintext.
-    pub sealed: Option<(Number, KeyId)>,
+    pub encrypted: Option<(Sequence, KeyId)>,
 }
 
-impl Seal {
+impl Cipher {
     /// `entropy` must come from the operating system, and be drawn for this process.
-    pub fn new(label: Label, secrecy: Secrecy, entropy: u64) -> Seal {
+    pub fn new(label: Label, secrecy: Secrecy, entropy: u64) -> Cipher {
         let hash = crc32fast::hash(label.as_str().as_bytes());
-        Seal {
+        Cipher {
             label,
             hash,
             secrecy,
-            turn: 0,
-            next: Number::first(entropy),
+            key_index: 0,
+            next: Sequence::first(entropy),
         }
     }
 
@@ -168,8 +168,8 @@ impl Seal {
     }
 
     /// Selects the encryption key. 0 is the primary key, and higher values cycle through the keyring.
-    pub fn take_turn(&mut self, turn: u32) {
-        self.turn = turn;
+    pub fn select_key(&mut self, key_index: u32) {
+        self.key_index = key_index;
     }
 
     /// Makes an installed key the primary one. Returns whether that is a change.
@@ -177,8 +177,8 @@ impl Seal {
         self.secrecy.prefer(id)
     }
 
-    fn sealing(&self) -> Option<&Key> {
-        self.secrecy.sealing(self.turn)
+    fn encryption_key(&self) -> Option<&Key> {
+        self.secrecy.encryption_key(self.key_index)
     }
 
     /// The unauthenticated key id in the header of an encrypted packet.
@@ -199,7 +199,7 @@ impl Seal {
     }
 
     /// The associated data: the header up to the nonce, and the label.
-    fn around(&self, head: &[u8]) -> Vec<u8> {
+    fn aad(&self, head: &[u8]) -> Vec<u8> {
         [head, self.label.as_str().as_bytes()].concat()
     }
 
@@ -221,15 +221,18 @@ impl Seal {
         if fields.get_u8() != NO_FLAGS {
             return Err(DropReason::Flags);
         }
-        let (sections, sealed) = match fields.get_u32() {
+        let (sections, encrypted) = match fields.get_u32() {
             NO_KEY => (self.open_plain(datagram)?, None),
             key => {
-                let (sections, number) = self.open_sealed(key, datagram)?;
+                let (sections, number) = self.open_encrypted(key, datagram)?;
                 (sections, Some((number, KeyId(key))))
             }
         };
         let sections = split(sections).ok_or(DropReason::Sections)?;
-        Ok(Opened { sections, sealed })
+        Ok(Opened {
+            sections,
+            encrypted,
+        })
     }
 
     fn open_plain(&self, datagram: &Bytes) -> Result<Bytes, DropReason> {
@@ -247,7 +250,7 @@ impl Seal {
         Ok(datagram.slice(PLAIN_HEAD_BYTES..))
     }
 
-    fn open_sealed(&self, id: u32, datagram: &Bytes) -> Result<(Bytes, Number), DropReason> {
+    fn open_encrypted(&self, id: u32, datagram: &Bytes) -> Result<(Bytes, Sequence), DropReason> {
         let (head, rest) = datagram.split_at(KEY_HEAD_BYTES);
         let Some((nonce, rest)) = rest.split_first_chunk::<NONCE_BYTES>() else {
             return Err(DropReason::Short);
@@ -255,13 +258,13 @@ impl Seal {
         let Some((sections, tag)) = rest.split_last_chunk::<TAG_BYTES>() else {
             return Err(DropReason::Short);
         };
-        let around = self.around(head);
+        let aad = self.aad(head);
         let mut known = false;
-        for key in self.secrecy.opening(id) {
+        for key in self.secrecy.decryption_keys(id) {
             known = true;
             let mut text = sections.to_vec();
-            if key.open(*nonce, &around, &mut text, *tag) {
-                return Ok((Bytes::from(text), Number::of_nonce(*nonce)));
+            if key.open(*nonce, &aad, &mut text, *tag) {
+                return Ok((Bytes::from(text), Sequence::of_nonce(*nonce)));
             }
         }
         Err(match known {
@@ -270,9 +273,9 @@ impl Seal {
         })
     }
 
-    fn take_number(&mut self) -> Number {
+    fn next_sequence(&mut self) -> Sequence {
         let number = self.next;
-        self.next = Number(number.0 + 1);
+        self.next = Sequence(number.0 + 1);
         number
     }
 }
@@ -319,18 +322,18 @@ pub(crate) struct Writer {
     carrier: Carrier,
     buffer: Vec<u8>,
     sections: usize,
-    sealed: bool,
+    encrypted: bool,
 }
 
 impl Writer {
-    pub fn new(seal: &Seal, carrier: Carrier) -> Writer {
+    pub fn new(cipher: &Cipher, carrier: Carrier) -> Writer {
         let mut buffer = Vec::with_capacity(limits::DATAGRAM_BYTES);
         buffer.put_u8(VERSION);
         buffer.put_u8(NO_FLAGS);
-        let key = seal.sealing();
+        let key = cipher.encryption_key();
         buffer.put_u32(key.map_or(NO_KEY, |key| key.id().0));
         let head = match key {
-            Some(_) => SEALED_HEAD_BYTES,
+            Some(_) => ENCRYPTED_HEAD_BYTES,
             None => PLAIN_HEAD_BYTES,
         };
         buffer.resize(head, 0);
@@ -338,7 +341,7 @@ impl Writer {
             carrier,
             buffer,
             sections: 0,
-            sealed: key.is_some(),
+            encrypted: key.is_some(),
         }
     }
 
@@ -347,7 +350,7 @@ impl Writer {
         if self.sections == limits::SECTIONS {
             return 0;
         }
-        let tail = if self.sealed { TAG_BYTES } else { 0 };
+        let tail = if self.encrypted { TAG_BYTES } else { 0 };
         (self.carrier.bytes() - tail - self.buffer.len())
             .saturating_sub(self.carrier.section_head())
     }
@@ -379,28 +382,28 @@ impl Writer {
     }
 
     /// Encrypts or checksums the packet.
-    pub fn finish(mut self, seal: &mut Seal) -> Bytes {
-        match self.sealed {
-            true => self.seal(seal),
-            false => self.check(seal),
+    pub fn finish(mut self, cipher: &mut Cipher) -> Bytes {
+        match self.encrypted {
+            true => self.encrypt(cipher),
+            false => self.check(cipher),
         }
         assert!(self.buffer.len() <= self.carrier.bytes());
         Bytes::from(self.buffer)
     }
 
-    fn seal(&mut self, seal: &mut Seal) {
-        let nonce = seal.take_number().nonce();
-        let (head, sections) = self.buffer.split_at_mut(SEALED_HEAD_BYTES);
+    fn encrypt(&mut self, cipher: &mut Cipher) {
+        let nonce = cipher.next_sequence().nonce();
+        let (head, sections) = self.buffer.split_at_mut(ENCRYPTED_HEAD_BYTES);
         head[KEY_HEAD_BYTES..].copy_from_slice(&nonce);
-        let key = seal.sealing().expect("keys change between steps");
-        let tag = key.seal(nonce, &seal.around(&head[..KEY_HEAD_BYTES]), sections);
+        let key = cipher.encryption_key().expect("keys change between steps");
+        let tag = key.encrypt(nonce, &cipher.aad(&head[..KEY_HEAD_BYTES]), sections);
         self.buffer.put_slice(&tag);
     }
 
-    fn check(&mut self, seal: &Seal) {
-        self.buffer[KEY_HEAD_BYTES..CHECKED_HEAD_BYTES].copy_from_slice(&seal.hash.to_be_bytes());
+    fn check(&mut self, cipher: &Cipher) {
+        self.buffer[KEY_HEAD_BYTES..CHECKED_HEAD_BYTES].copy_from_slice(&cipher.hash.to_be_bytes());
         let (head, rest) = self.buffer.split_at(CHECKED_HEAD_BYTES);
-        let checksum = seal.checksum(head, &rest[4..]);
+        let checksum = cipher.checksum(head, &rest[4..]);
         self.buffer[CHECKED_HEAD_BYTES..PLAIN_HEAD_BYTES].copy_from_slice(&checksum.to_be_bytes());
     }
 }
@@ -410,32 +413,35 @@ mod tests {
     use super::*;
     use crate::wire::{Keyring, Policy};
 
-    fn plain(label: &str) -> Seal {
+    fn plain(label: &str) -> Cipher {
         let label = Label::new(label).expect("a short label");
-        Seal::new(label, Secrecy::default(), 0)
+        Cipher::new(label, Secrecy::default(), 0)
     }
 
-    fn sealed(label: &str, key: u8) -> Seal {
+    fn encrypted(label: &str, key: u8) -> Cipher {
         let ring = Keyring::new(Key::new([key; 32]));
-        let mut seal = plain(label);
-        seal.set_secrecy(Secrecy::required(ring));
-        seal.next = Number::first(u64::from(key) << 40);
-        seal
+        let mut cipher = plain(label);
+        cipher.set_secrecy(Secrecy::required(ring));
+        cipher.next = Sequence::first(u64::from(key) << 40);
+        cipher
     }
 
-    fn sample(seal: &mut Seal) -> Bytes {
-        let mut writer = Writer::new(seal, Carrier::Datagram);
+    fn sample(cipher: &mut Cipher) -> Bytes {
+        let mut writer = Writer::new(cipher, Carrier::Datagram);
         writer.section(1, &[7; 200]);
         writer.section(200, b"");
         writer.section(2, b"abc");
-        writer.finish(seal)
+        writer.finish(cipher)
     }
 
     #[test]
     fn round_trip() {
-        for mut seal in [plain("a"), sealed("a", 1)] {
-            let good = sample(&mut seal);
-            let sections = seal.open(Carrier::Datagram, &good).expect("valid").sections;
+        for mut cipher in [plain("a"), encrypted("a", 1)] {
+            let good = sample(&mut cipher);
+            let sections = cipher
+                .open(Carrier::Datagram, &good)
+                .expect("valid")
+                .sections;
             let kinds: Vec<_> = sections.iter().map(|s| (s.kind, s.body.len())).collect();
             assert_eq!(kinds, [(1, 200), (200, 0), (2, 3)]);
         }
@@ -443,11 +449,11 @@ mod tests {
 
     #[test]
     fn every_truncation_and_every_flipped_bit_is_dropped() {
-        for mut seal in [plain("a"), sealed("a", 1)] {
-            let good = sample(&mut seal);
+        for mut cipher in [plain("a"), encrypted("a", 1)] {
+            let good = sample(&mut cipher);
             for cut in 0..good.len() {
                 assert!(
-                    seal.open(Carrier::Datagram, &good.slice(..cut)).is_err(),
+                    cipher.open(Carrier::Datagram, &good.slice(..cut)).is_err(),
                     "cut at {cut}"
                 );
             }
@@ -455,7 +461,7 @@ mod tests {
                 let mut bad = good.to_vec();
                 bad[bit / 8] ^= 1 << (bit % 8);
                 assert!(
-                    seal.open(Carrier::Datagram, &bad.into()).is_err(),
+                    cipher.open(Carrier::Datagram, &bad.into()).is_err(),
                     "bit {bit}"
                 );
             }
@@ -493,11 +499,11 @@ mod tests {
 
     #[test]
     fn packets_cannot_be_read_or_forged_without_the_key() {
-        let mut ours = sealed("a", 1);
+        let mut ours = encrypted("a", 1);
         let good = sample(&mut ours);
         assert!(!good.windows(7).any(|window| window == [7; 7]), "encrypted");
         assert_eq!(
-            sealed("a", 2).open(Carrier::Datagram, &good),
+            encrypted("a", 2).open(Carrier::Datagram, &good),
             Err(DropReason::Key)
         );
         assert_eq!(
@@ -505,12 +511,12 @@ mod tests {
             Err(DropReason::Key)
         );
         assert_eq!(
-            sealed("b", 1).open(Carrier::Datagram, &good),
+            encrypted("b", 1).open(Carrier::Datagram, &good),
             Err(DropReason::Forged)
         );
         let refused = ours.open(Carrier::Datagram, &sample(&mut plain("a")));
         assert_eq!(refused, Err(DropReason::Plain));
-        let mut renamed = sample(&mut sealed("a", 2)).to_vec();
+        let mut renamed = sample(&mut encrypted("a", 2)).to_vec();
         renamed[2..6].copy_from_slice(&good[2..6]);
         assert_eq!(
             ours.open(Carrier::Datagram, &renamed.into()),
@@ -520,7 +526,7 @@ mod tests {
 
     #[test]
     fn nonces_count_up_whatever_the_key() {
-        let mut ours = sealed("a", 1);
+        let mut ours = encrypted("a", 1);
         let mut numbers = Vec::new();
         for key in [1, 1, 2, 2, 1] {
             let ring = Keyring::new(Key::new([key; 32]));
@@ -529,7 +535,7 @@ mod tests {
             numbers.push(
                 ours.open(Carrier::Datagram, &datagram)
                     .expect("valid")
-                    .sealed
+                    .encrypted
                     .expect("encrypted")
                     .0,
             );
@@ -539,29 +545,29 @@ mod tests {
             .map(|number| number.0 - numbers[0].0)
             .collect();
         assert_eq!(steps, [0, 1, 2, 3, 4]);
-        assert!(numbers[0].0 >> 95 == 0 && Number::first(u64::MAX).0 >> 95 == 0);
-        assert!(numbers[0].is_of_the_run_of(numbers[4]));
-        assert!(!numbers[0].is_of_the_run_of(Number::first(u64::MAX)));
+        assert!(numbers[0].0 >> 95 == 0 && Sequence::first(u64::MAX).0 >> 95 == 0);
+        assert!(numbers[0].shares_counter_with(numbers[4]));
+        assert!(!numbers[0].shares_counter_with(Sequence::first(u64::MAX)));
     }
 
     #[test]
     fn keys_are_tried_in_turn_and_one_can_become_primary() {
         let ring = Keyring::of([1, 2].map(|byte| Key::new([byte; 32]))).expect("two keys");
         let [one, two] = [1, 2].map(|byte| Key::new([byte; 32]).id());
-        let mut ours = sealed("a", 1);
+        let mut ours = encrypted("a", 1);
         ours.set_secrecy(Secrecy::required(ring));
         let mut keys = Vec::new();
-        for turn in 0..3 {
-            ours.take_turn(turn);
-            keys.push(Seal::named_key(&sample(&mut ours)));
+        for key_index in 0..3 {
+            ours.select_key(key_index);
+            keys.push(Cipher::named_key(&sample(&mut ours)));
         }
         assert_eq!(keys, [one, two, one].map(Some));
         assert!(ours.prefer(two) && !ours.prefer(two));
         assert!(!ours.prefer(KeyId(7)), "the key is not installed");
-        ours.take_turn(0);
-        assert_eq!(Seal::named_key(&sample(&mut ours)), Some(two));
-        assert_eq!(Seal::named_key(&sample(&mut plain("a"))), None);
-        assert_eq!(Seal::named_key(&[1, 0, 7]), None);
+        ours.select_key(0);
+        assert_eq!(Cipher::named_key(&sample(&mut ours)), Some(two));
+        assert_eq!(Cipher::named_key(&sample(&mut plain("a"))), None);
+        assert_eq!(Cipher::named_key(&[1, 0, 7]), None);
     }
 
     #[test]
@@ -573,13 +579,13 @@ mod tests {
             Policy::Outgoing,
             Policy::Required,
         ];
-        let mut seals = steps.map(|policy| {
+        let mut ciphers = steps.map(|policy| {
             let keyring = (policy != Policy::Off).then(|| ring.clone());
-            let mut seal = plain("a");
-            seal.set_secrecy(Secrecy::new(policy, keyring).expect("it has a key"));
-            seal
+            let mut cipher = plain("a");
+            cipher.set_secrecy(Secrecy::new(policy, keyring).expect("it has a key"));
+            cipher
         });
-        for (from, to, hears) in [(0, 1, true), (1, 0, true), (1, 2, true), (2, 1, true)]
+        for (from, to, accepts) in [(0, 1, true), (1, 0, true), (1, 2, true), (2, 1, true)]
             .into_iter()
             .chain([
                 (2, 3, true),
@@ -589,10 +595,10 @@ mod tests {
                 (2, 0, false),
             ])
         {
-            let datagram = sample(&mut seals[from]);
+            let datagram = sample(&mut ciphers[from]);
             assert_eq!(
-                seals[to].open(Carrier::Datagram, &datagram).is_ok(),
-                hears,
+                ciphers[to].open(Carrier::Datagram, &datagram).is_ok(),
+                accepts,
                 "{from} to {to}"
             );
         }
@@ -600,25 +606,25 @@ mod tests {
 
     #[test]
     fn room_is_exact() {
-        for mut seal in [plain(""), sealed("", 1)] {
+        for mut cipher in [plain(""), encrypted("", 1)] {
             for carrier in [Carrier::Datagram, Carrier::Frame] {
-                let mut writer = Writer::new(&seal, carrier);
+                let mut writer = Writer::new(&cipher, carrier);
                 writer.section(1, &vec![0; writer.room()]);
                 assert_eq!(writer.room(), 0);
-                let whole = writer.finish(&mut seal);
+                let whole = writer.finish(&mut cipher);
                 assert_eq!(whole.len(), carrier.bytes());
-                assert!(seal.open(carrier, &whole).is_ok());
+                assert!(cipher.open(carrier, &whole).is_ok());
             }
         }
     }
 
     #[test]
     fn a_frame_is_too_long_for_a_datagram() {
-        let mut seal = sealed("", 1);
-        let mut writer = Writer::new(&seal, Carrier::Frame);
+        let mut cipher = encrypted("", 1);
+        let mut writer = Writer::new(&cipher, Carrier::Frame);
         writer.section(1, &vec![0; limits::DATAGRAM_BYTES]);
-        let frame = writer.finish(&mut seal);
-        let refused = seal.open(Carrier::Datagram, &frame);
+        let frame = writer.finish(&mut cipher);
+        let refused = cipher.open(Carrier::Datagram, &frame);
         assert_eq!(refused, Err(DropReason::Long));
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Identity {
     pub generation: Generation,
     /// Raised when the incarnation numbers run out. It is not persisted.
     pub renewal: u32,
-    pub place: Place,
+    pub endpoint: PackedAddress,
 }
 
 // Most operations of `foca` scan the identities of all members.
@@ -26,31 +26,31 @@ const _: () = assert!(size_of::<Identity>() <= 48);
 
 /// A compact socket address. IPv4 is stored as an IPv4-mapped IPv6 address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct PackedAddress {
     ip: [u8; 16],
     port: u16,
 }
 
-impl From<SocketAddr> for Place {
-    fn from(address: SocketAddr) -> Place {
+impl From<SocketAddr> for PackedAddress {
+    fn from(address: SocketAddr) -> PackedAddress {
         let ip = match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             IpAddr::V6(ip) => ip,
         };
-        Place {
+        PackedAddress {
             ip: ip.octets(),
             port: address.port(),
         }
     }
 }
 
-impl From<Place> for SocketAddr {
-    fn from(place: Place) -> SocketAddr {
-        SocketAddr::new(Ipv6Addr::from(place.ip).to_canonical(), place.port)
+impl From<PackedAddress> for SocketAddr {
+    fn from(endpoint: PackedAddress) -> SocketAddr {
+        SocketAddr::new(Ipv6Addr::from(endpoint.ip).to_canonical(), endpoint.port)
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for PackedAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", SocketAddr::from(*self))
     }
@@ -81,18 +81,19 @@ impl Identity {
             node,
             generation,
             renewal: 0,
-            place: address.into(),
+            endpoint: address.into(),
         }
     }
 
     /// Whether the process behind `other` must stop: this is the same node with a higher generation, or with the
     /// same generation and a higher address.
     pub fn supersedes(&self, other: &Identity) -> bool {
-        self.node == other.node && (self.generation, self.place) > (other.generation, other.place)
+        self.node == other.node
+            && (self.generation, self.endpoint) > (other.generation, other.endpoint)
     }
 
     pub fn address(&self) -> SocketAddr {
-        self.place.into()
+        self.endpoint.into()
     }
 
     /// Bytes that [`Identity::encode`] writes.
@@ -141,7 +142,7 @@ impl Identity {
             node,
             generation,
             renewal,
-            place: SocketAddr::new(ip, port).into(),
+            endpoint: SocketAddr::new(ip, port).into(),
         })
     }
 
@@ -174,7 +175,7 @@ pub(crate) mod tests {
             node: NodeId(node),
             generation: Generation(generation),
             renewal,
-            place: address
+            endpoint: address
                 .parse::<SocketAddr>()
                 .expect("a socket address")
                 .into(),

@@ -53,26 +53,20 @@ impl Key {
         &self.bytes
     }
 
-    /// Encrypts in place. The returned tag authenticates the text and `around`. A nonce must never be used
+    /// Encrypts in place. The returned tag authenticates the text and `aad`. A nonce must never be used
     /// twice with one key.
-    pub(crate) fn seal(&self, nonce: [u8; 12], around: &[u8], text: &mut [u8]) -> [u8; 16] {
-        let sealed = self
+    pub(crate) fn encrypt(&self, nonce: [u8; 12], aad: &[u8], text: &mut [u8]) -> [u8; 16] {
+        let encrypted = self
             .cipher
-            .encrypt_inout_detached(&Nonce::from(nonce), around, text.into());
-        sealed.expect("a datagram is short enough").into()
+            .encrypt_inout_detached(&Nonce::from(nonce), aad, text.into());
+        encrypted.expect("a datagram is short enough").into()
     }
 
     /// Decrypts in place. Returns false if authentication fails.
-    pub(crate) fn open(
-        &self,
-        nonce: [u8; 12],
-        around: &[u8],
-        text: &mut [u8],
-        tag: [u8; 16],
-    ) -> bool {
+    pub(crate) fn open(&self, nonce: [u8; 12], aad: &[u8], text: &mut [u8], tag: [u8; 16]) -> bool {
         let (nonce, tag) = (Nonce::from(nonce), Tag::from(tag));
         self.cipher
-            .decrypt_inout_detached(&nonce, around, text.into(), &tag)
+            .decrypt_inout_detached(&nonce, aad, text.into(), &tag)
             .is_ok()
     }
 }
@@ -262,11 +256,11 @@ impl Secrecy {
         self.keyring.as_ref()
     }
 
-    /// The key at index `turn`, wrapping around, if the policy encrypts.
-    pub(crate) fn sealing(&self, turn: u32) -> Option<&Key> {
+    /// The key at index `key_index`, wrapping around, if the policy encrypts.
+    pub(crate) fn encryption_key(&self, key_index: u32) -> Option<&Key> {
         let ring = self.keyring.as_ref().filter(|_| self.policy.seals())?;
         let keys = ring.keys();
-        keys.get(turn as usize % keys.len())
+        keys.get(key_index as usize % keys.len())
     }
 
     /// Makes an installed key the primary one, if the policy encrypts. Returns whether that is a change.
@@ -280,7 +274,7 @@ impl Secrecy {
     }
 
     /// The keys with this id: at most one, unless ids collide.
-    pub(crate) fn opening(&self, id: u32) -> impl Iterator<Item = &Key> {
+    pub(crate) fn decryption_keys(&self, id: u32) -> impl Iterator<Item = &Key> {
         let keys = self.keyring.as_ref().map_or(&[][..], Keyring::keys);
         keys.iter().filter(move |key| key.id().0 == id)
     }

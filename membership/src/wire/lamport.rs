@@ -22,12 +22,12 @@ impl LamportTime {
     }
 
     /// Rejects 0, and a time so far ahead that it could exhaust the clock.
-    pub(crate) fn may_hear(self, other: LamportTime) -> bool {
+    pub(crate) fn is_plausible(self, other: LamportTime) -> bool {
         other.0 > 0 && other.0.saturating_sub(self.0) <= limits::LAMPORT_JUMP
     }
 
     /// Whether `other` is older than the deduplication window.
-    pub(crate) fn forgot(self, other: LamportTime) -> bool {
+    pub(crate) fn is_expired(self, other: LamportTime) -> bool {
         other.0.saturating_add(limits::LAMPORT_WINDOW) <= self.0
     }
 }
@@ -57,10 +57,10 @@ mod tests {
         time.witness(LamportTime(9));
         time.witness(LamportTime(3));
         assert_eq!(time.tick(), LamportTime(10));
-        assert!(!time.may_hear(LamportTime(u64::MAX)) && !time.may_hear(LamportTime(0)));
-        assert!(time.may_hear(LamportTime(1_000_000)));
+        assert!(!time.is_plausible(LamportTime(u64::MAX)) && !time.is_plausible(LamportTime(0)));
+        assert!(time.is_plausible(LamportTime(1_000_000)));
         let window = limits::LAMPORT_WINDOW;
         let late = LamportTime(window + 5);
-        assert!(late.forgot(LamportTime(5)) && !late.forgot(LamportTime(6)));
+        assert!(late.is_expired(LamportTime(5)) && !late.is_expired(LamportTime(6)));
     }
 }

@@ -11,7 +11,7 @@ use prost::Message;
 use shoal_api::member::Tags;
 use shoal_api::{Generation, Name, NodeId, Timestamp};
 
-use super::{AnswerPart, Heard, Identity, QueryKey, Section, SwimPacket, UserEvent, proto};
+use super::{AnswerPart, Identity, QueryKey, Received, Section, SwimPacket, UserEvent, proto};
 use crate::coordinates::Coordinate;
 use crate::stats::{DropReason, Traffic};
 
@@ -86,7 +86,7 @@ pub(crate) struct Entry {
     pub leaving: bool,
     /// An operator has removed it.
     pub removed: bool,
-    /// It departed within [`limits::BRIEF_LIFE`].
+    /// It departed within [`crate::limits::SHORT_LIFETIME`].
     pub brief: bool,
     /// The time since it departed.
     pub age: Duration,
@@ -161,7 +161,7 @@ pub(crate) enum Part {
     Coordinate(Coordinate),
     /// The sender's wall-clock time.
     Time(Timestamp),
-    Broadcasts(Vec<Heard>),
+    Broadcasts(Vec<Received>),
     /// A reply to one of the receiver's queries.
     Answer(AnswerPart),
     /// A reply that the receiver forwards to the query's originator.
@@ -263,7 +263,7 @@ impl Traffic {
             | kind::RECEIPT
             | kind::EVENT_DIGEST
             | kind::EVENTS
-            | kind::DIRECT => Traffic::Talk,
+            | kind::DIRECT => Traffic::Broadcast,
             _ => Traffic::Gossip,
         }
     }

@@ -16,9 +16,9 @@ mod query;
 mod tags;
 mod user_event;
 
-pub(crate) use broadcast::{AnswerPart, Asking, Heard, What};
+pub(crate) use broadcast::{AnswerPart, Content, QueryPart, Received};
 pub(crate) use codec::{SwimCodec, SwimPacket, third_party};
-pub(crate) use envelope::{Carrier, Number, Seal, Section, Writer};
+pub(crate) use envelope::{Carrier, Cipher, Section, Sequence, Writer};
 pub use envelope::{Label, LabelError};
 pub(crate) use identity::Identity;
 pub use keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::{Generation, Name, NodeId};
-use shoal_membership::limits::{DATAGRAM_BYTES, STRANGERS, WELCOME};
+use shoal_membership::limits::{ADMISSION_BURST, ADMISSION_GRACE, DATAGRAM_BYTES};
 use shoal_membership::{
     DropReason, EventBody, EventName, Input, Key, Keyring, Member, MemberStatus, NodeTags, Profile,
     Secrecy,
 };
 
-use crate::garbage::{LABEL, sealed};
+use crate::garbage::{LABEL, with_checksum};
 use crate::network::{Network, address, id, joined, numbers};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -25,25 +25,25 @@ fn secrecy(byte: u8) -> Secrecy {
 /// Three members with a key, and the datagrams that node 1 received.
 fn cluster() -> (Network, Vec<Bytes>) {
     let mut network = Network::new(41, Profile::Local);
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     for number in numbers(3) {
         let mut config = network.config(number, 1);
         config.secrecy = secrecy(1);
         network.start(config, &[address(1)]);
     }
-    network.run(WELCOME + Duration::from_secs(5));
+    network.run(ADMISSION_GRACE + Duration::from_secs(5));
     assert!(network.agree_alive(&numbers(3)));
-    let kept = network.kept.take().expect("it was recorded");
+    let recording = network.recording.take().expect("it was recorded");
     // Let the last recorded datagrams arrive.
     network.run(Duration::from_millis(50));
-    let first = kept.into_iter().filter(|(to, _)| *to == address(1));
+    let first = recording.into_iter().filter(|(to, _)| *to == address(1));
     (network, first.map(|(_, bytes)| bytes).collect())
 }
 
 #[test]
 fn each_invalid_packet_is_counted_by_reason_and_has_no_effect() {
-    let (mut network, said) = cluster();
-    let good = said.last().expect("they ping each other").to_vec();
+    let (mut network, outputs) = cluster();
+    let good = outputs.last().expect("they ping each other").to_vec();
     let with = |at: usize, byte: u8| {
         let mut bad = good.clone();
         bad[at] = byte;
@@ -100,7 +100,7 @@ fn invalid_values_are_refused_before_they_are_sent() {
     assert!(tags("\u{1b}[2J".to_owned()).is_err());
 }
 
-fn made_up(count: u32) -> Vec<Arc<Member>> {
+fn forged_members(count: u32) -> Vec<Arc<Member>> {
     let member = |number: u32| {
         let [_, a, b, c] = number.to_be_bytes();
         Arc::new(Member {
@@ -116,7 +116,7 @@ fn made_up(count: u32) -> Vec<Arc<Member>> {
 }
 
 /// The sender section of a node's first generation.
-fn life(node: NodeId) -> Vec<u8> {
+fn sender_section(node: NodeId) -> Vec<u8> {
     let (high, low) = ((node.0 >> 64) as u64, node.0 as u64);
     let numbers = [0x18, 1, 0x20, 1];
     [
@@ -145,19 +145,19 @@ fn identity(node: NodeId, at: SocketAddr) -> Vec<u8> {
 
 /// A plaintext announce to node 1.
 fn announce(node: NodeId, at: SocketAddr) -> Bytes {
-    let me = life(node);
+    let me = sender_section(node);
     let to = identity(id(1), address(1));
     let swim = [&identity(node, at)[..], &[0, 0], &to, &[7]].concat();
     let label = crc32fast::hash(LABEL).to_be_bytes();
     let head = [&[1, 0, 0, 0, 0, 0][..], &label, &[0; 4]].concat();
     let sections = [&[1, me.len() as u8][..], &me, &[2, swim.len() as u8], &swim].concat();
-    sealed([head, sections].concat()).into()
+    with_checksum([head, sections].concat()).into()
 }
 
 #[test]
 fn announced_nodes_that_do_not_answer_are_not_admitted() {
     let mut network = joined(43, Profile::Local, 3);
-    network.run(WELCOME + 5 * SECOND);
+    network.run(ADMISSION_GRACE + 5 * SECOND);
     for number in 1..=1_500_u128 {
         let bytes = announce(NodeId(number << 64 | 7), address(99));
         let from = address(99);
@@ -168,7 +168,7 @@ fn announced_nodes_that_do_not_answer_are_not_admitted() {
         assert_eq!(network.machine(at).members().count(), 3, "{at}");
         assert_eq!(network.machine(at).health(), 0, "{at}");
     }
-    let dropped = network.machine(1).stats().dropped(DropReason::Strangers);
+    let dropped = network.machine(1).stats().dropped(DropReason::Unadmitted);
     assert!(dropped > 1_000, "{dropped} are counted");
     network.crash(3);
     let seen = network.run_till(6 * SECOND, |network| {
@@ -187,11 +187,11 @@ fn announced_nodes_that_do_not_answer_are_not_admitted() {
 #[test]
 fn forged_members_fail_soon_and_hide_no_crash() {
     let (mut network, _) = cluster();
-    let mut liar = network.config(9, 1);
-    liar.secrecy = secrecy(1);
-    network.start(liar, &[address(1)]);
-    let liar = network.nodes.get_mut(&id(9)).expect("it runs");
-    liar.machine.acquaint(&made_up(1_000));
+    let mut attacker = network.config(9, 1);
+    attacker.secrecy = secrecy(1);
+    network.start(attacker, &[address(1)]);
+    let attacker = network.nodes.get_mut(&id(9)).expect("it runs");
+    attacker.machine.acquaint(&forged_members(1_000));
     network.run(5 * SECOND);
     let living = |network: &Network, at| network.machine(at).living();
     assert!(living(&network, 1) > 500, "forged members were admitted");
@@ -211,11 +211,11 @@ fn forged_members_fail_soon_and_hide_no_crash() {
 #[test]
 fn ten_thousand_forged_members_are_rate_limited() {
     let (mut network, _) = cluster();
-    let mut liar = network.config(9, 1);
-    liar.secrecy = secrecy(1);
-    network.start(liar, &[address(1)]);
-    let liar = network.nodes.get_mut(&id(9)).expect("it runs");
-    liar.machine.acquaint(&made_up(9_990));
+    let mut attacker = network.config(9, 1);
+    attacker.secrecy = secrecy(1);
+    network.start(attacker, &[address(1)]);
+    let attacker = network.nodes.get_mut(&id(9)).expect("it runs");
+    attacker.machine.acquaint(&forged_members(9_990));
     network.run(Duration::from_secs(5));
     let known = |number| network.machine(number).members().count();
     assert!(known(1) > 500, "forged members were admitted: {}", known(1));
@@ -223,8 +223,8 @@ fn ten_thousand_forged_members_are_rate_limited() {
     let failures = network.failures();
     for number in numbers(3) {
         // One burst from the attacker, and one from each other member.
-        let most = 3 * STRANGERS as usize + 100;
-        assert!(known(number) < most, "{number} knows {}", known(number));
+        let limit = 3 * ADMISSION_BURST as usize + 100;
+        assert!(known(number) < limit, "{number} knows {}", known(number));
         let wrong = (failures.iter()).find(|(_, at, of)| *at != id(9) && *of == id(number));
         assert_eq!(wrong, None, "the real ones stay");
     }

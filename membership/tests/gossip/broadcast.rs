@@ -10,13 +10,13 @@ use shoal_membership::{
     QueryOptions, QueryRequest, QueryToken,
 };
 
-use crate::network::{CALM, Network, Weather, address, id, joined, numbers, tags};
+use crate::network::{Link, Network, RELIABLE, address, id, joined, numbers, tags};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-const STORM: Weather = Weather {
+const LOSSY: Link = Link {
     loss_per_mille: 200,
-    double_per_mille: 100,
+    duplicate_per_mille: 100,
     delay_max: Duration::from_millis(60),
 };
 
@@ -24,7 +24,7 @@ fn name(text: &str) -> EventName {
     EventName::new(text).expect("a name")
 }
 
-fn tell(network: &mut Network, number: u8, payload: Bytes) {
+fn publish(network: &mut Network, number: u8, payload: Bytes) {
     let body = EventBody::new(name("deploy"), payload, false).expect("it is short");
     network.input(id(number), Input::TellEvent(body));
 }
@@ -43,26 +43,29 @@ fn replies(network: &Network, number: u8) -> (usize, usize) {
     (replies.len() - answers, answers)
 }
 
-fn told(network: &Network, count: usize) -> bool {
-    network.nodes.values().all(|node| node.told.len() == count)
+fn all_delivered(network: &Network, count: usize) -> bool {
+    network
+        .nodes
+        .values()
+        .all(|node| node.user_events.len() == count)
 }
 
 #[test]
 fn an_event_is_delivered_once_on_each_member() {
-    for (weather, count, most) in [
-        (CALM, 50, Duration::from_millis(600)),
-        (STORM, 15, 5 * SECOND),
+    for (link, count, limit) in [
+        (RELIABLE, 50, Duration::from_millis(600)),
+        (LOSSY, 15, 5 * SECOND),
     ] {
         for seed in 0..shoal_testkit::scaled(1, 3) {
             let mut network = joined(seed, Profile::Lan, count);
-            network.weather = weather;
+            network.link = link;
             let largest = Bytes::from(vec![7; 1_024 - "deploy".len()]);
-            tell(&mut network, 3, largest);
-            let took = network.run_till(20 * SECOND, |network| told(network, 1));
+            publish(&mut network, 3, largest);
+            let took = network.run_till(20 * SECOND, |network| all_delivered(network, 1));
             let took = took.expect("all members receive it");
-            assert!(took <= most, "seed {seed}: {took:?}");
+            assert!(took <= limit, "seed {seed}: {took:?}");
             network.run(10 * SECOND);
-            assert!(told(&network, 1), "and none twice, seed {seed}");
+            assert!(all_delivered(&network, 1), "and none twice, seed {seed}");
             let queued = network.nodes.values().map(|node| node.machine.queued());
             assert!(queued.max() <= Some((0, 0)), "the queues drain");
         }
@@ -71,40 +74,44 @@ fn an_event_is_delivered_once_on_each_member() {
 
 /// The Lamport times of a node's events, in order of delivery.
 fn ltimes(network: &Network, number: u8) -> Vec<u64> {
-    let told = network.nodes[&id(number)].told.iter();
-    told.map(|(_, event)| event.ltime.0).collect()
+    let user_events = network.nodes[&id(number)].user_events.iter();
+    user_events.map(|(_, event)| event.ltime.0).collect()
 }
 
 /// The one-byte payloads of a node's events, in order of delivery.
 fn payloads(network: &Network, number: u8) -> Vec<u8> {
-    let told = network.nodes[&id(number)].told.iter();
-    told.map(|(_, event)| event.payload[0]).collect()
+    let user_events = network.nodes[&id(number)].user_events.iter();
+    user_events.map(|(_, event)| event.payload[0]).collect()
 }
 
 #[test]
 fn events_of_many_publishers_arrive_in_causal_order() {
     // Two events can share a Lamport time, and a missing one then leaves no gap.
-    for (weather, late) in [(CALM, 0), (STORM, 6)] {
+    for (link, late) in [(RELIABLE, 0), (LOSSY, 6)] {
         let mut network = joined(7, Profile::Local, 10);
-        network.weather = weather;
+        network.link = link;
         // For each event, those that its publisher had already delivered.
         let mut causes = Vec::new();
         for round in 0..60_u8 {
             let number = 1 + round % 10;
             causes.push(payloads(&network, number));
-            tell(&mut network, number, vec![round].into());
-            let heard = payloads(&network, number);
-            assert_eq!(heard.last(), Some(&round), "local delivery is immediate");
+            publish(&mut network, number, vec![round].into());
+            let delivered = payloads(&network, number);
+            assert_eq!(
+                delivered.last(),
+                Some(&round),
+                "local delivery is immediate"
+            );
             network.run(Duration::from_millis(50));
         }
-        let took = network.run_till(60 * SECOND, |network| told(network, 60));
+        let took = network.run_till(60 * SECOND, |network| all_delivered(network, 60));
         assert!(took.is_some(), "all members receive all events");
         let mut back = 0;
         for number in 1..=10 {
-            let heard = payloads(&network, number);
-            for (at, event) in heard.iter().enumerate() {
+            let delivered = payloads(&network, number);
+            for (at, event) in delivered.iter().enumerate() {
                 let causes = &causes[usize::from(*event)];
-                back += usize::from(!causes.iter().all(|cause| heard[..at].contains(cause)));
+                back += usize::from(!causes.iter().all(|cause| delivered[..at].contains(cause)));
             }
         }
         assert!(back <= late, "{back} events of 600 came before a cause");
@@ -116,10 +123,10 @@ fn a_burst_is_delivered_in_order() {
     for (pause, count) in [(Duration::ZERO, 200_u16), (Duration::from_millis(1), 1_500)] {
         let mut network = joined(8, Profile::Lan, 5);
         for number in 0..count {
-            tell(&mut network, 1, number.to_be_bytes().to_vec().into());
+            publish(&mut network, 1, number.to_be_bytes().to_vec().into());
             network.run(pause);
         }
-        let took = network.run_till(60 * SECOND, |network| told(network, count.into()));
+        let took = network.run_till(60 * SECOND, |network| all_delivered(network, count.into()));
         assert!(took.is_some(), "all members receive all events");
         for number in 1..=5 {
             assert!(ltimes(&network, number).is_sorted(), "{number} of {count}");
@@ -130,14 +137,14 @@ fn a_burst_is_delivered_in_order() {
 #[test]
 fn a_partitioned_member_catches_up_and_a_new_one_only_with_replay() {
     let mut network = joined(8, Profile::Local, 6);
-    network.cut(&[6]);
+    network.partition(&[6]);
     for number in 0..20 {
-        tell(&mut network, 1 + number % 5, vec![number].into());
+        publish(&mut network, 1 + number % 5, vec![number].into());
         network.run(SECOND / 5);
     }
-    assert_eq!(network.nodes[&id(6)].told.len(), 0);
-    network.cut(&[]);
-    let took = network.run_till(60 * SECOND, |network| told(network, 20));
+    assert_eq!(network.nodes[&id(6)].user_events.len(), 0);
+    network.partition(&[]);
+    let took = network.run_till(60 * SECOND, |network| all_delivered(network, 20));
     assert!(took.is_some(), "the partitioned member catches up");
     assert!(ltimes(&network, 6).is_sorted());
     for (number, replay) in [(7, false), (8, true)] {
@@ -148,45 +155,45 @@ fn a_partitioned_member_catches_up_and_a_new_one_only_with_replay() {
     let all = numbers(8);
     network.run_till(20 * SECOND, |network| network.agree_alive(&all));
     network.run_till(20 * SECOND, |network| {
-        !network.nodes[&id(8)].told.is_empty()
+        !network.nodes[&id(8)].user_events.is_empty()
     });
-    assert_eq!(network.nodes[&id(7)].told.len(), 0);
+    assert_eq!(network.nodes[&id(7)].user_events.len(), 0);
     assert_eq!(ltimes(&network, 8), ltimes(&network, 1));
     let clocks = network.machine(7).clocks();
     assert_eq!(clocks, network.machine(1).clocks());
     // A node that restarts with its clocks delivers only the events that it missed.
     network.crash(7);
     network.run(SECOND);
-    tell(&mut network, 1, Bytes::from("while down"));
+    publish(&mut network, 1, Bytes::from("while down"));
     network.run(2 * SECOND);
     let mut config = network.config(7, 2);
     config.clocks = clocks;
     network.start(config, &[address(3)]);
-    let heard = |network: &Network| !network.nodes[&id(7)].told.is_empty();
-    assert!(network.run_till(20 * SECOND, heard).is_some());
+    let delivered = |network: &Network| !network.nodes[&id(7)].user_events.is_empty();
+    assert!(network.run_till(20 * SECOND, delivered).is_some());
     network.run(10 * SECOND);
-    let told = &network.nodes[&id(7)].told;
-    assert_eq!(told.len(), 1);
-    assert_eq!(told[0].1.payload, Bytes::from("while down"));
+    let user_events = &network.nodes[&id(7)].user_events;
+    assert_eq!(user_events.len(), 1);
+    assert_eq!(user_events[0].1.payload, Bytes::from("while down"));
 }
 
 #[test]
 fn events_arrive_by_stream_when_datagrams_are_filtered() {
     let mut network = joined(9, Profile::Local, 6);
     network.no_datagrams = true;
-    tell(&mut network, 1, Bytes::from("by stream"));
+    publish(&mut network, 1, Bytes::from("by stream"));
     network.run(2 * SECOND);
-    let took = network.run_till(120 * SECOND, |network| told(network, 1));
+    let took = network.run_till(120 * SECOND, |network| all_delivered(network, 1));
     assert!(took.is_some(), "all members receive it");
     network.run(20 * SECOND);
-    assert!(told(&network, 1), "and none twice");
+    assert!(all_delivered(&network, 1), "and none twice");
 }
 
 #[test]
 fn each_target_answers_a_query_once() {
-    for (weather, relay) in [(CALM, 0), (STORM, 0), (STORM, 2)] {
+    for (link, relay) in [(RELIABLE, 0), (LOSSY, 0), (LOSSY, 2)] {
         let mut network = joined(9, Profile::Lan, 15);
-        network.weather = weather;
+        network.link = link;
         let options = QueryOptions {
             acks: true,
             relay,
@@ -265,8 +272,8 @@ fn queries_that_are_too_many_or_too_late_are_refused() {
     ask(&mut network, 1, 999, QueryOptions::default());
     let token = QueryToken(999);
     let end = QueryEnd::Leaving;
-    let said = &network.nodes[&id(1)].outputs;
-    assert!(said.contains(&Output::QueryEnded { token, end }));
+    let outputs = &network.nodes[&id(1)].outputs;
+    assert!(outputs.contains(&Output::QueryEnded { token, end }));
 }
 
 #[test]
@@ -281,10 +288,10 @@ fn a_failed_member_is_removed_on_all_nodes() {
             network.all_see(3, MemberStatus::Failed)
         });
         assert!(failed.is_some());
-        network.cut(&[8]);
+        network.partition(&[8]);
         network.input(id(1), Input::Remove { node: id(3), prune });
         network.run(SECOND);
-        network.cut(&[]);
+        network.partition(&[]);
         let gone = |network: &Network| match prune {
             true => network
                 .nodes
@@ -299,7 +306,7 @@ fn a_failed_member_is_removed_on_all_nodes() {
         let since = network.now;
         network.run(20 * SECOND);
         assert!(gone(&network), "it does not come back");
-        let heard_again = network.nodes.values().any(|node| {
+        let reappeared = network.nodes.values().any(|node| {
             let events = node.events.iter();
             events
                 .filter(|(at, _)| *at > since)
@@ -310,7 +317,7 @@ fn a_failed_member_is_removed_on_all_nodes() {
                     MemberEvent::Reaped(_) => false,
                 })
         });
-        assert!(!heard_again);
+        assert!(!reappeared);
         // A higher generation can join.
         let config = network.config(3, 2);
         network.start(config, &[address(2)]);
@@ -324,7 +331,7 @@ fn a_failed_member_is_removed_on_all_nodes() {
 fn a_partitioned_member_rejoins_after_its_removal() {
     for (prune, status) in [(false, Some(MemberStatus::Left)), (true, None)] {
         let mut network = joined(13, Profile::Local, 6);
-        network.cut(&[5]);
+        network.partition(&[5]);
         let failed = |network: &Network| {
             (1..=4).all(|at| network.status(at, 5) == Some(MemberStatus::Failed))
         };
@@ -333,7 +340,7 @@ fn a_partitioned_member_rejoins_after_its_removal() {
         network.input(id(2), Input::Remove { node, prune });
         network.run(2 * SECOND);
         assert_eq!(network.status(4, 5), status);
-        network.cut(&[]);
+        network.partition(&[]);
         let all = numbers(6);
         let back = network.run_till(120 * SECOND, |network| network.agree_alive(&all));
         assert!(back.is_some(), "prune {prune}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::network::{CALM, Network, Weather, address, id};
+use crate::network::{Link, Network, RELIABLE, address, id};
 use shoal_api::Generation;
 use shoal_membership::{Input, MemberStatus, Output, Profile};
 
@@ -18,7 +18,7 @@ enum State {
 
 struct Chaos {
     network: Network,
-    lives: BTreeMap<u8, (State, u64)>,
+    states: BTreeMap<u8, (State, u64)>,
     tag: u64,
 }
 
@@ -26,10 +26,10 @@ impl Chaos {
     fn new(seed: u64) -> Chaos {
         let mut network = Network::new(seed, Profile::Local);
         network.start_all(NODES);
-        let lives = (1..=NODES).map(|number| (number, (State::Up, 1))).collect();
+        let states = (1..=NODES).map(|number| (number, (State::Up, 1))).collect();
         Chaos {
             network,
-            lives,
+            states,
             tag: 0,
         }
     }
@@ -44,22 +44,22 @@ impl Chaos {
 
     fn act(&mut self) {
         let number = self.pick();
-        let (state, generation) = self.lives[&number];
+        let (state, generation) = self.states[&number];
         match (self.network.dice.below(12), state) {
             (0 | 1, State::Up) => {
                 self.network.crash(number);
-                self.lives.insert(number, (State::Crashed, generation));
+                self.states.insert(number, (State::Crashed, generation));
             }
             (2, State::Up) => {
                 self.network.input(id(number), Input::Leave);
-                self.lives.insert(number, (State::Left, generation));
+                self.states.insert(number, (State::Left, generation));
             }
             (0..=4, State::Crashed | State::Left) => {
                 self.network.nodes.remove(&id(number));
                 let config = self.network.config(number, generation + 1);
                 let seeds = self.seeds(number);
                 self.network.start(config, &seeds);
-                self.lives.insert(number, (State::Up, generation + 1));
+                self.states.insert(number, (State::Up, generation + 1));
             }
             (3, State::Up) => {
                 self.tag += 1;
@@ -71,17 +71,17 @@ impl Chaos {
                 let side: Vec<_> = (1..=NODES)
                     .filter(|_| self.network.dice.chance(400))
                     .collect();
-                self.network.cut(&side);
+                self.network.partition(&side);
             }
-            (6 | 7, _) => self.network.cut(&[]),
+            (6 | 7, _) => self.network.partition(&[]),
             (8, _) => {
-                self.network.weather = Weather {
+                self.network.link = Link {
                     loss_per_mille: self.network.dice.below(300) as u16,
-                    double_per_mille: self.network.dice.below(200) as u16,
+                    duplicate_per_mille: self.network.dice.below(200) as u16,
                     delay_max: Duration::from_millis(1 + self.network.dice.below(100)),
                 };
             }
-            (9, _) => self.network.weather = CALM,
+            (9, _) => self.network.link = RELIABLE,
             _ => {}
         }
         let pause = Duration::from_millis(self.network.dice.below(3_000));
@@ -90,14 +90,14 @@ impl Chaos {
 
     /// Whether every live node has the current generation, status and tags of every node.
     fn settled(&self) -> bool {
-        let living = self.lives.iter().filter(|(_, life)| life.0 == State::Up);
+        let living = self.states.iter().filter(|(_, life)| life.0 == State::Up);
         let living: Vec<u8> = living.map(|(number, _)| *number).collect();
         living.iter().all(|at| {
             living.iter().all(|of| {
                 let seen = self.network.machine(*at).member(id(*of));
                 let own = self.network.machine(*of).me();
                 seen.is_some_and(|seen| seen == own && seen.status == MemberStatus::Alive)
-            }) && self.lives.iter().all(|(of, (state, generation))| {
+            }) && self.states.iter().all(|(of, (state, generation))| {
                 let seen = self.network.machine(*at).member(id(*of));
                 // A generation that stopped before it joined may be unknown.
                 *state == State::Up
@@ -120,21 +120,21 @@ fn the_cluster_converges_after_random_faults() {
         for _ in 0..40 {
             chaos.act();
         }
-        chaos.network.cut(&[]);
-        chaos.network.weather = CALM;
+        chaos.network.partition(&[]);
+        chaos.network.link = RELIABLE;
         let end = chaos.network.now + Duration::from_secs(60);
         while !chaos.settled() && chaos.network.now < end {
             chaos.network.run(Duration::from_millis(500));
         }
         let settled = chaos.settled();
-        assert!(settled, "seed {seed} does not settle: {:?}", chaos.lives);
+        assert!(settled, "seed {seed} does not settle: {:?}", chaos.states);
         // The state is stable, and no node was superseded or lost its name.
         let start = chaos.network.now;
         chaos.network.run(Duration::from_secs(20));
         assert!(chaos.settled(), "seed {seed} does not stay settled");
         let alive = |of| {
             chaos
-                .lives
+                .states
                 .iter()
                 .any(|(n, life)| id(*n) == of && life.0 == State::Up)
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::network::{CALM, Network, Weather, address, id, joined, numbers, tags};
+use crate::network::{Link, Network, RELIABLE, address, id, joined, numbers, tags};
 use shoal_api::Generation;
 use shoal_membership::{Input, MemberEvent, MemberStatus, Output, Profile, limits};
 
@@ -10,13 +10,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn fifty_nodes_join_within_seconds() {
-    for (profile, most) in [(Profile::Lan, 5), (Profile::Local, 3)] {
+    for (profile, limit) in [(Profile::Lan, 5), (Profile::Local, 3)] {
         let mut network = Network::new(1, profile);
         network.start_all(50);
         let all = numbers(50);
         let took = network.run_till(20 * SECOND, |network| network.agree_alive(&all));
         let took = took.expect("the cluster converges");
-        assert!(took <= most * SECOND, "{profile:?} took {took:?}");
+        assert!(took <= limit * SECOND, "{profile:?} took {took:?}");
         network.run(20 * SECOND);
         assert!(network.failures().is_empty());
     }
@@ -54,7 +54,7 @@ fn dead_seeds_are_evicted_for_new_ones() {
 
 #[test]
 fn a_crash_is_seen_by_all_within_its_bound() {
-    for (profile, count, most) in [
+    for (profile, count, limit) in [
         (Profile::Local, 6, Duration::from_millis(4_200)),
         (Profile::Local, 50, Duration::from_millis(4_200)),
         (Profile::Lan, 6, Duration::from_millis(4_500)),
@@ -69,7 +69,7 @@ fn a_crash_is_seen_by_all_within_its_bound() {
                 network.all_see(3, MemberStatus::Failed)
             });
             let took = took.expect("a crash is seen");
-            assert!(took <= most, "{profile:?} {count} seed {seed}: {took:?}");
+            assert!(took <= limit, "{profile:?} {count} seed {seed}: {took:?}");
             assert!(network.failures().iter().all(|(_, _, of)| *of == id(3)));
         }
     }
@@ -83,26 +83,26 @@ fn loss_delay_and_duplication_cause_no_false_positives() {
         (Profile::Local, 6, 10),
     ] {
         let mut network = joined(4, profile, count);
-        network.weather = Weather {
+        network.link = Link {
             loss_per_mille: 100,
-            double_per_mille: 50,
+            duplicate_per_mille: 50,
             delay_max: Duration::from_millis(30),
         };
         network.no_streams = true;
         network.run(minutes * 60 * SECOND);
         assert_eq!(network.failures(), [], "{profile:?} {count}");
-        let doubts: u64 = (network.nodes.values())
+        let third_stages: u64 = (network.nodes.values())
             .map(|node| node.machine.stats().vouched + node.machine.stats().suspicions)
             .sum();
-        assert!(doubts > 0, "some probes reached their third stage");
+        assert!(third_stages > 0, "some probes reached their third stage");
         let renewals: u64 = (network.nodes.values())
             .map(|node| node.machine.stats().renewals)
             .sum();
         assert_eq!(renewals, 0, "a refuted suspicion costs no identity");
-        network.weather = CALM;
+        network.link = RELIABLE;
         let all = numbers(count);
-        let calm = network.run_till(30 * SECOND, |network| network.agree_alive(&all));
-        assert!(calm.is_some());
+        let converged = network.run_till(30 * SECOND, |network| network.agree_alive(&all));
+        assert!(converged.is_some());
     }
 }
 
@@ -110,7 +110,7 @@ fn loss_delay_and_duplication_cause_no_false_positives() {
 fn joining_works_under_loss() {
     for seed in 0..5 {
         let mut network = Network::new(seed, Profile::Local);
-        network.weather.loss_per_mille = 200;
+        network.link.loss_per_mille = 200;
         network.start_all(12);
         let all = numbers(12);
         let took = network.run_till(30 * SECOND, |network| network.agree_alive(&all));
@@ -122,7 +122,7 @@ fn joining_works_under_loss() {
 fn leaving_is_left_and_never_failed() {
     for loss_per_mille in [0, 100] {
         let mut network = joined(5, Profile::Local, 12);
-        network.weather.loss_per_mille = loss_per_mille;
+        network.link.loss_per_mille = loss_per_mille;
         network.input(id(4), Input::Leave);
         let left = |network: &Network| network.nodes[&id(4)].outputs == [Output::Left];
         let took = network.run_till(5 * SECOND, left).expect("it leaves");
@@ -230,7 +230,7 @@ fn an_address_may_belong_to_another_node_later() {
 
 #[test]
 fn a_partition_heals() {
-    for (profile, count, cut, apart, most) in [
+    for (profile, count, cut, apart, limit) in [
         (Profile::Local, 6, 1, 60, 15),
         (Profile::Local, 6, 3, 60, 15),
         (Profile::Local, 6, 3, 3, 15),
@@ -240,16 +240,16 @@ fn a_partition_heals() {
         for seed in 0..shoal_testkit::scaled(1, 3) {
             let mut network = joined(seed, profile, count);
             network.run(5 * SECOND);
-            network.cut(&numbers(cut));
+            network.partition(&numbers(cut));
             network.run(apart * SECOND);
             if apart > 10 {
                 assert_eq!(network.status(count, 1), Some(MemberStatus::Failed));
                 assert_eq!(network.status(1, count), Some(MemberStatus::Failed));
             }
             let healed_at = network.now;
-            network.cut(&[]);
+            network.partition(&[]);
             let all = numbers(count);
-            let took = network.run_till(most * SECOND, |network| network.agree_alive(&all));
+            let took = network.run_till(limit * SECOND, |network| network.agree_alive(&all));
             assert!(took.is_some(), "{profile:?} {count} seed {seed}");
             network.run(30 * SECOND);
             assert!(network.agree_alive(&all));
@@ -271,14 +271,14 @@ fn a_partition_heals() {
 
 #[test]
 fn tags_reach_all_within_seconds() {
-    for (profile, loss_per_mille, most) in [
+    for (profile, loss_per_mille, limit) in [
         (Profile::Lan, 0, 3),
         (Profile::Local, 0, 2),
         (Profile::Lan, 100, 6),
     ] {
         let mut network = joined(10, profile, 40);
         network.run(5 * SECOND);
-        network.weather.loss_per_mille = loss_per_mille;
+        network.link.loss_per_mille = loss_per_mille;
         for round in 0..5 {
             let tag = round.to_string();
             network.input(id(9), Input::SetTags(tags(&[("round", &tag)])));
@@ -289,7 +289,7 @@ fn tags_reach_all_within_seconds() {
                 })
             });
             let took = took.expect("all see the tags");
-            assert!(took <= most * SECOND, "{profile:?} took {took:?}");
+            assert!(took <= limit * SECOND, "{profile:?} took {took:?}");
         }
     }
 }
@@ -426,7 +426,7 @@ fn departed_members_are_reaped_exactly_once() {
 #[test]
 fn short_lived_members_are_reaped_early() {
     let mut network = joined(18, Profile::Local, 4);
-    network.run(limits::BRIEF_LIFE);
+    network.run(limits::SHORT_LIFETIME);
     network.crash(4);
     network.begin(5, &[address(1)]);
     network.run(10 * SECOND);
@@ -438,7 +438,7 @@ fn short_lived_members_are_reaped_early() {
     for (at, gone) in [(1, 4), (1, 5), (6, 4), (6, 5)] {
         assert_eq!(network.status(at, gone), Some(MemberStatus::Failed));
     }
-    network.run(limits::BRIEF_KEPT + 20 * SECOND);
+    network.run(limits::SHORT_RETENTION + 20 * SECOND);
     for at in [1, 2, 3, 6] {
         assert_eq!(network.status(at, 4), Some(MemberStatus::Failed), "{at}");
         assert_eq!(network.status(at, 5), None, "{at}");
@@ -453,10 +453,10 @@ fn separately_formed_clusters_merge() {
         let seeds: Vec<_> = (1..=6).map(address).collect();
         network.start(config, &seeds);
     }
-    network.cut(&[1, 2, 3]);
+    network.partition(&[1, 2, 3]);
     network.run(10 * SECOND);
     assert!(network.agree_alive(&[1, 2, 3]) && network.agree_alive(&[4, 5, 6]));
-    network.cut(&[]);
+    network.partition(&[]);
     let met = network.run_till(10 * SECOND, |network| network.agree_alive(&numbers(6)));
     assert!(met.is_some());
 }
@@ -465,7 +465,7 @@ fn separately_formed_clusters_merge() {
 fn a_join_reports_which_seeds_answer() {
     for (loss_per_mille, no_datagrams) in [(0, false), (300, false), (0, true)] {
         let mut network = joined(16, Profile::Local, 4);
-        network.weather.loss_per_mille = loss_per_mille;
+        network.link.loss_per_mille = loss_per_mille;
         network.no_datagrams = no_datagrams;
         network
             .nodes
@@ -497,16 +497,16 @@ fn a_node_can_start_before_its_seed() {
 #[test]
 fn seeds_are_retried_indefinitely_with_backoff() {
     let mut network = Network::new(15, Profile::Lan);
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     network.begin(2, &[address(1)]);
     let mut asked = Vec::new();
     for _ in 0..10 {
         network.run(60 * SECOND);
         asked.push(
             network
-                .kept
+                .recording
                 .replace(Vec::new())
-                .map_or(0, |kept| kept.len()),
+                .map_or(0, |recording| recording.len()),
         );
     }
     assert!(asked[0] > 15 && asked[0] < 40, "{asked:?}");
@@ -565,16 +565,16 @@ fn a_stalled_node_declares_no_failures() {
 fn the_same_seed_gives_the_same_trace() {
     let run = |seed| {
         let mut network = Network::new(seed, Profile::Local);
-        network.weather = Weather {
+        network.link = Link {
             loss_per_mille: 50,
-            double_per_mille: 20,
+            duplicate_per_mille: 20,
             delay_max: Duration::from_millis(20),
         };
         network.start_all(8);
         network.run(10 * SECOND);
-        network.cut(&[1, 2]);
+        network.partition(&[1, 2]);
         network.run(10 * SECOND);
-        network.cut(&[]);
+        network.partition(&[]);
         network.crash(7);
         network.input(id(6), Input::Leave);
         network.run(10 * SECOND);
@@ -648,11 +648,14 @@ fn round_trip_times_are_estimated_for_all_pairs() {
     network.run(60 * SECOND);
     for a in 1..=5 {
         for b in 1..a {
-            let told = network
+            let estimate = network
                 .machine(1)
                 .rtt(id(a), id(b))
                 .expect("both are known");
-            assert!(told < Duration::from_millis(4), "{a} to {b}: {told:?}");
+            assert!(
+                estimate < Duration::from_millis(4),
+                "{a} to {b}: {estimate:?}"
+            );
         }
     }
     assert_eq!(network.machine(1).rtt(id(1), id(77)), None);

@@ -40,12 +40,12 @@ fn a_direct_datagram_is_encrypted_and_counts_once_at_its_receiver_only() {
     (1..=3).for_each(|number| start(&mut network, number, 1, &[1]));
     network.run(20 * SECOND);
     let note = Bytes::from(vec![b'x'; DIRECT_BYTES]);
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     send(&mut network, 1, 2, &note);
-    let (_, recorded) = network.kept.take().expect("it was set").remove(0);
+    let (_, recorded) = network.recording.take().expect("it was set").remove(0);
     assert!(!recorded.windows(8).any(|part| part == b"xxxxxxxx"));
     for to in [2, 3] {
-        network.carry(address(1), address(to), recorded.clone());
+        network.transmit(address(1), address(to), recorded.clone());
     }
     send(&mut network, 1, 2, &Bytes::from(vec![0; DIRECT_BYTES + 1]));
     network.run(SECOND);
@@ -54,7 +54,7 @@ fn a_direct_datagram_is_encrypted_and_counts_once_at_its_receiver_only() {
 
     network.crash(2);
     start(&mut network, 2, 2, &[3]);
-    network.carry(address(1), address(2), recorded);
+    network.transmit(address(1), address(2), recorded);
     network.run(10 * SECOND);
     assert_eq!(received(&network, 2), []);
 }
@@ -62,10 +62,10 @@ fn a_direct_datagram_is_encrypted_and_counts_once_at_its_receiver_only() {
 #[test]
 fn a_direct_datagram_reaches_a_member_that_is_considered_failed() {
     let mut network = joined(2, Profile::Lan, 3);
-    network.cut(&[2]);
+    network.partition(&[2]);
     network.run(60 * SECOND);
     assert_eq!(network.status(1, 2), Some(MemberStatus::Failed));
-    network.cut(&[]);
+    network.partition(&[]);
     let note = Bytes::from_static(b"note");
     send(&mut network, 1, 2, &note);
     network.run(SECOND);
@@ -101,10 +101,10 @@ fn after_a_power_cut_the_members_that_return_find_each_other() {
 fn groups_that_formed_during_a_split_merge_as_soon_as_they_address_each_other() {
     let mut network = Network::new(3, Profile::Lan);
     (1..=4).for_each(|number| start(&mut network, number, 2, &[1, 2, 3, 4]));
-    network.cut(&[3, 4]);
+    network.partition(&[3, 4]);
     network.run(12 * SECOND);
     assert_eq!(network.status(1, 3), None);
-    network.cut(&[]);
+    network.partition(&[]);
     let note = Bytes::from_static(b"note");
     for _ in 0..2 {
         send(&mut network, 1, 3, &note);

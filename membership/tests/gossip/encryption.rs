@@ -62,15 +62,15 @@ fn feed(network: &mut Network, number: u8, bytes: Bytes) -> Vec<Output> {
 fn eventful() -> (Network, Vec<(SocketAddr, Bytes)>) {
     let secrecy = required(&[1]);
     let mut network = Network::new(11, Profile::Local);
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     for number in 1..=6 {
         start(&mut network, number, 1, secrecy.clone());
     }
     network.run(Duration::from_secs(3));
     network.input(id(2), Input::SetTags(tags(&[("a", "b"), ("c", "d")])));
-    network.cut(&[1, 2]);
+    network.partition(&[1, 2]);
     network.run(Duration::from_secs(15));
-    network.cut(&[]);
+    network.partition(&[]);
     network.run(Duration::from_secs(20));
     network.input(id(6), Input::Leave);
     network.run(Duration::from_secs(3));
@@ -79,25 +79,25 @@ fn eventful() -> (Network, Vec<(SocketAddr, Bytes)>) {
     network.run(Duration::from_secs(10));
     start(&mut network, 5, 2, secrecy);
     network.run(Duration::from_secs(20));
-    let kept = network.kept.take().expect("it was recorded");
-    (network, kept)
+    let recording = network.recording.take().expect("it was recorded");
+    (network, recording)
 }
 
 #[test]
 fn replays_to_the_same_node_have_no_effect() {
-    let (mut network, kept) = eventful();
+    let (mut network, recording) = eventful();
     let before = members(network.machine(1));
     let dropped = |network: &Network| {
         let stats = network.machine(1).stats();
-        stats.dropped(DropReason::Replayed) + stats.dropped(DropReason::OldLife)
+        stats.dropped(DropReason::Replayed) + stats.dropped(DropReason::OldGeneration)
     };
     // The first pass accepts the packets that the partition dropped, because they were never received.
     for new in [true, false] {
         let (mut count, begin) = (0, dropped(&network));
-        for (_, bytes) in kept.iter().filter(|(to, _)| *to == address(1)) {
-            let said = feed(&mut network, 1, bytes.clone());
+        for (_, bytes) in recording.iter().filter(|(to, _)| *to == address(1)) {
+            let outputs = feed(&mut network, 1, bytes.clone());
             // A superseded generation is notified with one datagram.
-            assert!(new || said.len() <= 1, "{said:?}");
+            assert!(new || outputs.len() <= 1, "{outputs:?}");
             assert_eq!(members(network.machine(1)), before);
             count += 1;
         }
@@ -108,9 +108,9 @@ fn replays_to_the_same_node_have_no_effect() {
 
 #[test]
 fn replays_to_another_node_change_no_member() {
-    let (mut network, kept) = eventful();
+    let (mut network, recording) = eventful();
     let before = members(network.machine(1));
-    for (_, bytes) in kept.into_iter().filter(|(to, _)| *to != address(1)) {
+    for (_, bytes) in recording.into_iter().filter(|(to, _)| *to != address(1)) {
         feed(&mut network, 1, bytes);
         assert_eq!(members(network.machine(1)), before);
     }
@@ -122,11 +122,11 @@ fn replays_to_another_node_change_no_member() {
 #[test]
 fn replayed_acks_do_not_revive_a_failed_member() {
     let mut network = cluster(12, 3, &required(&[1]));
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     network.run(Duration::from_secs(200));
-    let kept = network.kept.take().expect("it was recorded");
+    let recording = network.recording.take().expect("it was recorded");
     network.crash(3);
-    let mut ours = kept.iter().filter(|(to, _)| *to == address(1)).cycle();
+    let mut ours = recording.iter().filter(|(to, _)| *to == address(1)).cycle();
     let declared = network.run_till(Duration::from_secs(20), |network| {
         network.status(1, 3) == Some(MemberStatus::Failed)
     });
@@ -145,9 +145,9 @@ fn a_node_without_the_key_cannot_join() {
     start(&mut network, 5, 1, Secrecy::default());
     network.run(Duration::from_secs(10));
     assert!(network.agree_alive(&[1, 2, 3]));
-    for stranger in [4, 5] {
-        assert!(!network.machine(stranger).is_joined());
-        assert!(network.machine(1).member(id(stranger)).is_none());
+    for outsider in [4, 5] {
+        assert!(!network.machine(outsider).is_joined());
+        assert!(network.machine(1).member(id(outsider)).is_none());
     }
     let stats = network.machine(1).stats();
     assert!(stats.dropped(DropReason::Key) > 0, "another key");
@@ -198,8 +198,8 @@ fn a_node_that_missed_a_rotation_rejoins_with_the_new_key() {
         network.agree_alive(&numbers(4))
     });
     assert!(back.is_some(), "it tries the keys that it has");
-    let said = &network.nodes[&id(4)].outputs;
-    assert_eq!(*said, [Output::SealsWith { key: new }]);
+    let outputs = &network.nodes[&id(4)].outputs;
+    assert_eq!(*outputs, [Output::SealsWith { key: new }]);
 }
 
 #[test]

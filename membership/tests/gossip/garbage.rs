@@ -17,7 +17,7 @@ const HEAD_BYTES: usize = 10;
 pub const ENVELOPE_BYTES: usize = 14;
 
 /// Recomputes the checksum, so that a corrupt datagram reaches the decoder.
-pub fn sealed(mut datagram: Vec<u8>) -> Vec<u8> {
+pub fn with_checksum(mut datagram: Vec<u8>) -> Vec<u8> {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&datagram[..HEAD_BYTES]);
     hasher.update(&(LABEL.len() as u32).to_be_bytes());
@@ -47,14 +47,14 @@ pub fn kinds(datagram: &[u8]) -> Vec<u8> {
 pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
     let mut network = Network::new(1, Profile::Local);
     network.no_streams = true;
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     network.start_all(6);
     network.run(Duration::from_secs(3));
     network.input(id(2), Input::SetTags(tags(&[("a", "b"), ("c", "d")])));
-    network.cut(&[1, 2]);
-    talk(&mut network);
+    network.partition(&[1, 2]);
+    send_event_and_query(&mut network);
     network.run(Duration::from_secs(15));
-    network.cut(&[]);
+    network.partition(&[]);
     network.run(Duration::from_secs(10));
     network.input(id(6), Input::Leave);
     network.run(Duration::from_secs(3));
@@ -64,11 +64,11 @@ pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
     let config = network.config(5, 2);
     network.start(config, &[address(1)]);
     network.run(Duration::from_secs(5));
-    talk(&mut network);
+    send_event_and_query(&mut network);
     network.run(Duration::from_secs(5));
     let mut seen = std::collections::BTreeMap::<Vec<u8>, u32>::new();
-    let kept = network.kept.take().expect("it was recorded");
-    let sample = kept.into_iter().filter(|(_, bytes)| {
+    let recording = network.recording.take().expect("it was recorded");
+    let sample = recording.into_iter().filter(|(_, bytes)| {
         let count = seen.entry(kinds(bytes)).or_default();
         *count += 1;
         *count <= 4 || count.is_multiple_of(400)
@@ -78,7 +78,7 @@ pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
 }
 
 /// Sends an event, and a query with relays.
-fn talk(network: &mut Network) {
+fn send_event_and_query(network: &mut Network) {
     let name = EventName::new("deploy").expect("a name");
     let body = EventBody::new(name.clone(), Bytes::from("all"), true).expect("it is short");
     network.input(id(1), Input::TellEvent(body));
@@ -185,7 +185,7 @@ fn a_truncated_section_is_dropped_despite_a_valid_checksum() {
         let whole: BTreeSet<usize> = boundaries(bytes);
         for cut in ENVELOPE_BYTES..bytes.len() {
             let dropped = machine.stats().dropped_total();
-            feed(machine, now, sealed(bytes[..cut].to_vec()));
+            feed(machine, now, with_checksum(bytes[..cut].to_vec()));
             let refused = machine.stats().dropped_total() > dropped;
             assert!(refused || whole.contains(&cut), "to {to}, cut at {cut}");
         }
@@ -231,7 +231,7 @@ fn corruption_with_a_valid_checksum_breaks_no_node() {
             bad.truncate(1_400);
             // The machine asserts its invariants after each step.
             let machine = &mut network.nodes.get_mut(&node).expect("it runs").machine;
-            let sent = feed(machine, now, sealed(bad));
+            let sent = feed(machine, now, with_checksum(bad));
             assert!(sent <= 64 * 1_400, "one datagram made it send {sent} bytes");
         }
     }
@@ -259,7 +259,7 @@ fn random_bytes_are_dropped() {
                 let label = crc32fast::hash(LABEL).to_be_bytes();
                 bytes[..6].copy_from_slice(&[1, 0, 0, 0, 0, 0]);
                 bytes[6..HEAD_BYTES].copy_from_slice(&label);
-                bytes = sealed(bytes);
+                bytes = with_checksum(bytes);
             }
             let dropped = machine.stats().dropped_total();
             assert_eq!(feed(machine, now, bytes), 0);
@@ -276,9 +276,9 @@ fn random_bytes_are_dropped() {
 fn packets_of_another_cluster_are_dropped() {
     let mut network = Network::new(7, Profile::Local);
     network.start_all(2);
-    let mut stranger = network.config(3, 1);
-    stranger.label = shoal_membership::Label::new("other").expect("a label");
-    network.start(stranger, &[address(1)]);
+    let mut outsider = network.config(3, 1);
+    outsider.label = shoal_membership::Label::new("other").expect("a label");
+    network.start(outsider, &[address(1)]);
     network.run(Duration::from_secs(5));
     assert!(network.agree_alive(&[1, 2]));
     assert!(!network.machine(3).is_joined());

@@ -15,15 +15,15 @@ use shoal_membership::{
 
 /// How the network treats datagrams.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct Link {
     pub loss_per_mille: u16,
-    pub double_per_mille: u16,
+    pub duplicate_per_mille: u16,
     pub delay_max: Duration,
 }
 
-pub const CALM: Weather = Weather {
+pub const RELIABLE: Link = Link {
     loss_per_mille: 0,
-    double_per_mille: 0,
+    duplicate_per_mille: 0,
     delay_max: Duration::from_millis(1),
 };
 
@@ -31,11 +31,11 @@ pub const CALM: Weather = Weather {
 struct Flight {
     from: SocketAddr,
     to: SocketAddr,
-    load: Load,
+    payload: Payload,
 }
 
 #[derive(Debug)]
-enum Load {
+enum Payload {
     Datagram(Bytes),
     /// A frame on the receiver's stream.
     Frame(StreamId, Bytes),
@@ -63,7 +63,7 @@ pub struct Node {
     pub outputs: Vec<Output>,
     /// Seeds that answered.
     pub answered: Vec<SocketAddr>,
-    pub told: Vec<(Instant, UserEvent)>,
+    pub user_events: Vec<(Instant, UserEvent)>,
     pub queries: Vec<Query>,
     pub replies: Vec<(Instant, Reply)>,
     /// Whether it answers each query with the query's payload.
@@ -74,7 +74,7 @@ pub struct Node {
 #[derive(Debug)]
 pub struct Network {
     pub now: Instant,
-    pub weather: Weather,
+    pub link: Link,
     pub nodes: BTreeMap<NodeId, Node>,
     flights: BTreeMap<(Instant, u64), Flight>,
     pipes: Vec<Pipe>,
@@ -88,9 +88,9 @@ pub struct Network {
     pub dice: Dice,
     trace: u64,
     /// If set, records each datagram with its destination.
-    pub kept: Option<Vec<(SocketAddr, Bytes)>>,
+    pub recording: Option<Vec<(SocketAddr, Bytes)>>,
     /// If set, restricts the recording to this sender.
-    pub kept_of: Option<SocketAddr>,
+    pub recorded_sender: Option<SocketAddr>,
     pub profile: Profile,
     pub keep: Duration,
 }
@@ -103,8 +103,8 @@ pub fn id(number: u8) -> NodeId {
 pub fn joined(seed: u64, profile: Profile, count: u8) -> Network {
     let mut network = Network::new(seed, profile);
     network.start_all(count);
-    let (all, most) = (numbers(count), Duration::from_secs(20));
-    let took = network.run_till(most, |network| network.agree_alive(&all));
+    let (all, limit) = (numbers(count), Duration::from_secs(20));
+    let took = network.run_till(limit, |network| network.agree_alive(&all));
     assert!(took.is_some(), "{count} nodes join, seed {seed}");
     network
 }
@@ -130,7 +130,7 @@ impl Network {
     pub fn new(seed: u64, profile: Profile) -> Network {
         Network {
             now: Instant::from_nanos(1_000_000_000),
-            weather: CALM,
+            link: RELIABLE,
             nodes: BTreeMap::new(),
             flights: BTreeMap::new(),
             pipes: Vec::new(),
@@ -140,8 +140,8 @@ impl Network {
             sent: 0,
             dice: Dice::new(seed),
             trace: 0xcbf2_9ce4_8422_2325,
-            kept: None,
-            kept_of: None,
+            recording: None,
+            recorded_sender: None,
             profile,
             keep: Config::KEEP,
         }
@@ -171,7 +171,7 @@ impl Network {
             events: Vec::new(),
             outputs: Vec::new(),
             answered: Vec::new(),
-            told: Vec::new(),
+            user_events: Vec::new(),
             queries: Vec::new(),
             replies: Vec::new(),
             answers: true,
@@ -209,7 +209,7 @@ impl Network {
     }
 
     /// Partitions these nodes from the rest. An empty list heals the partition.
-    pub fn cut(&mut self, numbers: &[u8]) {
+    pub fn partition(&mut self, numbers: &[u8]) {
         for (node, process) in &mut self.nodes {
             process.side = u8::from(numbers.iter().any(|number| id(*number) == *node));
         }
@@ -240,24 +240,24 @@ impl Network {
             let from = process.address;
             match output {
                 Output::Datagram { to, bytes } => {
-                    self.carry(from, to, bytes);
+                    self.transmit(from, to, bytes);
                 }
                 Output::Open { stream, to } => self.open(from, stream, to),
                 Output::Frame { stream, bytes } => {
                     if let Some((to, theirs)) = self.other_end(from, stream) {
-                        let load = Load::Frame(theirs, bytes);
-                        self.stream(from, to, load);
+                        let payload = Payload::Frame(theirs, bytes);
+                        self.stream(from, to, payload);
                     }
                 }
                 Output::Close { stream } => {
                     if let Some((to, theirs)) = self.other_end(from, stream) {
                         self.pipes
                             .retain(|pipe| !pipe.ends.contains(&(from, stream)));
-                        self.stream(from, to, Load::Closed(theirs));
+                        self.stream(from, to, Payload::Closed(theirs));
                     }
                 }
                 Output::Event(event) => process.events.push((self.now, event)),
-                Output::UserEvent(event) => process.told.push((self.now, event)),
+                Output::UserEvent(event) => process.user_events.push((self.now, event)),
                 Output::Query(query) => {
                     let answer = process.answers.then(|| query.payload.clone());
                     let key = query.key;
@@ -285,7 +285,7 @@ impl Network {
     fn open(&mut self, from: SocketAddr, stream: StreamId, to: SocketAddr) {
         let listens = self.nodes.values().any(|node| node.address == to);
         if self.no_streams || !listens || self.side(from) != self.side(to) {
-            self.stream(to, from, Load::Closed(stream));
+            self.stream(to, from, Payload::Closed(stream));
             return;
         }
         self.sent += 1;
@@ -303,10 +303,10 @@ impl Network {
         })
     }
 
-    fn stream(&mut self, from: SocketAddr, to: SocketAddr, load: Load) {
+    fn stream(&mut self, from: SocketAddr, to: SocketAddr, payload: Payload) {
         self.sent += 1;
         let at = (self.now + STREAM_DELAY, self.sent);
-        self.flights.insert(at, Flight { from, to, load });
+        self.flights.insert(at, Flight { from, to, payload });
     }
 
     fn note(&mut self, bytes: &[u8]) {
@@ -315,23 +315,23 @@ impl Network {
         }
     }
 
-    pub fn carry(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
-        if let Some(kept) = &mut self.kept
-            && self.kept_of.is_none_or(|sender| sender == from)
+    pub fn transmit(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
+        if let Some(recording) = &mut self.recording
+            && self.recorded_sender.is_none_or(|sender| sender == from)
         {
-            kept.push((to, bytes.clone()));
+            recording.push((to, bytes.clone()));
         }
-        let copies = 1 + u32::from(self.dice.chance(self.weather.double_per_mille));
+        let copies = 1 + u32::from(self.dice.chance(self.link.duplicate_per_mille));
         for _ in 0..copies {
-            if self.no_datagrams || self.dice.chance(self.weather.loss_per_mille) {
+            if self.no_datagrams || self.dice.chance(self.link.loss_per_mille) {
                 continue;
             }
-            let most = self.weather.delay_max.as_nanos() as u64;
-            let delay = Duration::from_nanos(50_000 + self.dice.below(most));
+            let limit = self.link.delay_max.as_nanos() as u64;
+            let delay = Duration::from_nanos(50_000 + self.dice.below(limit));
             self.sent += 1;
-            let load = Load::Datagram(bytes.clone());
+            let payload = Payload::Datagram(bytes.clone());
             self.flights
-                .insert((self.now + delay, self.sent), Flight { from, to, load });
+                .insert((self.now + delay, self.sent), Flight { from, to, payload });
         }
     }
 
@@ -358,11 +358,11 @@ impl Network {
     /// Runs until a condition holds. Returns the elapsed time, or `None` on timeout.
     pub fn run_till(
         &mut self,
-        most: Duration,
+        limit: Duration,
         mut holds: impl FnMut(&Network) -> bool,
     ) -> Option<Duration> {
         let start = self.now;
-        let end = self.now + most;
+        let end = self.now + limit;
         self.run_until(end, &mut holds);
         holds(self).then(|| self.now.since(start))
     }
@@ -388,7 +388,7 @@ impl Network {
             self.now = self.now.max(next);
             if flight_at <= wake_at {
                 let (_, flight) = self.flights.pop_first().expect("one is due");
-                self.land(flight);
+                self.deliver(flight);
             } else if let Some((_, node)) = wake {
                 self.input(node, Input::Wake);
             }
@@ -397,7 +397,7 @@ impl Network {
 
     /// A lost frame closes its stream.
     fn lose(&mut self, flight: Flight) {
-        let Load::Frame(theirs, _) = flight.load else {
+        let Payload::Frame(theirs, _) = flight.payload else {
             return;
         };
         if let Some((at, ours)) = self.other_end(flight.to, theirs) {
@@ -413,7 +413,7 @@ impl Network {
         found.map(|(node, _)| *node)
     }
 
-    fn land(&mut self, flight: Flight) {
+    fn deliver(&mut self, flight: Flight) {
         let to = self.node_at(flight.to);
         let apart = (self.side(flight.from)).is_some_and(|side| Some(side) != self.side(flight.to));
         let reaches = |node: &NodeId| !apart && self.deaf != Some(*node);
@@ -421,23 +421,23 @@ impl Network {
             self.lose(flight);
             return;
         };
-        let Flight { from, to, load } = flight;
+        let Flight { from, to, payload } = flight;
         let process = &self.nodes[&node];
         if process.paused_until > self.now {
             // The kernel keeps it for the process.
             self.sent += 1;
             let at = (process.paused_until, self.sent);
-            self.flights.insert(at, Flight { from, to, load });
+            self.flights.insert(at, Flight { from, to, payload });
             return;
         }
-        let input = match load {
-            Load::Datagram(bytes) => Input::Datagram { from, bytes },
-            Load::Frame(stream, bytes) => Input::Frame {
+        let input = match payload {
+            Payload::Datagram(bytes) => Input::Datagram { from, bytes },
+            Payload::Frame(stream, bytes) => Input::Frame {
                 stream,
                 from,
                 bytes,
             },
-            Load::Closed(stream) => Input::Closed { stream },
+            Payload::Closed(stream) => Input::Closed { stream },
         };
         self.input(node, input);
     }

@@ -23,16 +23,16 @@ fn secrecy() -> Secrecy {
 }
 
 /// Encrypts the sections of a plaintext datagram with the given sequence number.
-fn sealed(plain: &[u8], number: u64) -> Bytes {
+fn encrypted(plain: &[u8], number: u64) -> Bytes {
     let mut head = vec![1, 0];
     head.extend(Key::new(KEY).id().0.to_be_bytes());
     let mut nonce = [0; 12];
     nonce[4..].copy_from_slice(&number.to_be_bytes());
     let mut text = plain[ENVELOPE_BYTES..].to_vec();
-    let around = [&head[..], LABEL].concat();
+    let aad = [&head[..], LABEL].concat();
     let cipher = ChaCha20Poly1305::new(&KEY.into());
     let tag = cipher
-        .encrypt_inout_detached(&Nonce::from(nonce), &around, (&mut text[..]).into())
+        .encrypt_inout_detached(&Nonce::from(nonce), &aad, (&mut text[..]).into())
         .expect("it is short");
     [&head[..], &nonce, &text, &tag[..]].concat().into()
 }
@@ -59,11 +59,15 @@ fn feed(machine: &mut Membership, now: Instant, input: Input) -> Vec<Output> {
 
 /// Delivers each recorded packet, and then replays it as a datagram and as a frame. Returns the section
 /// types that were accepted the first time.
-fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)]) -> BTreeSet<u8> {
+fn accepted(
+    machine: &mut Membership,
+    now: Instant,
+    sample: &[(SocketAddr, Bytes)],
+) -> BTreeSet<u8> {
     machine.step(now, Input::SetSecrecy(secrecy()));
-    let mut counted = BTreeSet::new();
+    let mut accepted = BTreeSet::new();
     for (number, (_, plain)) in (1..).zip(sample) {
-        let (from, bytes) = (address(3), sealed(plain, number));
+        let (from, bytes) = (address(3), encrypted(plain, number));
         let dropped = machine.stats().dropped_total();
         let datagram = Input::Datagram {
             from,
@@ -71,7 +75,7 @@ fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)
         };
         feed(machine, now, datagram.clone());
         if machine.stats().dropped_total() == dropped {
-            counted.extend(kinds(plain));
+            accepted.extend(kinds(plain));
         }
         let stream = StreamId::Accepted(number);
         let frame = Input::Frame {
@@ -81,19 +85,19 @@ fn counted(machine: &mut Membership, now: Instant, sample: &[(SocketAddr, Bytes)
         };
         for again in [datagram, frame] {
             let (before, dropped) = (seen(machine), machine.stats().dropped_total());
-            let said = feed(machine, now, again);
+            let outputs = feed(machine, now, again);
             let refused = machine.stats().dropped_total() > dropped;
             assert!(refused, "the replay of {:?} was accepted", kinds(plain));
             // A superseded generation is notified with one packet.
-            let told = matches!(
-                said[..],
+            let at_most_one = matches!(
+                outputs[..],
                 [] | [Output::Datagram { .. } | Output::Frame { .. }]
             );
-            assert!(told, "{:?}: {said:?}", kinds(plain));
+            assert!(at_most_one, "{:?}: {outputs:?}", kinds(plain));
             assert_eq!(seen(machine), before, "{:?}", kinds(plain));
         }
     }
-    counted
+    accepted
 }
 
 #[test]
@@ -103,22 +107,22 @@ fn each_section_type_is_accepted_only_once() {
     let mut all = BTreeSet::new();
     for number in [1, 2] {
         let node = network.nodes.get_mut(&id(number)).expect("it runs");
-        all.extend(counted(&mut node.machine, now, &sample));
+        all.extend(accepted(&mut node.machine, now, &sample));
     }
     let every: BTreeSet<u8> = (1..=17).chain(20..=25).collect();
     assert_eq!(all, every, "each type was accepted the first time");
 }
 
 /// Four live members, one that left and one that crashed, with a recording of their traffic.
-fn with_gone() -> (Network, Vec<(SocketAddr, Bytes)>) {
-    with_gone_of(None)
+fn with_departed() -> (Network, Vec<(SocketAddr, Bytes)>) {
+    with_departed_of(None)
 }
 
-/// Like [`with_gone`], optionally recording only one sender.
-fn with_gone_of(sender: Option<SocketAddr>) -> (Network, Vec<(SocketAddr, Bytes)>) {
+/// Like [`with_departed`], optionally recording only one sender.
+fn with_departed_of(sender: Option<SocketAddr>) -> (Network, Vec<(SocketAddr, Bytes)>) {
     let mut network = Network::new(31, Profile::Local);
-    network.kept = Some(Vec::new());
-    network.kept_of = sender;
+    network.recording = Some(Vec::new());
+    network.recorded_sender = sender;
     // Without streams, all traffic uses datagrams and is recorded.
     network.no_streams = true;
     for number in 1..=6 {
@@ -135,13 +139,13 @@ fn with_gone_of(sender: Option<SocketAddr>) -> (Network, Vec<(SocketAddr, Bytes)
         network.all_see(5, MemberStatus::Failed) && network.all_see(6, MemberStatus::Left)
     });
     assert!(gone.is_some());
-    let kept = network.kept.take().expect("it was recorded");
-    (network, kept)
+    let recording = network.recording.take().expect("it was recorded");
+    (network, recording)
 }
 
 /// Replays the recording to a node.
-fn replayed(network: &mut Network, to: u8, kept: &[(SocketAddr, Bytes)]) {
-    for (_, bytes) in kept {
+fn replayed(network: &mut Network, to: u8, recording: &[(SocketAddr, Bytes)]) {
+    for (_, bytes) in recording {
         let input = Input::Datagram {
             from: address(99),
             bytes: bytes.clone(),
@@ -161,14 +165,14 @@ fn replays_do_not_revive_departed_members_on_a_joining_node() {
         (4, false),
         (2_000, false),
     ] {
-        let (mut network, kept) = with_gone();
+        let (mut network, recording) = with_departed();
         network.no_streams = no_streams;
         let since = network.now;
         let mut config = network.config(7, 1);
         config.secrecy = secrecy();
         network.start(config, &[address(1)]);
         network.run(Duration::from_millis(millis));
-        replayed(&mut network, 7, &kept);
+        replayed(&mut network, 7, &recording);
         let met = network.run_till(Duration::from_secs(30), |network| {
             network.agree_alive(&[1, 2, 3, 4, 7])
         });
@@ -188,7 +192,7 @@ fn replays_do_not_revive_departed_members_on_a_joining_node() {
 
 #[test]
 fn replays_do_not_revive_members_that_all_nodes_have_forgotten() {
-    let (mut network, kept) = with_gone();
+    let (mut network, recording) = with_departed();
     for number in 1..=4 {
         network.crash(number);
     }
@@ -199,7 +203,7 @@ fn replays_do_not_revive_members_that_all_nodes_have_forgotten() {
     }
     network.run(Duration::from_secs(10));
     assert!(network.agree_alive(&numbers(4)));
-    replayed(&mut network, 1, &kept);
+    replayed(&mut network, 1, &recording);
     assert_eq!(network.status(1, 5), None, "it does not answer");
     network.run(Duration::from_secs(30));
     for at in 1..=4 {
@@ -211,7 +215,7 @@ fn replays_do_not_revive_members_that_all_nodes_have_forgotten() {
 /// Prunes the departed members, restarts node 1 so that it loses its tombstones, and replays the recording
 /// to it.
 fn replayed_after_prune(sender: Option<SocketAddr>) -> (Network, Instant) {
-    let (mut network, kept) = with_gone_of(sender);
+    let (mut network, recording) = with_departed_of(sender);
     for gone in [5, 6] {
         let (node, prune) = (id(gone), true);
         network.input(id(2), Input::Remove { node, prune });
@@ -226,12 +230,12 @@ fn replayed_after_prune(sender: Option<SocketAddr>) -> (Network, Instant) {
     });
     assert!(back.is_some());
     let since = network.now;
-    replayed(&mut network, 1, &kept);
+    replayed(&mut network, 1, &recording);
     (network, since)
 }
 
 /// Whether a node has emitted an event about a departed member since `since`.
-fn heard_of_gone(network: &Network, at: u8, since: Instant) -> bool {
+fn saw_departed(network: &Network, at: u8, since: Instant) -> bool {
     let mut events = network.nodes[&id(at)].events.iter();
     events.any(|(time, event)| {
         let of = match event {
@@ -250,7 +254,7 @@ fn replays_from_a_pruned_member_do_not_revive_it() {
         let (mut network, since) = replayed_after_prune(Some(address(gone)));
         network.run(Duration::from_secs(30));
         for at in 1..=4 {
-            assert!(!heard_of_gone(&network, at, since), "{gone} at {at}");
+            assert!(!saw_departed(&network, at, since), "{gone} at {at}");
             assert_eq!(network.machine(at).members().count(), 4, "{gone} at {at}");
         }
     }
@@ -261,7 +265,7 @@ fn replays_about_a_pruned_member_do_not_override_tombstones() {
     let (mut network, since) = replayed_after_prune(None);
     network.run(Duration::from_secs(60));
     for at in 2..=4 {
-        assert!(!heard_of_gone(&network, at, since), "{at}");
+        assert!(!saw_departed(&network, at, since), "{at}");
     }
     // The restarted node may have accepted them, and was then corrected.
     assert_eq!(network.machine(1).members().count(), 4);
@@ -270,7 +274,7 @@ fn replays_about_a_pruned_member_do_not_override_tombstones() {
 #[test]
 fn a_replayed_query_is_ignored_after_a_restart_or_a_later_join() {
     let mut network = Network::new(33, Profile::Local);
-    network.kept = Some(Vec::new());
+    network.recording = Some(Vec::new());
     network.no_streams = true;
     let start = |network: &mut Network, number, generation, clocks| {
         let mut config = network.config(number, generation);
@@ -291,13 +295,13 @@ fn a_replayed_query_is_ignored_after_a_restart_or_a_later_join() {
     };
     ask(&mut network, 1);
     assert_eq!(network.nodes[&id(2)].queries.len(), 1);
-    let kept = network.kept.take().expect("it was recorded");
+    let recording = network.recording.take().expect("it was recorded");
     let clocks = network.machine(2).clocks();
     network.crash(2);
     start(&mut network, 2, 2, clocks);
     start(&mut network, 4, 1, Clocks::default());
     for number in [2, 4] {
-        replayed(&mut network, number, &kept);
+        replayed(&mut network, number, &recording);
         network.run(Duration::from_secs(1));
         assert_eq!(network.nodes[&id(number)].queries.len(), 0, "{number}");
     }
