@@ -1,6 +1,7 @@
 //! Gossip limits: sizes of datagrams, tags, tables and replies.
 //!
-//! Each limit states what happens when it is reached; every refusal has a counter in [`crate::Stats`].
+//! Each limit states what happens when it is reached. [`crate::Stats`] counts refusals, with exceptions such
+//! as those at `WITNESS_REQUESTS` and `CONFIRMATIONS`.
 
 use std::time::Duration;
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// Why a datagram was dropped as a whole. Nothing of it took effect.
+/// Why a datagram or stream frame was dropped as a whole. Nothing of it took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
     /// Shorter than an envelope.
     Short,
-    /// Longer than a datagram may be.
+    /// Exceeds the size limit of a datagram or frame.
     Long,
     /// An unsupported envelope version.
     Version,
@@ -302,12 +302,12 @@ impl Stats {
         self.trip_micros = self.trip_micros.saturating_add(micros);
     }
 
-    /// How many datagrams were dropped for that reason.
+    /// How many datagrams and frames were dropped for `reason`.
     pub fn dropped(&self, reason: DropReason) -> u64 {
         self.dropped[reason as usize]
     }
 
-    /// How many datagrams were dropped.
+    /// How many datagrams and frames were dropped.
     pub fn dropped_total(&self) -> u64 {
         self.dropped.iter().sum()
     }

@@ -21,7 +21,8 @@ const QUICK_ROUNDS: u32 = 4;
 pub(crate) struct Seeds {
     /// Oldest first.
     seeds: Vec<SocketAddr>,
-    /// Seeds that have not answered since they were last given, with their remaining quick attempts.
+    /// Seeds that have not answered since their latest `add`, each with its remaining rounds of hellos. While
+    /// there are any, a joined node retries at the interval `join` instead of the longer `join_again`.
     unanswered: BTreeMap<SocketAddr, u32>,
     /// The challenges of the last two rounds, newest first.
     challenges: [u64; 2],

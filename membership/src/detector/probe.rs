@@ -133,7 +133,8 @@ impl Prober {
             && let Some(row) = table.get_up(&probe.target)
         {
             probe.round = witness::ask(rt, table, probe.target, row.incarnation, row.is_suspect());
-            // No answer can follow the witnesses' reports, so the probe ends early.
+            // This is the last stage, so end the probe when the witnesses' reports are due, if that is before
+            // the end of the probe period.
             let time = (rt.timing.witness + rt.timing.witness / 4) * health.factor();
             let end = Timer::Swim(swim.probe_end());
             rt.schedule.advance(rt.now + time, end);

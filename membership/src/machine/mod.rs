@@ -40,7 +40,8 @@ use crate::wire::{Clocks, Identity, KeyId};
 /// [`Membership::next_deadline`], and drain the outputs after each step, which keeps their queue bounded.
 ///
 /// Invariants, checked after each step: the table is consistent; this node's row has `foca`'s identity and
-/// the advertised metadata version; an ended machine has no deadline.
+/// the advertised metadata version; an ended machine has no deadline. Only debug builds check the table
+/// and the version.
 #[derive(Debug)]
 pub struct Membership {
     config: Config,

@@ -471,7 +471,7 @@ fn a_join_reports_which_seeds_answer() {
             .nodes
             .values_mut()
             .for_each(|node| node.answered.clear());
-        // A member answers, too, and one that just died does not, though it still counts as alive.
+        // A seed that is already a member answers the join. A crashed one does not, though still listed as alive.
         network.crash(4);
         let seeds = vec![address(2), address(4), address(77)];
         network.input(id(3), Input::Join { seeds });
