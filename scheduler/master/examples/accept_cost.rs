@@ -26,7 +26,7 @@ const OFFERS: usize = 4_096;
 const STREAM: StreamId = StreamId(7);
 const GUEST: RaftId = RaftId(99);
 
-/// What this thread has used of its core, so that other work on the machine does not count.
+/// The CPU time of this thread, which excludes other load on the machine.
 fn cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = text.split_whitespace().next().expect("a first field");
@@ -87,7 +87,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Carries everything until nothing more is said.
+    /// Delivers messages until no master has an output.
     fn settle(&mut self) {
         loop {
             let mut inputs: Vec<(RaftId, Input)> = Vec::new();
@@ -221,7 +221,7 @@ fn hear(message: PeerMessage, heard: &mut Vec<(u64, Outcome)>) {
     }));
 }
 
-/// Makes offers, and says which they are.
+/// Makes offers, and appends their ids to `store`.
 fn offer(
     cluster: &mut Cluster,
     leader: RaftId,

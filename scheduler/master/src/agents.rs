@@ -1,7 +1,7 @@
-//! The agents whose sessions this master holds: opening, commanding, hearing.
+//! The agent sessions that this master holds: registration, commands and status updates.
 //!
-//! Commands are level-triggered: what the ledger wants of an agent is compared with what it knows, and
-//! only the difference is sent.
+//! Commands are level-triggered: the ledger's desired state is compared with the tasks that the agent knows, and only
+//! the difference is sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +22,10 @@ use crate::sessions::{Due, Known, Phase};
 use crate::state::{LedgerCommand, Outcome};
 use crate::words::Via;
 
-/// How much longer a lease an agent may ask for when it restarts on purpose. Ours.
+/// The longest lease extension that an agent gets for a planned restart. Ours.
 const RESTART_MOST: Duration = Duration::from_secs(60);
 
-/// How many of these go into one command: what executors said of them counts by its length.
+/// How many of these updates fit in one command. The raw status of an executor counts by its length.
 fn few(updates: &[StatusUpdate]) -> usize {
     let mut room = UPDATE_BYTES_PER_COMMAND;
     let fits = |update: &&StatusUpdate| {
@@ -78,7 +78,7 @@ impl Master {
             AgentMessage::Update(update) => self.queue_updates(conn, agent, epoch, [update]),
             AgentMessage::Updates(updates) => self.queue_updates(conn, agent, epoch, updates),
             AgentMessage::Pong => {}
-            // The agent knows a newer session than this one: this one is over.
+            // The agent has seen a newer session, so this one is obsolete.
             AgentMessage::Stale { .. } => self.drop_session(conn),
             AgentMessage::Restarting { back_within } => {
                 self.sessions.remove(conn);
@@ -93,13 +93,13 @@ impl Master {
             AgentMessage::Generations(bytes) => self.generations_reported(agent, bytes),
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
             AgentMessage::VolumeTrashed(volume) => self.volume_trashed(agent, volume),
-            // It is repeated with every answer to a ping.
+            // The agent repeats this report with every pong.
             AgentMessage::Room(room) if self.knows_room(agent, room) => {}
             AgentMessage::Room(room) => {
                 let command = OffersCommand::Room { agent, epoch, room };
                 self.submit_repeated(LedgerCommand::Offers(command));
             }
-            // So is this.
+            // It repeats this one too.
             AgentMessage::Lends { resources } if self.state.offers.lends(agent, &resources) => {}
             AgentMessage::Lends { resources } => {
                 let command = OffersCommand::Lends(Lent {
@@ -147,7 +147,7 @@ impl Master {
             || hello.agent.is_some_and(|agent| self.has_overdue_start(agent))
             // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
             || self.state.charter.identity().is_none()
-            // It obeys a newer life of the cluster: this master's is over, or not yet applied here.
+            // The agent follows a newer incarnation: this master is obsolete, or has yet to apply it.
             || (hello.cluster == Some(self.config.cluster)
                 && hello.fence.incarnation > self.state.incarnation())
         {
@@ -166,7 +166,7 @@ impl Master {
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
             && self.state.offers.must_wait(&hello, self.state.level())
         {
-            // It has nothing to end, so a replica that lags does no harm, and the log is spared.
+            // The agent has no task to kill, so a refusal by a lagging replica is harmless and saves a log entry.
             Some(SessionRefusal::MachineDown)
         } else {
             self.refusal_until_finalized(&hello)
@@ -226,7 +226,7 @@ impl Master {
                 return;
             }
             Outcome::Offers(Err(Refusal::Session(refusal))) => refusal,
-            // There may be room later.
+            // The limit may clear, so the agent should retry.
             Outcome::Offers(Err(Refusal::TooMany { .. })) => SessionRefusal::Unavailable,
             Outcome::Offers(Err(refusal)) => {
                 SessionRefusal::Invalid(Arc::from(refusal.to_string()))
@@ -250,7 +250,7 @@ impl Master {
 
     fn session_opened(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
         if self.sessions.get(conn).is_none() {
-            // It went away while its opening was on the way.
+            // The connection closed before the session was committed.
             self.submit_close(agent, epoch, None);
             return;
         }
@@ -277,7 +277,7 @@ impl Master {
         self.resend_trash_moves(conn);
     }
 
-    /// Tasks that the agent reported and that have no row any more are over: it may forget them.
+    /// Lets the agent forget the reported tasks that the ledger has removed.
     fn forget_unknown(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
         let Some(session) = self.sessions.get(conn) else {
             return;
@@ -293,9 +293,9 @@ impl Master {
         }
     }
 
-    /// What the ledger wants of these tasks changed.
+    /// Sends the commands for tasks whose desired state has changed.
     pub(crate) fn command_agent(&mut self, agent: AgentId, tasks: &[TaskKey]) {
-        // Most agents are others' to command, and their rows cost more to find.
+        // Most agents are connected to other masters, and this check is cheaper than a lookup in the ledger.
         if self.sessions.conn_of(agent).is_none() {
             return;
         }
@@ -309,7 +309,7 @@ impl Master {
         }
     }
 
-    /// The epoch in which this master may command the agent, if the ledger names it.
+    /// The epoch in which this master may command the agent, if the ledger assigns it the session.
     pub(crate) fn commanded(&self, agent: AgentId) -> Option<Epoch> {
         let row = self.state.offers.agent(agent)?;
         let ours = row.presence.master() == Some(self.config.node);
@@ -353,8 +353,8 @@ impl Master {
         self.tell_agent(conn, message);
     }
 
-    /// A volume was destroyed: its agent removes the data. If the session breaks just then the data
-    /// stays, where no later volume shows it. The volume of a removed service moves to the trash instead.
+    /// Has the agent delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
+    /// volume exposes it. The volume of a removed service moves to the trash.
     pub(crate) fn remove_volume(&mut self, agent: AgentId, terms: Arc<Terms>) {
         let (moves, key) = (
             &self.state.services.volumes.trash,
@@ -390,7 +390,7 @@ impl Master {
         self.tell_agent(conn, MasterMessage::UpdateDurable { task, sequence });
     }
 
-    /// Reports that came since the last poll go into the ledger, one command per session.
+    /// Submits the status updates received since the last poll, batched by session.
     pub(crate) fn flush_updates(&mut self) {
         for ((agent, epoch), mut updates) in std::mem::take(&mut self.updates) {
             while !updates.is_empty() {
@@ -406,7 +406,7 @@ impl Master {
         }
     }
 
-    /// The ledger opened or closed a session: a connection that it does not name is closed.
+    /// Closes the agent's connection unless the ledger still has its session.
     pub(crate) fn session_changed(&mut self, agent: AgentId) {
         let Some(conn) = self.sessions.conn_of(agent) else {
             return;
@@ -422,7 +422,7 @@ impl Master {
         }
     }
 
-    /// After the ledger was replaced.
+    /// Reconciles all sessions with the ledger after a snapshot has replaced it.
     pub(crate) fn check_sessions(&mut self) {
         let open: Vec<(AgentId, Conn)> = self.sessions.open().collect();
         for (agent, _) in open {

@@ -1,5 +1,7 @@
-//! A master whose disk has no room steps aside: its log takes nothing, so it applies nothing, and would tell
-//! agents and frameworks nothing of what others commit.
+//! Sheds load while a disk is full.
+//!
+//! A master that cannot append to its log applies nothing, so its agents and frameworks would miss what other masters
+//! commit.
 
 use std::sync::Arc;
 
@@ -9,7 +11,7 @@ use crate::input::{Output, Refused};
 use crate::master::Master;
 
 impl Master {
-    /// Whether others do better what this master is asked for.
+    /// Whether the disk is full and other voters can take this master's clients.
     pub(crate) fn stands_aside(&self) -> bool {
         self.disk_full && self.status.membership.voters.len() > 1
     }
@@ -46,7 +48,7 @@ impl Master {
         self.retry_reads();
     }
 
-    /// The disk is full: who is attached here goes to another master, as if this one had died.
+    /// Disconnects agents and frameworks, so that they fail over as if this master had died.
     pub(crate) fn step_aside(&mut self) {
         self.disk_full = true;
         self.refuse_waiting(Arc::from(format!("master {}", self.config.name)));
@@ -59,7 +61,7 @@ impl Master {
         self.drop_streams();
     }
 
-    /// Ends all streams; their frameworks get the time of a master's death to come back.
+    /// Closes all streams. Their frameworks get the same time to resubscribe as after a master's failure.
     pub(crate) fn drop_streams(&mut self) {
         for conn in self.streams.conns() {
             let Some(held) = self.streams.remove(conn) else {

@@ -37,9 +37,7 @@ impl From<Step> for Request {
 /// Copies of the modules with a batch applied, and the consequences that are still to be carried out.
 #[derive(Debug)]
 pub struct Staged {
-    /// The services after the batch.
     pub services: Services,
-    /// The jobs after the batch.
     pub jobs: Jobs,
     records: Records,
     deployed: Vec<Deployed>,

@@ -1,7 +1,6 @@
-//! The built-in frameworks, where they meet the offers: their streams, what they are told, and what they want.
+//! Connects the built-in frameworks to the offers module: subscriptions, status updates and demand for offers.
 //!
-//! What lives here are the rules that join modules. What deliberately does not: runs and services themselves, and how
-//! offers are answered for them (`lead`).
+//! Runs, services and jobs are in `shoal_builtin`. The leader answers their offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,22 +26,22 @@ use crate::everywhere::brings_any;
 use crate::state::{Join, Outcome};
 use crate::{level1, level2};
 
-/// The framework of one-off runs; its offers are answered where the leader is.
+/// The framework of one-off runs.
 pub fn runs_framework() -> FrameworkId {
     FrameworkId::new(RUNS_FRAMEWORK).expect("the id is well formed")
 }
 
-/// The framework of services; its offers are answered where the leader is, too.
+/// The framework of services.
 pub fn services_framework() -> FrameworkId {
     FrameworkId::new(SERVICES_FRAMEWORK).expect("the id is well formed")
 }
 
-/// The framework of jobs; the same holds for it.
+/// The framework of jobs.
 pub fn jobs_framework() -> FrameworkId {
     FrameworkId::new(shoal_api::job::FRAMEWORK_ID).expect("the id is well formed")
 }
 
-/// Whether nobody outside speaks for a framework.
+/// Whether a framework runs inside the masters.
 pub fn is_built_in(framework: &FrameworkId) -> bool {
     let id = framework.as_str();
     matches!(
@@ -56,13 +55,10 @@ pub(crate) fn is_built_in_at(level: FormatLevel, framework: &FrameworkId) -> boo
     is_built_in(framework) && (level > FormatLevel::FIRST || framework.as_str() != PINS_FRAMEWORK)
 }
 
-/// The stream of runs: a built-in framework has one for ever, held by no master.
+/// Each built-in framework has one permanent stream, which no master holds.
 pub const RUNS_STREAM: StreamId = StreamId(0);
-/// The stream of services.
 pub const SERVICES_STREAM: StreamId = StreamId(1);
-/// The stream of jobs.
 pub const JOBS_STREAM: StreamId = StreamId(2);
-/// The stream of a built-in framework.
 pub(crate) fn stream_of(framework: &FrameworkId) -> StreamId {
     match framework.as_str() {
         SERVICES_FRAMEWORK => SERVICES_STREAM,
@@ -72,7 +68,7 @@ pub(crate) fn stream_of(framework: &FrameworkId) -> StreamId {
     }
 }
 
-/// Who holds it: no node has this id.
+/// The nominal holder of the built-in streams. No node has this id.
 pub const RUNS_HOLDER: NodeId = NodeId(0);
 
 impl Join<'_> {
@@ -87,7 +83,7 @@ impl Join<'_> {
         }
     }
 
-    /// A claimed row has a task.
+    /// Records the launched task in the row that claimed it.
     fn place_claimed(&mut self, claims: &Claims, task: &TaskId, agent: AgentId) {
         match claims {
             Claims::Slots(_) => {
@@ -98,7 +94,7 @@ impl Join<'_> {
             Claims::Instances(instances) => {
                 let id = InstanceId::parse(task.as_str());
                 let claim = instances.iter().find(|claim| Some(claim.instance) == id);
-                // All tasks of a pod come at once: the first stands for them.
+                // The tasks of a pod launch together, and the first one places the instance.
                 let waits = |id| {
                     let row = self.state.services.instance(id);
                     row.is_some_and(|row| row.waits_since().is_some())
@@ -192,7 +188,7 @@ impl Join<'_> {
         });
     }
 
-    /// Does what a change of services makes necessary elsewhere.
+    /// Applies the consequences of a change of services to the other modules.
     pub(crate) fn follow_up(&mut self, consequences: Vec<Consequence>) {
         for consequence in consequences {
             match consequence {
@@ -219,7 +215,7 @@ impl Join<'_> {
         }
     }
 
-    /// A built-in framework is there from here on, and wants nothing yet.
+    /// Subscribes a built-in framework, with offers suppressed.
     pub(crate) fn subscribe(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {
         let roles = BTreeSet::from([Role::any()]);
         let info = FrameworkInfo {
@@ -246,8 +242,8 @@ impl Join<'_> {
         .expect("the built-in framework is well formed");
     }
 
-    /// Takes in, and acknowledges, what the built-in frameworks are told; an acknowledgement may bring
-    /// the next update, so this goes on to the end of the effects.
+    /// Delivers and acknowledges the notices of the built-in frameworks. An acknowledgement can release the next
+    /// update, so this runs until no effect is left.
     pub(crate) fn answer_for_built_in(&mut self) {
         let (mut at, mut touched) = (0, std::mem::take(&mut self.state.unsettled));
         let mut quiet = Vec::new();
@@ -294,7 +290,7 @@ impl Join<'_> {
                 self.state.unsettled = touched;
                 return;
             }
-            // Once for all that was heard of a service, as it looks at each of its instances.
+            // Reconciliation reads every instance, so it runs once for all updates of a service.
             let Some((service, trigger)) = touched.pop_first() else {
                 if self.run_gate_jobs() {
                     continue;
@@ -307,7 +303,7 @@ impl Join<'_> {
         }
     }
 
-    /// Takes in and acknowledges one update; `touched` are the services that are to be settled.
+    /// Delivers and acknowledges one update. `touched` collects the services to reconcile.
     fn answer_update(
         &mut self,
         framework: FrameworkId,
@@ -327,7 +323,7 @@ impl Join<'_> {
         }
         let stream = stream_of(&framework);
         if let (Some(update), Some(agent)) = (status.update, status.agent) {
-            // Refused if it was settled meanwhile, which is as good.
+            // A refusal means that the update is not pending any more.
             let _ = self.offers(OffersCommand::Acknowledged {
                 framework,
                 stream,
@@ -351,7 +347,7 @@ impl Join<'_> {
         runs.observe(slot, status.state, status.exit, &status.message, wall);
     }
 
-    /// Gives back the service that is to be settled after that, if one is.
+    /// Returns the service to reconcile, if the update affects it.
     fn observe_instance(&mut self, status: &TaskStatus) -> Option<(u64, Trigger)> {
         let instance = InstanceId::parse(&status.task)?;
         let seen = Seen {
@@ -415,7 +411,7 @@ impl Join<'_> {
             let report = drained.as_ref().unwrap_or(report);
             rows.told(run, (agent, &host), report, at, now, &mut ends);
             if rows.run(run).is_none() {
-                // The job is gone, or the ledger is of a backup: nobody would ever end it.
+                // The job was removed, or the ledger was restored. Nothing else would kill this task.
                 let task = Arc::clone(&status.task);
                 ends.push(jobs::Consequence::Kill(task, Some(Duration::ZERO)));
             }
@@ -423,8 +419,8 @@ impl Join<'_> {
         self.end_runs(ends);
     }
 
-    /// The framework of runs wants offers exactly while slots wait. What is new asks for those anew that fitted
-    /// nothing before it, here and below.
+    /// Requests offers exactly while slots are pending. For all built-in frameworks, new work revives offers, because
+    /// it may fit those that were declined.
     pub(crate) fn follow_runs(&mut self, before: usize) {
         let queued = self.state.runs.queued();
         if queued > before || (queued == 0 && before > 0) {
@@ -433,8 +429,8 @@ impl Join<'_> {
         }
     }
 
-    /// The framework of services wants offers exactly while instances wait that may be placed now. It is there
-    /// from the first of these on.
+    /// Requests offers exactly while instances are ready for placement. The first such instance subscribes the
+    /// framework.
     pub(crate) fn follow_services(&mut self, before: u64, ticks: bool) {
         let wants = self.state.services.wants_offers(self.header.time);
         let anew = wants && (ticks || self.state.services.newest() > before);
@@ -442,7 +438,7 @@ impl Join<'_> {
             return;
         }
         self.state.services.set_asking(wants);
-        // Source: Marathon's own name, by which others find what it runs.
+        // Source: Marathon's framework name, by which other tools find its tasks.
         self.ensure(services_framework(), "marathon", SERVICES_STREAM);
         match wants {
             true => self.want_by_role(),
@@ -491,7 +487,7 @@ impl Join<'_> {
         }
     }
 
-    /// A built-in framework asks for offers, or keeps none without need.
+    /// Revives a built-in framework, or suppresses it and declines its offers.
     pub(crate) fn want_offers(&mut self, framework: FrameworkId, stream: StreamId, wants: bool) {
         let roles = BTreeSet::new();
         if wants {
@@ -547,7 +543,7 @@ impl Claims {
     }
 }
 
-/// Whether a command of somebody's would take the built-in framework's stream, or end what it rests on.
+/// Whether a submitted command would take over, change or end a built-in framework's subscription.
 pub(crate) fn of_built_in(level: FormatLevel, command: &OffersCommand) -> bool {
     let is_built_in = |framework| is_built_in_at(level, framework);
     match command {

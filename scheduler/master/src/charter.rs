@@ -1,4 +1,5 @@
-//! The ledger module of the cluster itself: its identity, its masters, who stands on the ring.
+//! The ledger module for cluster metadata: identity, masters, the hash ring and ledger time. Stored names call it the
+//! *charter*.
 
 use std::sync::Arc;
 
@@ -12,60 +13,56 @@ use shoal_ledger::{
 use crate::config::MasterInfo;
 use crate::limits::MASTERS;
 
-/// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CharterCommand {
-    /// The first of all: which cluster this is. A second one is ignored.
+    /// The first command of a cluster, which sets its identity. A second one is ignored.
     Founded {
-        /// Minted by the bootstrap.
+        /// Generated at bootstrap.
         cluster: ClusterId,
     },
-    /// A master started, or its addresses are others.
+    /// A master has started, or its addresses have changed.
     MasterSeen(MasterInfo),
-    /// A master was taken out of the quorum for ever.
+    /// A master was permanently removed from the quorum.
     MasterRemoved(RaftId),
-    /// Who stands on the ring.
+    /// Replaces the nodes of the hash ring that assigns agents to masters.
     RingSet(Vec<NodeId>),
-    /// A forced recovery or a restore began a new life of the cluster. One that is not newer than the
-    /// present is ignored.
+    /// A forced recovery or a restore started a new incarnation. Ignored unless it is newer than the current one.
     LifeBegan {
-        /// The number of the new life.
         incarnation: Incarnation,
-        /// The master that goes on; all others are removed for ever.
+        /// The surviving master. All others are permanently removed.
         keep: Option<RaftId>,
     },
     /// The leader's region, if it has one.
     RegionSet(Option<Arc<str>>),
 }
 
-/// What applying changed.
+/// The result of a [`CharterCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CharterChange {
-    /// Nothing.
     Nothing,
     /// The cluster has its identity.
     Founded,
-    /// The list of masters is another.
+    /// The list of masters has changed.
     Masters,
-    /// A node has a newer life: whatever its older life held is gone.
+    /// A node has a new generation, so its earlier sessions and streams are closed.
     Restarted(NodeId),
-    /// The ring is another.
+    /// The hash ring has changed.
     Ring,
-    /// A new life: whatever these nodes held as masters is gone.
+    /// A new incarnation, which closes all sessions and streams of these nodes.
     LifeBegan(Vec<NodeId>),
 }
 
-/// Who the cluster is.
+/// The identity of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Minted by the bootstrap.
+    /// Generated at bootstrap.
     pub cluster: ClusterId,
     /// Raised by a restore or a forced recovery.
     pub incarnation: Incarnation,
 }
 
 impl Identity {
-    /// What stands for Mesos' master id in the ids of this life of the cluster.
+    /// The prefix of this incarnation's ids, where Mesos uses its master id.
     pub fn origin(self) -> Origin {
         let mut mixed = self.cluster.0 ^ (u128::from(self.incarnation.0) << 64);
         for _ in 0..3 {
@@ -77,15 +74,15 @@ impl Identity {
     }
 }
 
-/// A row that says all by being there.
+/// The value of a table that is used as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Mark;
 
-/// The newest life of a node that was ever a master.
+/// The newest generation of a node that has been a master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
 struct Life(Generation);
 
-/// Ledger time: it only ever rises, and only by entries.
+/// Ledger time. It is monotonic, and only entries advance it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
 struct Clock(Instant);
 
@@ -102,7 +99,7 @@ impl Row for MasterInfo {}
 impl Row for Mark {}
 impl Row for Life {}
 
-/// Of all sections of this module.
+/// The version of all sections of this module.
 const VERSION: u16 = 1;
 
 const fn section(table: u16) -> SectionId {
@@ -112,7 +109,7 @@ const fn section(table: u16) -> SectionId {
     }
 }
 
-/// The module's state; a clone is an image.
+/// The cluster metadata. A clone is a cheap snapshot.
 #[derive(Clone, Debug)]
 pub struct Charter {
     identity: Table<(), Identity>,
@@ -150,7 +147,7 @@ impl Charter {
             .with(self.region.hash())
     }
 
-    /// Who the cluster is; `None` before the first entry.
+    /// `None` until the cluster is bootstrapped.
     pub fn identity(&self) -> Option<Identity> {
         self.identity.get(&()).copied()
     }
@@ -160,7 +157,6 @@ impl Charter {
         self.masters.iter().map(|(_, info)| info)
     }
 
-    /// One master.
     pub fn master(&self, raft: RaftId) -> Option<&MasterInfo> {
         self.masters.get(&raft)
     }
@@ -170,7 +166,7 @@ impl Charter {
         self.masters().find(|info| info.node == node)
     }
 
-    /// Whether that voter id was taken out for ever.
+    /// Whether a voter id was permanently removed.
     pub fn is_removed(&self, raft: RaftId) -> bool {
         self.removed.get(&raft).is_some()
     }
@@ -185,7 +181,7 @@ impl Charter {
         self.clock.get(&()).copied().unwrap_or_default().0
     }
 
-    /// Raises ledger time, never lowers it; returns what it is.
+    /// Advances ledger time to at least `time`, and returns it.
     pub fn advance(&mut self, time: Instant) -> Instant {
         if time > self.time() {
             self.clock.insert((), Clock(time));
@@ -193,12 +189,11 @@ impl Charter {
         self.time()
     }
 
-    /// Who stands on the ring.
+    /// The nodes of the hash ring.
     pub fn ring(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.ring.iter().map(|(node, _)| *node)
     }
 
-    /// Applies one command.
     pub fn apply(&mut self, command: CharterCommand) -> CharterChange {
         match command {
             CharterCommand::Founded { cluster } => {

@@ -1,66 +1,64 @@
-//! What a master is told at its start.
+//! The configuration of a master.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::{ClusterId, FaultDomain, Generation, HostPort, Name, NodeId, Plants, RaftId};
 
-/// Who this master is and how it behaves.
+/// The identity and the settings of this master.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Minted with the data directory.
+    /// Generated with the data directory.
     pub node: NodeId,
-    /// Raised and synced before the start.
+    /// Incremented and synced before each start.
     pub generation: Generation,
-    /// Minted with the data directory.
+    /// Generated with the data directory.
     pub raft: RaftId,
-    /// The node's label.
     pub name: Name,
     /// Known from the bootstrap, or learned from the cluster that is joined.
     pub cluster: ClusterId,
-    /// Where its API listens, as others reach it.
+    /// The advertised address of the API.
     pub http: HostPort,
-    /// Where its peer port listens, as others reach it.
+    /// The advertised address of the peer port.
     pub peer: HostPort,
-    /// The process, for people.
+    /// For display only.
     pub pid: u32,
-    /// Where it stands, if it says so.
+    /// The configured region and zone.
     pub domain: Option<FaultDomain>,
-    /// Of all chance in this machine.
+    /// Seeds every RNG of the state machine.
     pub seed: u64,
-    /// Times and sizes.
     pub tuning: Tuning,
-    /// Deliberate defects, for the simulator's teeth; none in a real node.
+    /// Injected bugs that the simulator must detect. Empty in a real node.
     pub plants: Plants,
 }
 
-/// What an operator may want to change, most of it times and sizes.
+/// Timeouts and sizes that an operator can change.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// After which an unanswered offer is rescinded. Default: never. Source: Mesos `--offer_timeout`.
+    /// The age at which an unanswered offer is rescinded. Default: never. Source: Mesos `--offer_timeout`.
     pub offer_timeout: Option<Duration>,
-    /// How long an agent without a session keeps its lease when gossip says that it failed.
-    /// Default 6 s; less replaces tasks faster and forgives less.
+    /// How long an agent without a session keeps its lease if gossip reports it as failed. Default 6 s. A lower value
+    /// replaces tasks sooner, but tolerates only shorter outages.
     pub lease_failed: Duration,
-    /// The same when gossip says that it is alive. Default 75 s. Source: Mesos, 5 pings of 15 s.
+    /// The same if gossip reports it as alive. Default 75 s. Source: Mesos, 5 pings of 15 s.
     pub lease_alive: Duration,
-    /// How fast agents whose lease ran out become unreachable: as fast as they do without it. Default:
-    /// without. Source: Mesos `--agent_removal_rate_limit`.
+    /// Limits how fast agents with an expired lease are marked unreachable. Default: no limit. Source: Mesos
+    /// `--agent_removal_rate_limit`.
     pub removal_rate: Option<RemovalRate>,
     /// How long an agent may take to redial when its session's master died. Default 5 s.
     pub redial: Duration,
-    /// How long an unanswered request is tried before the caller hears "unavailable". Default 10 s.
+    /// How long a request is retried before it times out. Default 10 s.
     pub request_timeout: Duration,
     /// Entries between two snapshots. Default 20 000.
     pub snapshot_entries: u64,
     /// Bytes of log between two snapshots. Default 64 MiB.
     pub snapshot_bytes: u64,
-    /// How many times as long as the last snapshot the log is before either of those counts. Default 2: more makes a restart
-    /// slower, with 0 a large ledger is written again and again for little. Source: Ongaro, *Consensus*, section 5.1.3.
+    /// Neither threshold applies until the log is this many times the size of the last snapshot. Default 2. A higher
+    /// value slows restarts, and 0 rewrites a large ledger too often. Source: Ongaro, *Consensus*, section 5.1.3.
     pub snapshot_expansion: u64,
     /// How often a held stream gets a heartbeat. Default 15 s. Source: Mesos.
     pub heartbeat: Duration,
-    /// How long after the last word of a leader a master closes its framework streams. Default 30 s.
+    /// How long a master without a leader keeps its framework streams open. Default 30 s.
     pub orphaned_streams: Duration,
     /// How long a master must be dead before a caught-up spare replaces it. Default 10 min.
     pub replace_dead: Duration,
@@ -101,7 +99,7 @@ impl Default for Tuning {
     }
 }
 
-/// So many agents in so much time.
+/// A number of agents per period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovalRate {
     /// At least 1.
@@ -111,7 +109,7 @@ pub struct RemovalRate {
 }
 
 impl RemovalRate {
-    /// Between one agent and the next.
+    /// The time between two removals.
     pub fn interval(self) -> Duration {
         self.per / self.agents.max(1)
     }
@@ -120,20 +118,17 @@ impl RemovalRate {
 /// A master as the ledger knows it.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct MasterInfo {
-    /// Its voter id.
     pub raft: RaftId,
-    /// Its node.
     pub node: NodeId,
-    /// Its node's life.
+    /// Incremented at each start of the node.
     pub generation: Generation,
-    /// Its label.
     pub name: Name,
-    /// Its API.
+    /// The advertised address of the API.
     pub http: HostPort,
-    /// Its peer port.
+    /// The advertised address of the peer port.
     pub peer: HostPort,
-    /// Its process, for people.
+    /// For display only.
     pub pid: u32,
-    /// Its software, digits and dots.
+    /// The package version, such as `0.3.0`.
     pub version: Arc<str>,
 }

@@ -1,8 +1,7 @@
-//! Events: what applying an entry did, told for people and their tools.
+//! Events that describe what an entry changed, for operators and their tools.
 //!
-//! They are consequences and never read back: the ledger is the state. Every replica tells the same
-//! events of the same entry, so a reader may go on at another master. Where events are kept, for how
-//! long and in which form they are shown is the shell's to decide.
+//! The master never reads them back. Every replica emits the same events for an entry, so a reader can resume at
+//! another master. The shell stores, expires and formats them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,10 +15,9 @@ use shoal_api::{
 use shoal_builtin::services::{News, Story as DeploymentStory};
 use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
 
-/// Where an event stands: the index of its entry, and its number among the events of that entry.
+/// The position of an event: the index of its entry, and its number within that entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// Of the entry.
     pub index: Index,
     /// From 0.
     pub number: u32,
@@ -34,48 +32,45 @@ impl fmt::Display for Position {
 /// All events of one entry, in order; the first one has number 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryEvents {
-    /// Of the entry.
     pub index: Index,
     /// Never empty.
     pub events: Vec<Event>,
 }
 
-/// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When, by the calendar of the leader of that time; entries of the quorum itself carry none.
+    /// The leader's wall clock. Absent for Raft's own entries.
     pub wall: Option<Timestamp>,
-    /// What.
     pub what: What,
 }
 
-/// Who ordered the end of a task.
+/// The origin of a kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KilledBy {
     /// Its framework.
     Framework,
     /// An operator, for this task.
     Operator,
-    /// Somebody ended the run that the task is of.
+    /// The task's run was killed.
     Run,
-    /// The service that the task is of wants it no more.
+    /// The task's service stopped it.
     Service,
-    /// Somebody ended the runs of the job that the task is of.
+    /// The runs of the task's job were stopped.
     Job,
     /// Its framework was removed.
     Removal,
-    /// An operator wants its agent to be empty.
+    /// The task's agent is draining.
     Drain,
 }
 
-/// What was ordered of an agent.
+/// An operator's command for an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ordered {
-    /// It takes no new work, and its tasks end.
+    /// It takes no new work, and its tasks are killed.
     Drain {
-        /// At most so much between TERM and KILL.
+        /// The longest time between TERM and KILL.
         grace: Option<Duration>,
-        /// It is gone as soon as it is empty.
+        /// Whether it is marked gone once it is empty.
         mark_gone: bool,
     },
     /// It takes no new work.
@@ -86,249 +81,199 @@ pub enum Ordered {
     Migrate(crate::drains::DrainOptions),
 }
 
-/// What happened.
+/// The kind of an event, and its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
     /// The first entry of a leader was committed.
     LeaderElected {
-        /// Its term.
         term: Term,
     },
-    /// The voters or learners are others.
+    /// The Raft configuration has changed to these voters and learners.
     QuorumChanged {
-        /// From here on.
         voters: Vec<RaftId>,
-        /// From here on.
         learners: Vec<RaftId>,
     },
-    /// The cluster began.
+    /// The cluster was bootstrapped.
     ClusterFounded,
-    /// A master has another address, came or went.
+    /// A master joined, left or changed its address.
     MastersChanged,
-    /// A master's process has a new life: its older sessions and streams are gone.
+    /// A master restarted, which closes its earlier sessions and streams.
     MasterRestarted {
-        /// On this node.
         node: NodeId,
     },
     /// An agent opened a session.
     AgentConnected {
-        /// Which.
         agent: AgentId,
         /// The node of the master that holds it.
         master: NodeId,
-        /// It had one before.
+        /// Whether this is a reconnection.
         again: bool,
     },
-    /// An agent's session ended; its lease goes on.
+    /// An agent's session closed. Its lease continues.
     AgentDisconnected {
-        /// Which.
         agent: AgentId,
-        /// It said that it comes back, and asked for that much time.
+        /// The lease extension that it requested for a planned restart.
         restarting: Option<Duration>,
     },
-    /// An agent stayed away for too long.
+    /// An agent's lease expired.
     AgentUnreachable {
-        /// Which.
         agent: AgentId,
     },
-    /// An agent can write nothing to its disk, or can again.
+    /// An agent's disk became unwritable, or recovered.
     AgentRoom {
-        /// Which.
         agent: AgentId,
         /// Unless there is room, it takes no new work.
         room: Room,
     },
-    /// An agent is removed: another has its place, or its machine is down for maintenance.
+    /// An agent was removed, because another replaced it or its machine is down for maintenance.
     AgentRemoved {
-        /// Which.
         agent: AgentId,
-        /// That has its name and its address.
+        /// The new agent with the same name and address.
         by: Option<AgentId>,
     },
-    /// An agent will never come back.
+    /// An agent was marked as permanently gone.
     AgentGone {
-        /// Which.
         agent: AgentId,
     },
-    /// An operator ordered something of an agent.
+    /// An operator drained, deactivated or reactivated an agent.
     AgentOrdered {
-        /// Which.
         agent: AgentId,
-        /// What.
         order: Ordered,
     },
-    /// A framework subscribed.
     FrameworkSubscribed {
-        /// Which.
         framework: FrameworkId,
-        /// For people.
+        /// For display only.
         name: Arc<str>,
         /// The node of the master that holds its stream.
         holder: NodeId,
-        /// It had subscribed before.
+        /// Whether this is a resubscription.
         again: bool,
     },
     /// A framework lost its stream.
     FrameworkDisconnected {
-        /// Which.
         framework: FrameworkId,
-        /// How.
         cause: DisconnectCause,
     },
-    /// A framework is gone for ever.
+    /// A framework was permanently removed.
     FrameworkRemoved {
-        /// Which.
         framework: FrameworkId,
-        /// Why.
         cause: RemovalCause,
     },
-    /// A framework wants no offers for these roles; empty is all.
+    /// A framework suppressed offers for these roles. An empty list means all roles.
     FrameworkSuppressed {
-        /// Which.
         framework: FrameworkId,
-        /// In which roles.
         roles: Vec<Role>,
     },
-    /// A framework wants offers for these roles again; empty is all.
+    /// A framework revived offers for these roles. An empty list means all roles.
     FrameworkRevived {
-        /// Which.
         framework: FrameworkId,
-        /// In which roles.
         roles: Vec<Role>,
     },
-    /// An offer went out.
     OfferMade(Arc<Offer>),
-    /// A framework used offers, or tried to.
+    /// A framework sent an accept, which may have failed.
     OffersAccepted {
-        /// Who.
         framework: FrameworkId,
-        /// Those that an id can be of, in the order of the call.
+        /// The well-formed offer ids, in the order of the call.
         offers: Arc<[OfferId]>,
-        /// So many tasks came into being.
+        /// The number of tasks launched.
         launched: u32,
-        /// So many groups are among them.
+        /// The number of task groups among them.
         groups: u32,
-        /// So many of the tasks are of these groups.
+        /// The number of tasks in those groups.
         grouped: u32,
-        /// So many did not.
+        /// The number of tasks refused.
         refused: u32,
     },
-    /// A framework gave offers back.
     OffersDeclined {
-        /// Who.
         framework: FrameworkId,
-        /// Those that were out.
+        /// The declined offers that were outstanding.
         offers: Arc<[OfferId]>,
-        /// For how long it does not want them.
+        /// The duration of the decline filter.
         refuse: Duration,
     },
-    /// An offer was taken back.
     OfferRescinded {
-        /// Whose it was.
         framework: FrameworkId,
-        /// Which.
         offer: OfferId,
-        /// Why, where that is said by itself: else its agent went.
+        /// Absent if the offer's agent went away.
         cause: Option<RescindCause>,
     },
-    /// A task came into being.
     TaskLaunched {
-        /// Which.
         task: TaskKey,
-        /// Where it is to run.
         agent: AgentId,
-        /// What it is paid with.
+        /// The offers that supplied its resources.
         offers: Arc<[OfferId]>,
     },
-    /// A task that a framework wanted did not come into being.
+    /// A launch was refused.
     TaskRefused {
-        /// Whose.
         framework: FrameworkId,
-        /// As the framework wrote it.
+        /// The id as the framework sent it, which may be invalid.
         task: Arc<str>,
-        /// What the framework was told.
+        /// The state that was reported to the framework.
         state: TaskState,
-        /// Why.
         reason: Option<Reason>,
-        /// For people.
+        /// For display only.
         message: Arc<str>,
     },
     /// A task's state changed.
     TaskStatus {
-        /// Which.
         task: TaskKey,
-        /// Where it runs.
         agent: AgentId,
         /// As a partition-aware framework sees it.
         state: TaskState,
-        /// Who says so, with what and when; a master has concluded it where there is none.
+        /// Absent if a master inferred the state.
         report: Option<Box<Reported>>,
     },
-    /// A framework acknowledged the update that was out.
+    /// A framework acknowledged a task's pending status update.
     TaskAcknowledged {
-        /// Who.
         framework: FrameworkId,
-        /// Of which task.
         task: Arc<str>,
-        /// Which.
         update: UpdateId,
     },
-    /// A task is to end.
     TaskKillOrdered {
-        /// Which.
         task: TaskKey,
-        /// Where it runs.
         agent: AgentId,
-        /// Who wants that.
         by: KilledBy,
-        /// Between TERM and KILL, where it was said.
+        /// The time between TERM and KILL, if the kill specified one.
         grace: Option<Duration>,
     },
-    /// Somebody wants a run.
     RunCreated {
-        /// Its number.
         run: RunId,
-        /// For people.
+        /// For display only.
         name: Arc<str>,
-        /// So many tasks.
+        /// The number of tasks.
         count: u32,
     },
-    /// Somebody wants a run to end.
     RunKillOrdered {
-        /// Which.
         run: RunId,
     },
-    /// What a framework says of itself is not what it was.
+    /// A framework's `FrameworkInfo` has changed.
     FrameworkUpdated {
-        /// Which.
         framework: FrameworkId,
     },
-    /// A deployment of services began, went on or ended.
+    /// A deployment started, progressed or ended.
     Deployment(Box<DeploymentStory>),
-    /// An instance of a service has another state, or another health.
+    /// The state or the health of a service instance has changed.
     Instance(Box<News>),
     /// An operation on an agent's resources was done, or refused.
     Operation(Operated),
 }
 
-/// What an agent reported of a task.
+/// The details of an agent's status update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reported {
-    /// What the framework acknowledges.
+    /// The id that the framework acknowledges.
     pub update: UpdateId,
-    /// Who says so.
     pub source: Source,
-    /// Why.
     pub reason: Option<Reason>,
-    /// For people; may be empty.
+    /// For display. It may be empty.
     pub message: Arc<str>,
-    /// When, by the calendar of whoever says so.
+    /// By the wall clock of the source.
     pub timestamp: Timestamp,
     /// How the process ended.
     pub exit: Option<Exit>,
 }
 
-/// What an event tells of services.
+/// An event about services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfServices<'a> {
     /// See [`What::Deployment`].
@@ -530,7 +475,7 @@ impl What {
         }
     }
 
-    /// What it tells of services, if that is what it is about.
+    /// The details of a deployment or instance event.
     pub fn of_services(&self) -> Option<OfServices<'_>> {
         match self {
             What::Deployment(story) => Some(OfServices::Deployment(story)),

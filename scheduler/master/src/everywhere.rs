@@ -1,6 +1,4 @@
-//! Tells the services module when the agents of a system service have changed.
-//!
-//! At format level 1 a system service is a number of instances, which the leader counts.
+//! Sizes system services at format level 1, where each is a plain number of instances.
 
 use std::collections::BTreeSet;
 
@@ -15,25 +13,25 @@ use crate::proposals::Decision;
 use crate::scans::Deadlines;
 use crate::state::{Join, LedgerCommand, Outcome, State};
 
-/// Where an instance is that is to stay.
+/// The agent of an instance that is not being stopped.
 fn on((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
     let placed = row.placed().filter(|placed| placed.fate == Fate::Stays);
     placed.map(|placed| placed.agent)
 }
 
-/// Services whose number of instances is not that of the agents which they may be on, each with that.
+/// The system services whose instance count differs from their number of eligible agents, with that number.
 fn sizes(state: &State) -> Vec<(u64, u32)> {
     let (offers, services) = (&state.offers, &state.services);
     let mut everywhere = services.everywhere().peekable();
     if everywhere.peek().is_none() {
         return Vec::new();
     }
-    // One that only restarts keeps what it has.
+    // An agent that is only restarting keeps its instance.
     let agents = offers.agents();
     let stay = agents.filter(|(id, _)| offers.drain_state(*id).is_none());
     let (there, away): (Vec<_>, Vec<_>) = stay.partition(|(_, row)| !row.is_unreachable());
     let sizes = everywhere.filter_map(|(number, row)| {
-        // Behind a cut an instance goes on where it is to be waited for.
+        // Under `Unreachable::Wait`, an instance behind a partition still counts.
         let waits = row.spec.unreachable == Unreachable::Wait;
         let kept: BTreeSet<AgentId> = match waits && !away.is_empty() {
             true => services.instances_of(number).filter_map(on).collect(),
@@ -48,7 +46,7 @@ fn sizes(state: &State) -> Vec<(u64, u32)> {
     sizes.collect()
 }
 
-/// Whether a command may bring a service that is to be on every agent, or give one its instances back.
+/// Whether a command may create a system service, or restore its instances.
 pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
     let is_everywhere = |wanted: &Wanted| {
         let spec = wanted.spec();
@@ -58,7 +56,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
         ServicesCommand::Change { changes, .. } => {
             changes.iter().any(|change| is_everywhere(&change.wanted))
         }
-        // What is undone may have been removed.
+        // A rollback can restore a removed service.
         ServicesCommand::Cancel { .. } => true,
         ServicesCommand::Steer { .. }
         | ServicesCommand::Resize(_)

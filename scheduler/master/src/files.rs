@@ -1,5 +1,6 @@
-//! Pieces of the files of tasks, which only agents have: asked for on the agent's session, or of the master
-//! that holds it, and once more wherever the agent went when its session ended.
+//! Reads sandbox files from agents.
+//!
+//! A read goes over the agent's session, or through the master that holds it. It is sent again if the agent reconnects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,24 +14,23 @@ use crate::limits::ASKS;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 
-/// How long a piece may take, an agent's way to another master included. Ours.
+/// The timeout of a read, which includes a reconnection of the agent. Ours.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Who waits for a piece.
+/// The receiver of a read's result.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FileAsker {
-    /// A request here.
+    /// A client of this master.
     Ask(Ask),
-    /// Another master, which believes that the agent's session is here.
+    /// Another master, which expects the agent's session here.
     Peer {
-        /// Which.
         raft: RaftId,
-        /// Its number for it.
+        /// That master's number for the read.
         request: u64,
     },
 }
 
-/// The way to an agent: one session of it.
+/// The route to one session of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     /// On this connection.
@@ -39,21 +39,20 @@ enum Way {
     At(RaftId, Epoch),
 }
 
-/// A piece that did not arrive so far.
 #[derive(Debug)]
 struct Wanted {
     asker: FileAsker,
     agent: AgentId,
     read: FileRead,
-    /// Where it was asked for last; nowhere if that was in vain.
+    /// The route of the last attempt. `None` if that attempt failed.
     asked: Option<Way>,
     by: Instant,
 }
 
-/// What is wanted, by the number under which it is asked for.
+/// The pending reads, by request number.
 ///
 /// # Invariants
-/// - at most [`ASKS`] wait.
+/// - at most [`ASKS`] are pending.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     number: u64,
@@ -61,7 +60,7 @@ pub(crate) struct Files {
 }
 
 impl Master {
-    /// Asks for a piece; whoever wants it is answered in any case.
+    /// Starts a read. The requester always gets an answer.
     pub(crate) fn fetch_file(&mut self, asker: FileAsker, agent: AgentId, mut read: FileRead) {
         if self.files.wanted.len() >= ASKS {
             self.hand_over(asker, Err(FileError::NotConnected));
@@ -81,7 +80,7 @@ impl Master {
         self.ask_for_file(number);
     }
 
-    /// Asks where the agent's present session is, unless it was asked for there.
+    /// Sends a read to the agent's current session, unless it was already sent there.
     fn ask_for_file(&mut self, number: u64) {
         let Some(wanted) = self.files.wanted.get_mut(&number) else {
             return;
@@ -95,7 +94,7 @@ impl Master {
         let elsewhere = elsewhere.and_then(|master| self.state.charter.master_on(master));
         let here = self.sessions.conn_of(agent).map(Way::Here);
         let way = here.or_else(|| Some(Way::At(elsewhere?.raft, row?.epoch)));
-        // A master that is asked by another does not ask a third, and lets the first find the way.
+        // A read is relayed only once. The first master finds the new route.
         let here = matches!(way, Some(Way::Here(_)));
         if row.is_none() || !here && matches!(wanted.asker, FileAsker::Peer { .. }) {
             self.file_piece(number, Err(FileError::NotConnected));
@@ -112,7 +111,7 @@ impl Master {
                 let message = PeerMessage::Ledger(LedgerMessage::ReadFile { agent, read });
                 self.outputs.push_back(Output::Send { to, message });
             }
-            // It has a few seconds to come back, perhaps to another master.
+            // The agent may reconnect before the timeout, possibly to another master.
             None => {}
         }
     }
@@ -130,14 +129,14 @@ impl Master {
         }
     }
 
-    /// A piece arrived from the agent, or the word that there is none.
     fn file_piece(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
         if let Some(wanted) = self.files.wanted.remove(&number) {
             self.hand_over(wanted.asker, piece);
         }
     }
 
-    /// The same from another master. That it has no session with the agent is known here soon, too.
+    /// Handles another master's result. `NotConnected` causes a retry, because this replica will soon apply the new
+    /// session.
     pub(crate) fn file_piece_relayed(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
         if piece != Err(FileError::NotConnected) {
             self.file_piece(number, piece);
@@ -156,7 +155,7 @@ impl Master {
         }
     }
 
-    /// Gives up on what takes too long, and follows agents that have another session.
+    /// Times out reads, and resends those whose agent has a new session.
     pub(crate) fn keep_files(&mut self) {
         let waiting: Vec<(u64, bool)> = self
             .files

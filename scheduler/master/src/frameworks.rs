@@ -1,4 +1,4 @@
-//! The frameworks whose streams this master holds: subscribing, telling, reconciling.
+//! The external frameworks whose streams this master holds: subscriptions, notices and reconciliation.
 
 use shoal_api::call::{FrameworkUpdate, ReconcileTask, Subscribe};
 use shoal_api::notice::{Notice, TaskStatus};
@@ -12,7 +12,7 @@ use crate::master::Master;
 use crate::proposals::Waiter;
 use crate::state::{LedgerCommand, Outcome};
 
-/// A subscription on its way into the ledger.
+/// A subscription that is not committed yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pending {
     stream: StreamId,
@@ -58,7 +58,7 @@ impl Master {
         self.submit(LedgerCommand::Offers(command), Waiter::Stream(conn));
     }
 
-    /// Ends a subscription that did not come about. Nobody else is told.
+    /// Refuses a pending subscription. Only its connection is notified.
     pub(crate) fn refuse_stream(&mut self, conn: Conn, refused: &Refused) {
         self.pending_streams.remove(&conn);
         self.outputs.push_back(Output::StreamRefused {
@@ -107,7 +107,7 @@ impl Master {
         });
     }
 
-    /// After SUBSCRIBED comes a heartbeat at once, as in Mesos, then what was not acknowledged.
+    /// Follows SUBSCRIBED with a heartbeat, as Mesos does, and then with all unacknowledged updates.
     fn greet(&mut self, conn: Conn, framework: &FrameworkId, stream: StreamId) {
         self.tell(conn, Notice::Heartbeat);
         let pending: Vec<TaskStatus> = self
@@ -131,7 +131,7 @@ impl Master {
         self.outputs.push_back(Output::ToStream { conn, notice });
     }
 
-    /// Tells a framework, if its stream is held here.
+    /// Sends a notice, if this master holds the stream.
     pub(crate) fn notify(&mut self, framework: &FrameworkId, stream: StreamId, mut notice: Notice) {
         let Some(conn) = self.streams.conn_of(framework, stream) else {
             return;
@@ -167,7 +167,7 @@ impl Master {
 
     pub(crate) fn stream_closed(&mut self, conn: Conn) {
         if let Some(pending) = self.pending_streams.get_mut(&conn) {
-            // Whether its subscription is in the ledger shows later; its end is told then.
+            // The subscription may still commit. The disconnect is submitted then.
             pending.closed = true;
             return;
         }
@@ -213,13 +213,13 @@ impl Master {
                 None => self.streams.operation_settled(conn, &operation),
             }
         }
-        // A master that no leader confirms must not let clients believe that they are connected.
+        // Without a leader, an open stream would mislead its framework into waiting here.
         if self.now.since(self.leader_heard) >= self.config.tuning.orphaned_streams {
             self.drop_streams();
         }
     }
 
-    /// After the ledger was replaced: a stream that it does not name is over.
+    /// Closes the streams that the ledger lacks after a snapshot has replaced it.
     pub(crate) fn check_streams(&mut self) {
         for conn in self.streams.conns() {
             let named = self.streams.get(conn).is_some_and(|held| {

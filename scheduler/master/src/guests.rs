@@ -1,4 +1,4 @@
-//! Guests: who forwards commands to the leader and does not apply the ledger, so must be told.
+//! Returns outcomes to clients that forward commands but have no replica, such as the benchmark.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::limits::OUTSTANDING;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 
-/// Who asked for what, and what is to be told. Soft state of a leadership.
+/// Pending requests and unsent outcomes. A new leader starts with none.
 ///
 /// # Invariants
-/// - at most [`OUTSTANDING`] requests are remembered; a guest that is forgotten asks again.
+/// - at most [`OUTSTANDING`] requests are tracked. A client retries an evicted one.
 #[derive(Debug, Default)]
 pub(crate) struct Guests {
     asked: Sorted<RequestId, RaftId>,
@@ -22,7 +22,6 @@ pub(crate) struct Guests {
 }
 
 impl Guests {
-    /// A guest forwarded a command.
     pub(crate) fn asks(&mut self, request: RequestId, guest: RaftId) {
         if self.asked.len() >= OUTSTANDING
             && let Some((&first, _)) = self.asked.first()
@@ -32,7 +31,7 @@ impl Guests {
         self.asked.insert(request, guest);
     }
 
-    /// A command was applied, with this encoded outcome; of interest if a guest asked for it.
+    /// Queues an encoded outcome, if a client waits for it.
     pub(crate) fn applied(&mut self, request: RequestId, outcome: &Bytes) {
         if let Some(guest) = self.asked.remove(&request) {
             let answers = self.answers.entry(guest).or_default();
@@ -40,14 +39,13 @@ impl Guests {
         }
     }
 
-    /// What is to be told, by guest.
     pub(crate) fn take_answers(&mut self) -> BTreeMap<RaftId, Vec<(RequestId, Bytes)>> {
         std::mem::take(&mut self.answers)
     }
 }
 
 impl Master {
-    /// As leader: guests are told what became of their commands, all of it in one message each.
+    /// Sends each client its outcomes in one message.
     pub(crate) fn tell_guests(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         for (to, outcomes) in lead.guests.take_answers() {

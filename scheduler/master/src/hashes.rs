@@ -1,4 +1,4 @@
-//! Whether the replicas agree: each compares its hash with the others' at the same index.
+//! Detects diverged replicas by comparing state hashes at the same index.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,10 +10,10 @@ use crate::limits::HASHES;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 
-/// How often a master tells the others its hash. Ours.
+/// How often a master sends its hash to the others. Ours.
 const SHARE: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Recent hashes of this replica, and who disagreed.
+/// This replica's recent hashes, and the peers that disagree with them.
 #[derive(Debug, Default)]
 pub(crate) struct Hashes {
     recent: VecDeque<(Index, StateHash)>,
@@ -24,7 +24,7 @@ pub(crate) struct Hashes {
 }
 
 impl Hashes {
-    /// The state has this hash after that index.
+    /// Records the hash after the entry at `index`.
     pub(crate) fn note(&mut self, index: Index, hash: StateHash) {
         self.recent.push_back((index, hash));
         if self.recent.len() > HASHES {
@@ -42,7 +42,7 @@ impl Hashes {
 }
 
 impl Master {
-    /// Tells the others, if there is something new to tell.
+    /// Sends the newest hash if the index has advanced, and rechecks the hashes of peers that were ahead.
     pub(crate) fn share_hash(&mut self) {
         if self.hashes.share_at > self.now {
             return;
@@ -66,7 +66,8 @@ impl Master {
         }
     }
 
-    /// Another master's hash: if the majority has another than this replica, this one stops.
+    /// Compares a peer's hash. This replica halts if a majority of voters disagrees with it, or the only other voter
+    /// does.
     pub(crate) fn compare_hash(&mut self, from: RaftId, index: Index, hash: StateHash) {
         if !self.status.membership.contains(from) {
             self.stats.bad_messages += 1;

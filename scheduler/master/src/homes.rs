@@ -1,5 +1,4 @@
-//! What services need of the offers' module for their roles and their volumes: offers in the right roles, and an end of
-//! what was reserved for instances that never come back.
+//! Releases *homes*: the reservations and persistent volumes that tie an instance to an agent.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +14,10 @@ use crate::built_in::{SERVICES_STREAM, services_framework};
 use crate::state::Join;
 
 impl Join<'_> {
-    /// The framework of services asks for offers in the roles of those that wait, and in no other.
+    /// Requests offers for services in exactly the roles that have pending instances.
     pub(crate) fn want_by_role(&mut self) {
         let waiting = self.state.services.roles_waiting(self.header.time);
-        // The others have their turn when these are placed.
+        // Further roles follow once these are placed.
         let waiting: BTreeSet<Role> = waiting.into_iter().take(ROLES_PER_FRAMEWORK).collect();
         if waiting.is_empty() {
             self.want_offers(services_framework(), SERVICES_STREAM, true);
@@ -27,7 +26,7 @@ impl Join<'_> {
         self.want_roles(services_framework(), SERVICES_STREAM, waiting);
     }
 
-    /// A built-in framework asks for offers in these roles, and in no other.
+    /// Requests offers for a built-in framework in exactly these roles.
     pub(crate) fn want_roles(
         &mut self,
         framework: FrameworkId,
@@ -41,7 +40,7 @@ impl Join<'_> {
         let idle = asking.filter(|role| !waiting.contains(*role));
         let idle: BTreeSet<Role> = idle.cloned().collect();
         if !idle.is_empty() {
-            // Refused by nothing: it has these roles, and its stream never ends.
+            // This cannot fail: the framework has these roles, and its stream is permanent.
             let _ = self.offers(OffersCommand::Suppressed {
                 framework: framework.clone(),
                 stream,
@@ -55,7 +54,7 @@ impl Join<'_> {
         });
     }
 
-    /// A built-in framework has these roles from here on, and those that it had as far as there is room.
+    /// Adds roles to a built-in framework. It keeps its old roles unless that would exceed the limit.
     fn join_roles(&mut self, framework: FrameworkId, stream: StreamId, wanted: &BTreeSet<Role>) {
         let Some(row) = self.state.offers.framework(&framework) else {
             return;
@@ -74,7 +73,7 @@ impl Join<'_> {
             info,
             constraints: OfferConstraints::default(),
         };
-        // Only its roles are other ones, which nothing forbids.
+        // A change of roles alone is never refused.
         let _ = self.offers(OffersCommand::FrameworkUpdated {
             framework,
             stream,
@@ -82,7 +81,7 @@ impl Join<'_> {
         });
     }
 
-    /// Homes that an accept was to make and that nobody moved into are taken apart again.
+    /// Releases the homes that an accept created for instances that it did not launch.
     pub(crate) fn leave_no_home(&mut self, claims: &[Claim], agent: AgentId) {
         for home in claims.iter().filter_map(|claim| claim.home) {
             if self.state.services.home(home).is_none() {
@@ -92,11 +91,10 @@ impl Join<'_> {
         }
     }
 
-    /// Something is new about an agent: if it never comes back, nothing is left of the homes there. Those on a machine
-    /// that is down wait for it.
+    /// Forgets the homes on a removed agent. Those on a machine that is down for maintenance are kept.
     pub(crate) fn follow_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
-        // This is asked for each offer that is made.
+        // This runs for every offer, so the cheap checks come first.
         if (!self.state.services.has_homes() && self.state.services.volumes.trash.is_idle())
             || offers.agent(agent).is_some()
             || offers.is_down(agent)
@@ -109,7 +107,7 @@ impl Join<'_> {
         self.follow_up(told);
     }
 
-    /// The executor of a pod has ended, which held what was kept for its instance: what is to be taken apart can be.
+    /// Releases the obsolete homes of a pod once its executor, which held their resources, has exited.
     pub(crate) fn clear_homes_of(&mut self, executor: &ExecutorId, agent: AgentId) {
         let Some(instance) = InstanceId::of_executor(executor.as_str()) else {
             return;
@@ -122,7 +120,8 @@ impl Join<'_> {
         }
     }
 
-    /// Destroys the volumes of a home and gives back what was reserved for it; later, if its agent is away or down.
+    /// Destroys the volumes of a home and unreserves its resources. This is deferred if the agent is disconnected or
+    /// down.
     pub(crate) fn wipe(&mut self, home: InstanceId, agent: AgentId) {
         let row = self.state.offers.agent(agent);
         let there = row.map(|row| kept(&row.info.resources, home));
@@ -137,7 +136,7 @@ impl Join<'_> {
                 .map(|terms| terms.without_volume())
                 .unwrap_or_default()
         });
-        // Anybody may write such labels, and what does not add up is none of ours.
+        // Any framework can write these labels. Resources that do not add up are not Shoal's.
         let is_done = reserved.is_ok_and(|reserved| {
             if !self.change_agent(agent, volumes.clone(), Change::Destroy) {
                 return false;
@@ -156,7 +155,7 @@ impl Join<'_> {
         }
     }
 
-    /// Whether it is done, or there was nothing to do.
+    /// Applies an operation to an agent's resources. Returns true if it succeeded or was empty.
     pub(crate) fn change_agent(
         &mut self,
         agent: AgentId,
@@ -199,7 +198,7 @@ mod tests {
         number: 1,
     };
 
-    /// A ledger with one agent, which keeps a home that is to be taken apart.
+    /// A ledger with one agent, which has a home that awaits release.
     struct Ledger {
         state: State,
         agent: AgentId,

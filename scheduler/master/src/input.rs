@@ -1,4 +1,4 @@
-//! What goes into a master and what comes out: one enum each, so that a run is a list.
+//! The inputs and outputs of a master. Each is one enum, so a run can be recorded and replayed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,28 +25,26 @@ use crate::event::EntryEvents;
 use crate::peer::PeerMessage;
 use crate::state::State;
 
-/// One connection of an agent or of a framework's stream, numbered by the shell, never used again.
+/// The connection of an agent or a framework. The shell assigns the number and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Conn(pub u64);
 
-/// One request that waits for an answer, numbered by the shell, never used again.
+/// Identifies a pending request. The shell assigns the number and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ask(pub u64);
 
-/// What happened outside.
+/// An event that the shell passes to the master.
 #[derive(Debug)]
 pub enum Input {
     /// A deadline passed.
     Wake,
-    /// The calendar, told with the first input of each batch; it may jump.
+    /// The wall clock, sent first in each batch of inputs. It may jump.
     Calendar(Timestamp),
-    /// Another master says something.
+    /// A message from another master.
     Peer {
-        /// Who; authenticated by the handshake.
+        /// Authenticated by the handshake.
         from: RaftId,
-        /// Its node.
         node: NodeId,
-        /// What.
         message: PeerMessage,
     },
     /// The stream to another master broke.
@@ -59,68 +57,53 @@ pub enum Input {
     DiskFull,
     /// The disk has room again.
     DiskHasRoom,
-    /// The image given in [`Output::TakeSnapshot`] is serialised.
-    SnapshotReady {
-        /// Of the image.
-        index: Index,
-        /// The snapshot.
-        chunks: Arc<[Bytes]>,
-    },
+    /// The state from [`Output::TakeSnapshot`] is serialized.
+    SnapshotReady { index: Index, chunks: Arc<[Bytes]> },
     /// An agent completed the handshake. Without this input a connection has [`Protocol::FIRST`].
     SessionConnected {
-        /// Its connection.
         conn: Conn,
         /// The negotiated protocol.
         protocol: Protocol,
     },
-    /// An agent opened a session, or says something in one. The first message must be a hello.
-    Session {
-        /// Its connection.
-        conn: Conn,
-        /// What it says.
-        message: AgentMessage,
-    },
-    /// An agent's connection is gone.
+    /// A message from an agent. The first on each connection must be a hello.
+    Session { conn: Conn, message: AgentMessage },
+    /// An agent's connection has closed.
     SessionClosed(Conn),
-    /// A framework wants a stream.
+    /// A framework's SUBSCRIBE call.
     Subscribe {
-        /// The connection that will carry it.
         conn: Conn,
-        /// Who and how, and of which agents it wants offers.
+        /// Its `FrameworkInfo` and offer constraints.
         framework: Box<FrameworkUpdate>,
     },
-    /// A framework's connection is gone.
+    /// A framework's connection has closed.
     StreamClosed(Conn),
-    /// Somebody wants something.
+    /// A client's request. [`Output::Answer`] follows.
     Request {
         /// Echoed in the answer.
         ask: Ask,
-        /// What.
         request: Request,
     },
     /// A request to the coordination store. [`Output::KvAnswer`] follows.
     Kv {
         /// Echoed in the answer.
         ask: Ask,
-        /// The request.
         request: KvRequest,
     },
-    /// The gossip saw a change.
+    /// A membership event from gossip.
     Member(MemberEvent),
-    /// Hand over what can be handed over; [`Output::Stopped`] follows.
+    /// Transfer leadership if possible. [`Output::Stopped`] follows.
     Shutdown,
 }
 
-/// What can be asked of any master.
+/// A request that a client can send to any master.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// A call of a subscribed framework.
     Call(shoal_api::call::FrameworkCall),
-    /// The state as of a moment after this request.
+    /// A linearizable read.
     Read,
-    /// The state as it is here, however old.
+    /// A read of this replica, which may lag.
     ReadStale,
-    /// Create a run.
     CreateRun(Box<RunSpec>),
     /// Create a run with secrets, a role or constraints.
     CreateRunWith(
@@ -128,35 +111,30 @@ pub enum Request {
         Vec<shoal_api::secret::Secret>,
         Vec<shoal_api::task::Demand>,
     ),
-    /// Change services, or what is under way for them.
+    /// Change services or their deployments.
     ChangeServices(ServicesCommand),
     /// Change jobs, or run them.
     ChangeJobs(JobsCommand),
-    /// End a run.
     KillRun(RunId),
-    /// End a task of any framework, for an operator.
+    /// Kill a task of any framework, for an operator.
     KillTask {
-        /// Whose.
         framework: FrameworkId,
-        /// Which.
         task: TaskId,
-        /// Overrides the task's own.
+        /// Overrides the task's kill grace period.
         grace: Option<Duration>,
     },
-    /// Remove a framework and end all its tasks, for an operator.
+    /// Remove a framework and kill its tasks, for an operator.
     RemoveFramework(FrameworkId),
-    /// Change what resources of an agent are reserved for, for an operator.
+    /// Change an agent's reservations or volumes, for an operator.
     OperateAgent {
-        /// Which.
         agent: AgentId,
-        /// What.
         change: Change,
-        /// Who, if that is known.
+        /// The authenticated caller.
         principal: Option<Principal>,
     },
     /// Give roles weights, for an operator.
     UpdateWeights(Vec<(Role, Weight)>),
-    /// Order something of an agent as a whole, for an operator.
+    /// Drain, deactivate or reactivate an agent, or mark it gone.
     OrderAgent(AgentOrder),
     /// Start a migrating drain or a rebalance, for an operator.
     Drain(crate::drains::DrainCommand),
@@ -164,35 +142,31 @@ pub enum Request {
     ChangeRecords(shoal_ledger::records::Transaction),
     /// Change quotas of roles, for an operator.
     ChangeQuotas(QuotaChange),
-    /// Plan a maintenance of machines, begin it or end it, for an operator.
+    /// Schedule, start or end the maintenance of machines.
     Maintain(MaintenanceOrder),
-    /// Why a framework is offered what it is offered; the leader knows.
+    /// Ask the leader's allocator to explain a framework's offers.
     Explain(FrameworkId),
     /// Read from a task's sandbox.
     ReadFile {
-        /// Whose.
         framework: FrameworkId,
-        /// Which.
         task: TaskId,
         /// `stdout` or `stderr`.
         file: Arc<str>,
-        /// From where.
         offset: u64,
-        /// At most so much.
+        /// The most bytes to return.
         length: u32,
     },
-    /// Have an agent open a connection to a master. It is told if it has a session, which is not waited for.
+    /// Have an agent open a connection to a master. The answer is immediate, and an agent without a session receives
+    /// nothing.
     OpenTunnel {
-        /// Which.
         agent: AgentId,
-        /// Where to.
         tunnel: Tunnel,
     },
     /// Give leadership to another voter, or to any.
     TransferLeadership(Option<RaftId>),
-    /// Take a master out of the quorum for ever.
+    /// Permanently remove a master from the quorum.
     RemoveMaster(RaftId),
-    /// Give a caught-up spare a vote: one voter more.
+    /// Promote a caught-up learner to an additional voter.
     PromoteMaster(RaftId),
     /// Raise the ledger to the newest format level. Only the leader does this.
     FinalizeUpgrade,
@@ -235,42 +209,36 @@ pub enum KvRequest {
 pub enum Answer {
     /// Done, durably.
     Done,
-    /// The state asked for; taking it cost nothing.
+    /// The result of a read. It shares its memory with the replica.
     State(View),
-    /// The run was created.
     RunCreated(RunId),
-    /// Services are changed, or will be soon.
+    /// A change of services is committed. Its deployment may still be running.
     Deployed(Deployed),
     /// A batch is committed, and has started these deployments.
     Batch(Vec<Deployed>),
-    /// A piece of a file.
     File(Result<FilePiece, FileError>),
-    /// Why a framework is offered what it is offered.
+    /// The allocator's explanation of a framework's offers.
     Explained(Box<Explanation>),
     /// Refused; nothing changed.
     Refused(Refused),
 }
 
-/// An image of the ledger with its whereabouts.
+/// A snapshot of the ledger, with the Raft status of its master.
 #[derive(Clone, Debug)]
 pub struct View {
-    /// The state, shared.
     pub state: Arc<State>,
-    /// The index it is of.
+    /// The last applied entry.
     pub index: Index,
-    /// Ledger time as it is now: that of the state stands still while nothing is written.
+    /// The current ledger time. The time in the state advances only with writes.
     pub time: Instant,
-    /// How long ago a leader was last heard of; zero when it is current.
+    /// How long this master has been without a leader.
     pub age: Duration,
-    /// Who leads, where known.
     pub leader: Option<RaftId>,
-    /// The term.
     pub term: Term,
-    /// The voters and learners.
     pub membership: Membership,
-    /// What the leader knows of each; empty on any other master.
+    /// The replication progress of each member. Empty except on the leader.
     pub progress: Vec<PeerProgress>,
-    /// Voters that no living node carries, by this master's gossip, and for how long.
+    /// Voters without a live node in this master's gossip, and for how long.
     pub missing: Vec<(RaftId, Duration)>,
     /// How long a voter must be missing before a spare takes its place.
     pub replace_dead: Duration,
@@ -288,31 +256,26 @@ pub enum Refused {
     /// This master's disk is full. Nothing changed.
     #[error("this master's disk is full; free space in its data directory, or ask another master")]
     NoRoom,
-    /// Too much waits already. Nothing changed; ask again later.
+    /// Too many requests are pending. Nothing changed; retry later.
     #[error("too many requests are waiting for the leader; try again later")]
     Busy,
     /// The ledger refused the call of a framework.
     #[error("{0}")]
     Offers(Refusal),
-    /// The run is not acceptable.
     #[error("{0}")]
     Run(RunRefusal),
-    /// Services are not changed like that.
     #[error("{0}")]
     Service(ServiceRefusal),
-    /// Jobs are not changed like that.
     #[error("{0}")]
     Job(JobRefusal),
-    /// There is no such task.
     #[error("task {0} does not exist")]
     NoSuchTask(TaskId),
-    /// It does not run any more.
     #[error("task {0} has ended")]
     TaskEnded(TaskId),
-    /// The quorum does not do that.
+    /// A membership change, leadership transfer or upgrade was refused.
     #[error("{0}")]
     Quorum(Arc<str>),
-    /// It would make an entry that is longer than any. Nothing changed; what it asks for is to be asked in parts.
+    /// The command would not fit in an entry. Nothing changed; split the request.
     #[error(
         "the request exceeds the limit of {} bytes for one ledger write; split it into several requests",
         crate::limits::ASKED_BYTES
@@ -346,7 +309,7 @@ impl Refused {
         matches!(self, Refused::NoRoom | Refused::QuorumDiskFull(_))
     }
 
-    /// Whether a subscriber is told by an ERROR event; else the subscription is not answered at all.
+    /// Whether a subscriber receives this as an ERROR event. Otherwise it gets no stream.
     pub fn is_event(&self) -> bool {
         match self {
             Refused::Offers(
@@ -376,93 +339,62 @@ impl Refused {
     }
 }
 
-/// What the machine wants done outside.
+/// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Output {
-    /// Tell another master; drop it if its queue is full.
-    Send {
-        /// Whom.
-        to: RaftId,
-        /// What.
-        message: PeerMessage,
-    },
+    /// Send a message to another master. Drop it if that master's queue is full.
+    Send { to: RaftId, message: PeerMessage },
     /// Write and sync, in order; then [`Input::Persisted`].
     Persist {
-        /// Echoed.
+        /// Echoed in [`Input::Persisted`].
         ticket: Ticket,
-        /// What.
         batch: Batch,
     },
     /// Write this snapshot to a file of its own, then [`Input::SnapshotSaved`].
     SaveSnapshot(Snapshot),
     /// The log up to and including this index is not needed any more.
     Compact(Index),
-    /// Serialise this image aside, then [`Input::SnapshotReady`].
-    TakeSnapshot {
-        /// Of the image.
-        index: Index,
-        /// The image.
-        image: Arc<State>,
-    },
-    /// Tell an agent.
-    ToAgent {
-        /// Its connection.
-        conn: Conn,
-        /// What.
-        message: MasterMessage,
-    },
+    /// Serialize this state in the background, then [`Input::SnapshotReady`].
+    TakeSnapshot { index: Index, image: Arc<State> },
+    /// Send a message to an agent.
+    ToAgent { conn: Conn, message: MasterMessage },
     /// Close an agent's connection, after what was sent.
     CloseSession(Conn),
-    /// The stream is accepted: these ids are its head.
+    /// The subscription is accepted. Start the response with these ids.
     StreamOpened {
-        /// Its connection.
         conn: Conn,
-        /// Of the framework.
         framework: FrameworkId,
         /// For the header.
         stream: StreamId,
     },
-    /// The subscription did not come about; nothing more follows on this connection.
+    /// The subscription failed. Nothing more follows on this connection.
     StreamRefused {
-        /// Its connection.
         conn: Conn,
-        /// Why; see [`Refused::is_event`].
+        /// See [`Refused::is_event`].
         refused: Refused,
     },
-    /// Tell a framework; in order, and the connection is to be closed if it does not keep up.
-    ToStream {
-        /// Its connection.
-        conn: Conn,
-        /// What.
-        notice: Notice,
-    },
+    /// Send a notice to a framework, in order. Close the connection if the framework does not keep up.
+    ToStream { conn: Conn, notice: Notice },
     /// Close a framework's stream, after what was sent.
     CloseStream(Conn),
     /// Answer a request.
-    Answer {
-        /// Of the request.
-        ask: Ask,
-        /// The answer.
-        answer: Answer,
-    },
+    Answer { ask: Ask, answer: Answer },
     /// Answer a request to the coordination store.
     KvAnswer {
-        /// Of the request.
         ask: Ask,
-        /// The answer.
         answer: Result<shoal_kv::Outcome, Refused>,
     },
     /// The coordination store has changed.
     KvApplied(Arc<shoal_kv::Applied>),
-    /// Who leads or votes is another.
+    /// The leader, the term or the membership has changed.
     Status(Leadership),
-    /// Where the masters are; the whole list, when it changes.
+    /// The address book of all masters, whenever it changes.
     Book(Vec<crate::config::MasterInfo>),
-    /// What an entry did, for people; in the order of the log, after what follows from the entry.
+    /// The events of an entry, in log order and after the entry's other outputs.
     Events(EntryEvents),
-    /// The ledger was replaced by a snapshot: what the entries up to this one did is not told.
+    /// A snapshot has replaced the ledger, so there are no events up to this index.
     EventsSkipped(Index),
-    /// This replica is wrong and must not go on; write that down and stop.
+    /// This replica must not continue. Record that on disk and stop.
     Halt {
         /// For the operator.
         why: Arc<str>,
@@ -485,15 +417,12 @@ pub enum Output {
     Stopped,
 }
 
-/// Who leads, as this master knows it.
+/// This master's view of the Raft leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// The leader.
     pub leader: Option<RaftId>,
-    /// Of this master.
     pub term: Term,
-    /// Whether it is this one.
+    /// Whether this master is the leader.
     pub leading: bool,
-    /// Voters and learners.
     pub membership: Membership,
 }

@@ -20,7 +20,7 @@ pub(crate) struct KvRequests {
     sessions: Rate,
     /// Renewals that were sent to the leader, with their deadlines. At most [`ASKS`].
     touches: BTreeMap<Ask, Instant>,
-    /// Of the entry that is being applied.
+    /// The changes of the entry that is being applied.
     pub changes: Vec<Change>,
 }
 

@@ -1,5 +1,7 @@
-//! Declines, which nothing waits for: they ride what is written anyway, and offers that come back as
-//! they went go out again in the same entry. Both is what keeps a quiet cluster's disks quiet.
+//! Defers declines, so that an idle cluster rarely writes to disk.
+//!
+//! A decline is acknowledged at once, and shares the entry of the next command. An offer that returns unchanged can be
+//! made again in that same entry.
 
 use std::time::Duration;
 
@@ -14,20 +16,21 @@ use crate::master::Master;
 use crate::proposals::{Decision, Waiter};
 use crate::state::LedgerCommand;
 
-/// How long a decline may wait for another command to ride with. Ours.
+/// How long a decline waits for another command. Ours.
 const WAIT: Duration = Duration::from_secs(1);
-/// The same while only one framework wants offers, at most, and in one role. Nobody else could be offered what it gives
-/// back, so it waits until the framework's own filter is over, and the offers are made again by the same entry.
+/// The longest wait while at most one framework wants offers, in one role. No other could use the resources, so the
+/// decline waits until its filter expires, and one entry both declines and repeats the offers. Ours.
 const WAIT_ALONE: Duration = Duration::from_secs(10);
-/// Offers that were made together are declined within this time, and go out again together. Ours.
+/// Offers of one batch are declined within this time, and are repeated as one batch. Ours.
 const TOGETHER: Duration = Duration::from_millis(200);
-/// How often declines that came apart wait for the last of them, so that what was offered apart is offered together
-/// from then on. Ours: each time costs a framework seconds, and each rhythm costs every disk a page per round.
+/// How often staggered declines wait for the last one, which merges their offers into one batch. Ours: each merge
+/// delays a framework by seconds, but each separate batch costs every disk a page per round.
 const GATHER: Duration = Duration::from_secs(60);
-/// Declines that a leader looks at for offers to repeat: more are no quiet. Ours: some frameworks decline one by one.
+/// The most queued declines that the leader examines for offers to repeat. Ours: some frameworks decline one by one,
+/// but more than this is not an idle cluster.
 const REPEATED: usize = 64;
 
-/// A framework gave offers back, and was answered.
+/// A DECLINE call that is acknowledged but not submitted.
 #[derive(Debug)]
 pub(crate) struct Decline {
     pub(crate) framework: FrameworkId,
@@ -36,40 +39,40 @@ pub(crate) struct Decline {
     pub(crate) filters: Filters,
 }
 
-/// A decline that waits.
 #[derive(Debug)]
 struct Waiting {
     since: Instant,
-    /// When it has waited long enough.
+    /// The end of its wait.
     over: Instant,
     decline: Decline,
 }
 
-/// Declines that wait.
+/// The deferred declines.
+///
+/// # Invariants
+/// - at most [`limits::LAZY`] are deferred.
 #[derive(Debug, Default)]
 pub(crate) struct Lazy {
     waiting: Vec<Waiting>,
-    /// When to look at them.
+    /// The time of the next check.
     due: Option<Instant>,
-    /// All are to go then.
+    /// Whether that check submits all of them.
     hurried: bool,
-    /// When some began to wait for others the last time.
+    /// When staggered declines were last merged.
     gathered: Option<Instant>,
 }
 
 impl Lazy {
-    /// Whether no more may wait: a caller is then told when its command is written.
+    /// Whether the limit is reached. Further declines are acknowledged after their commit.
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.len() >= limits::LAZY
     }
 
-    /// Whether some have waited long enough.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// An entry was written. If more than offers went and came back, the cluster is not quiet: what waits need not
-    /// wait longer.
+    /// Ends the wait if an applied entry holds more than offers and declines, because the cluster is then not idle.
     pub(crate) fn hurry(&mut self, now: Instant, entry: &[Command]) {
         if self.due.is_some() && !self.hurried && !entry.iter().all(is_quiet) {
             self.hurried = true;
@@ -77,7 +80,7 @@ impl Lazy {
         }
     }
 
-    /// Until when those that are over wait for the others that come back soon, if it is time for that again.
+    /// If a merge is due, the time until which expired declines wait for the others with short filters.
     fn gather(&mut self, now: Instant) -> Option<Instant> {
         if self.gathered.is_some_and(|at| now < at + GATHER) {
             return None;
@@ -94,13 +97,13 @@ impl Lazy {
     }
 }
 
-/// Whether a command is of those that are all there is where nothing happens: offers go out, and are given back.
+/// Whether a command only makes or declines offers, as in an idle cluster.
 fn is_quiet(command: &Command) -> bool {
     command.module == Offers::NUMBER && OffersCommand::is_offering(&command.body)
 }
 
 impl Master {
-    /// Keeps a decline of a stream that this master holds.
+    /// Defers a decline on a stream that this master holds.
     pub(crate) fn decline_lazily(&mut self, decline: Decline) {
         let since = self.now;
         let (over, due) = match self.wanting() {
@@ -118,7 +121,8 @@ impl Master {
         self.lazy.due = Some(self.lazy.due.map_or(due, |first| first.min(due)));
     }
 
-    /// In how many roles frameworks want offers; two stand for more. What is refused in one role is offered in another.
+    /// The number of framework roles that want offers, up to 2. Resources that one role declines are offered to
+    /// another.
     fn wanting(&self) -> usize {
         let frameworks = self.state.offers.frameworks();
         frameworks
@@ -128,7 +132,8 @@ impl Master {
             .count()
     }
 
-    /// Submits those that have waited long enough; all, where others could be offered what they give back.
+    /// Submits the expired declines unless `repeat` has offered their resources again. Submits all if another role
+    /// wants offers.
     pub(crate) fn flush_due(&mut self) {
         if self.lazy.hurried || self.wanting() > 1 {
             self.flush_lazy();
@@ -152,7 +157,7 @@ impl Master {
         self.lazy.waiting = rest;
     }
 
-    /// Submits all that wait.
+    /// Submits all deferred declines.
     pub(crate) fn flush_lazy(&mut self) {
         self.lazy.due = None;
         self.lazy.hurried = false;
@@ -160,7 +165,7 @@ impl Master {
         self.submit_declines(all);
     }
 
-    /// A filter counts from the call, so the wait is taken off.
+    /// A filter starts at the call, so the time spent waiting is subtracted.
     fn submit_declines(&mut self, declines: Vec<Waiting>) {
         for Waiting { since, decline, .. } in declines {
             let waited = self.now.since(since);
@@ -175,8 +180,7 @@ impl Master {
         }
     }
 
-    /// As leader of a quiet cluster: offers that the only framework which wants any gives back, and does
-    /// not refuse any longer, are made to it again by the entry that takes them back.
+    /// In an idle cluster with one interested framework, repeats unfiltered offers in the entry that declines them.
     pub(crate) fn offer_again(&mut self) {
         let Some(offers) = self.repeated() else {
             return;
@@ -186,7 +190,7 @@ impl Master {
         self.decide(command, Decision::Other);
     }
 
-    /// The offers to repeat, if that is all there is to do.
+    /// The offers to repeat, if the queue holds nothing but their declines.
     fn repeated(&self) -> Option<Vec<NewOffer>> {
         let waiting = self.lead.as_ref()?.queue.lonely(REPEATED)?;
         let mut offers = Vec::new();
@@ -215,7 +219,7 @@ impl Master {
         (!offers.is_empty() && self.wanting() == 1).then_some(offers)
     }
 
-    /// An offer to be made again: it must be all that its agent has to offer.
+    /// A copy of an offer to make again, provided that it holds all unallocated resources of its agent.
     pub(crate) fn as_it_went(&self, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
         let offer = &self.state.offers.offer(id)?.offer;
         let agent = self.state.offers.agent(offer.agent)?;

@@ -1,6 +1,6 @@
-//! What only a leader does: stamp and pack commands, allocate, and end what ran out of time.
+//! The leader's work: batching commands into entries, allocation, placement and timeouts.
 //!
-//! All its state is soft: a new leader recomputes it from the ledger.
+//! All its state is soft. A new leader derives it from the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,17 +34,16 @@ use crate::proposals::{Decision, Waiter};
 use crate::queue::Queue;
 use crate::state::{LedgerCommand, Outcome, State};
 
-/// How often the leader looks at what is due by the clock. Ours.
+/// How often the leader checks its timeouts. Ours.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
-/// How often offers are looked at for their timeout, and the ring for its masters. Ours.
+/// How often it checks offer timeouts and the hash ring, and runs its scans. Ours.
 const LOOK_SELDOM: Duration = Duration::from_secs(1);
 
-/// The soft state of a leadership.
+/// The state of one term of leadership.
 #[derive(Debug)]
 pub(crate) struct Lead {
     pub(crate) queue: Queue,
     pub(crate) leases: Leases,
-    /// Askers that do not apply the ledger.
     pub(crate) guests: Guests,
     pub(crate) migrations: Supervisor,
     pub(crate) edge: crate::edge::Supervisor,
@@ -57,7 +56,7 @@ pub(crate) struct Lead {
     removing: BTreeSet<FrameworkId>,
     /// Drained agents that are being marked gone.
     going: BTreeSet<AgentId>,
-    /// When it began.
+    /// The local time at which ledger time was `base`.
     pub(crate) since: Instant,
     base: Instant,
     look: Instant,
@@ -66,20 +65,19 @@ pub(crate) struct Lead {
     founding: bool,
     /// The highest format level that this leader has proposed.
     pub(crate) proposed_level: FormatLevel,
-    /// The ledger is being told that time has passed.
+    /// Whether a tick of services or jobs is in flight.
     ticking: bool,
-    /// Jobs whose time was named to the ledger, which has not taken it so far.
+    /// The scheduled time of each job whose firing is in flight.
     pub(crate) fired: BTreeMap<u64, Timestamp>,
-    /// Runs of which the ledger was told that their agents are not heard of.
+    /// Runs that were already reported as possibly lost.
     pub(crate) doubted: BTreeSet<JobRunId>,
-    /// When each other master answered this leader last.
+    /// When each other master last responded to this leader.
     pub(crate) answered: BTreeMap<NodeId, Instant>,
-    /// Agents of which nothing is heard and which were sent a run, since when.
+    /// Since when each agent with an unconfirmed launch has been unresponsive.
     pub(crate) silent: BTreeMap<AgentId, Instant>,
 }
 
 impl Lead {
-    /// A leadership that begins.
     pub(crate) fn new(now: Instant, dice: Dice) -> Lead {
         Lead {
             queue: Queue::default(),
@@ -109,7 +107,7 @@ impl Lead {
         }
     }
 
-    /// Ledger time at that moment: it goes on from where the ledger stands, by this leader's clock.
+    /// Ledger time, which continues from the ledger's last value by this leader's monotonic clock.
     pub(crate) fn ledger_time(&self, now: Instant) -> Instant {
         self.base + now.since(self.since)
     }
@@ -142,7 +140,7 @@ impl Lead {
         self.release(offers.iter().map(|offer| offer.agent));
     }
 
-    /// Why a framework is offered what it is offered; `None` before this leadership has begun.
+    /// Explains a framework's offers. `None` until the allocator has started.
     pub(crate) fn explain(
         &mut self,
         framework: &FrameworkId,
@@ -153,7 +151,7 @@ impl Lead {
         allocator.explain(framework, now, &state.offers)
     }
 
-    /// An effect of the ledger, in order.
+    /// Observes an effect of apply. Effects arrive in log order.
     pub(crate) fn follow(&mut self, effect: &Effect, state: &State, now: Instant) {
         let Some(allocator) = &mut self.allocator else {
             return;
@@ -219,7 +217,7 @@ impl Lead {
 }
 
 impl Master {
-    /// How many decline filters stand, by role. Only a leader has any.
+    /// The number of decline filters of each role. Only a leader has any.
     pub fn filters(&self) -> BTreeMap<Role, usize> {
         let lead = self.lead.as_ref();
         let allocator = lead.and_then(|lead| lead.allocator.as_ref());
@@ -228,7 +226,7 @@ impl Master {
             .unwrap_or_default()
     }
 
-    /// Does what a leader does; nothing before it holds all that was ever acknowledged.
+    /// Makes the decisions that are due, once this leader has applied all entries of earlier terms.
     pub(crate) fn lead_on(&mut self) {
         if !self.quorum.is_settled_leader() || !self.take_over() {
             return;
@@ -262,7 +260,7 @@ impl Master {
         self.place_built_in();
     }
 
-    /// The first act of a leadership; true once it is done.
+    /// Bootstraps the cluster if necessary, and derives the soft state once. Returns whether that is done.
     fn take_over(&mut self) -> bool {
         if self.state.charter.identity().is_none() {
             self.found_cluster();
@@ -303,7 +301,7 @@ impl Master {
         }
     }
 
-    /// Agents that were drained to be gone, and are empty.
+    /// Marks empty agents gone if their drain asked for it.
     fn keep_drains(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         let offers = &self.state.offers;
@@ -322,7 +320,7 @@ impl Master {
         }
     }
 
-    /// Frameworks that stayed away for too long.
+    /// Removes the frameworks whose failover timeout has expired.
     fn remove_overdue(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         let time = lead.ledger_time(self.now);
@@ -345,7 +343,7 @@ impl Master {
         }
     }
 
-    /// Offers that were out for too long, if there is such a thing.
+    /// Rescinds offers and inverse offers that are older than `offer_timeout`.
     fn rescind_overdue(&mut self) {
         let Some(timeout) = self.config.tuning.offer_timeout else {
             return;
@@ -364,7 +362,7 @@ impl Master {
         self.rescind(offers, RescindCause::Timeout);
     }
 
-    /// Offers that lie unanswered while frameworks that have none could use them.
+    /// Rescinds old unanswered offers that a framework without offers could use.
     fn rescind_hoarded(&mut self) {
         let offers = &self.state.offers;
         let waits = |id: &FrameworkId| offers.offers_of(id).next().is_none();
@@ -397,7 +395,7 @@ impl Master {
         }
     }
 
-    /// Frameworks that have something where a machine will be away are asked what they say to that.
+    /// Sends inverse offers to the frameworks that use machines with scheduled maintenance.
     fn ask_inverse(&mut self) {
         let Some(lead) = &self.lead else { return };
         let mut to = self.state.offers.unasked(lead.ledger_time(self.now));
@@ -408,7 +406,7 @@ impl Master {
         }
     }
 
-    /// One pass of the allocator, if anything changed that it looks at.
+    /// Runs the allocator if its inputs have changed or its deadline has passed.
     fn allocate(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         let Some(allocator) = &mut lead.allocator else {
@@ -436,7 +434,7 @@ impl Master {
         }
     }
 
-    /// Submits a decision; `None` if too much waits.
+    /// Submits a decision that the leader can derive again. `None` if too many commands are pending or it is too large.
     pub(crate) fn decide(
         &mut self,
         command: LedgerCommand,
@@ -450,7 +448,7 @@ impl Master {
         command: (ModuleNumber, Bytes),
         decision: Decision,
     ) -> Option<RequestId> {
-        // What no entry holds would be proposed for ever, and everything behind it waits.
+        // A command that fits in no entry would be retried forever, and block those behind it.
         if !self.proposals.has_room() || command.1.len() > COMMAND_BYTES {
             return None;
         }
@@ -472,7 +470,8 @@ impl Master {
         }
         match decision {
             Decision::BuiltIn => lead.round.applied(),
-            // Who came back just then may stay away another time. What is asked twice is refused once.
+            // A framework or agent that returned just in time may need removal later. Apply refuses a duplicate
+            // removal.
             Decision::Removal if matches!(outcome, Outcome::Offers(Err(_))) => {
                 lead.removing.clear();
                 lead.going.clear();
@@ -482,7 +481,7 @@ impl Master {
         }
     }
 
-    /// Tells the ledger that time has passed which services or jobs wait for.
+    /// Proposes a tick when a timer of services or jobs is due.
     fn keep_built_in(&mut self) {
         let Some(lead) = &mut self.lead else { return };
         let time = lead.ledger_time(self.now);
@@ -508,7 +507,7 @@ impl Master {
         }
     }
 
-    /// The ring holds the voters that the gossip sees.
+    /// Keeps the hash ring equal to the voters that are alive in gossip.
     fn keep_ring(&mut self) {
         let membership = &self.status.membership;
         let mut nodes: Vec<NodeId> = self
@@ -526,7 +525,7 @@ impl Master {
         }
     }
 
-    /// The ring is another: agents whose home is elsewhere are pointed there.
+    /// Rebalances the sessions after a change of the hash ring.
     pub(crate) fn ring_changed(&mut self) {
         let ring = Ring::new(self.state.charter.ring());
         let open: Vec<_> = self.sessions.open().collect();
@@ -535,7 +534,7 @@ impl Master {
         }
     }
 
-    /// Points an agent to its home master, if that is another one that is there.
+    /// Redirects an agent if the ring assigns it to another live master.
     pub(crate) fn point_home(&mut self, ring: &Ring, agent: AgentId, conn: crate::input::Conn) {
         let Some(row) = self.state.offers.agent(agent) else {
             return;

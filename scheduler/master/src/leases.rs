@@ -1,6 +1,6 @@
-//! The leader's watch over leases: agents without a session, and what dead masters held.
+//! Expires the leases of disconnected agents, and closes the sessions and streams of failed masters.
 //!
-//! All of it is soft: a new leader starts every watch anew, which only makes it more patient.
+//! A new leader restarts every timer, which can only extend a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::master::Master;
 use crate::proposals::{Decision, Waiter};
 use crate::state::{LedgerCommand, State};
 
-/// Agents that must vanish together before their removal pauses. Source: the blueprint.
+/// The fewest disconnected agents that count as a mass outage, which pauses removal. Ours.
 const VANISH_LEAST: usize = 5;
-/// One part of so many must vanish before their removal pauses. Source: the blueprint.
+/// A mass outage must also affect more than one in this many agents. Ours.
 const VANISH_PART: usize = 5;
-/// How long removal pauses at most. Source: the blueprint.
+/// The longest pause of removal. Ours.
 const PAUSE_MOST: Duration = Duration::from_secs(600);
 
 /// One agent without a session.
@@ -30,20 +30,20 @@ struct Watch {
     ending: bool,
 }
 
-/// Agents without a session and masters that died.
+/// The timers of disconnected agents and failed masters.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     watches: BTreeMap<AgentId, Watch>,
     dead_masters: BTreeMap<NodeId, Instant>,
     streams_ended: BTreeSet<NodeId>,
     paused_since: Option<Instant>,
-    /// When the next agent may become unreachable, if there is a limit to that.
+    /// The earliest time of the next removal under `removal_rate`.
     next_removal: Instant,
     look: bool,
 }
 
 impl Leases {
-    /// The watches over a ledger that this leader has just taken over.
+    /// Starts a timer for each disconnected agent in the ledger.
     pub(crate) fn over(state: &State, now: Instant) -> Leases {
         let mut leases = Leases {
             look: true,
@@ -55,7 +55,7 @@ impl Leases {
         leases
     }
 
-    /// An agent's presence is another.
+    /// Starts or stops an agent's timer after its presence has changed.
     pub(crate) fn follow(&mut self, agent: AgentId, presence: Presence, now: Instant) {
         match presence {
             Presence::Connected { .. }
@@ -79,24 +79,21 @@ impl Leases {
         }
     }
 
-    /// An agent is no more.
     pub(crate) fn forget(&mut self, agent: AgentId) {
         self.watches.remove(&agent);
     }
 
-    /// Something happened that may end a lease: look at once.
     pub(crate) fn look_now(&mut self) {
         self.look = true;
     }
 
-    /// Whether removal is paused.
     pub(crate) fn is_paused(&self) -> bool {
         self.paused_since.is_some()
     }
 }
 
 impl Master {
-    /// As leader: closes what dead masters held and ends leases that ran out.
+    /// Ends the expired leases, unless a mass outage has paused removal.
     pub(crate) fn keep_leases(&mut self) {
         self.watch_masters();
         let Some(lead) = &mut self.lead else { return };
@@ -126,7 +123,7 @@ impl Master {
             next_removal,
             ..
         } = &mut lead.leases;
-        // What was not used up earlier is not made up for at once.
+        // Unused rate does not accumulate into a burst.
         if self.now.since(*next_removal) > LOOK {
             *next_removal = self.now;
         }
@@ -160,7 +157,7 @@ impl Master {
         }
     }
 
-    /// Masters that the gossip does not see hold no stream any more, and after a while no session.
+    /// Closes the streams of a master that gossip reports as failed at once, and its sessions after `redial`.
     fn watch_masters(&mut self) {
         let nodes: Vec<NodeId> = self.state.charter.masters().map(|info| info.node).collect();
         for node in nodes {

@@ -1,8 +1,7 @@
-//! A new life of the cluster: what a forced recovery and a restore write, and how a stopped master's
-//! disk is read for them.
+//! Starts a new incarnation of the cluster, for a forced recovery or a restore.
 //!
-//! A life is numbered by the incarnation. What lives here is pure; where the log is, and who confirms,
-//! is the shell's.
+//! This module numbers the incarnation, builds its first entry and replays a stopped master's log. The shell reads the
+//! files and asks for confirmation.
 
 use bytes::Bytes;
 use shoal_api::{
@@ -16,20 +15,19 @@ use thiserror::Error;
 use crate::charter::CharterCommand;
 use crate::state::{LedgerCommand, State};
 
-/// The first second of 2025, since 1970.
+/// The start of 2025, in Unix seconds.
 const FIRST: i64 = 1_735_689_600;
-/// Lives are numbered below this: launches carry the number in their upper 24 bits.
+/// The upper bound of incarnations: a launch index holds one in its upper 24 bits.
 const MOST: u64 = 1 << 24;
-/// How many runs one life numbers by itself; people type these numbers, so they are kept short.
+/// The bits of a run id that count within one incarnation. Users type these ids, so they are kept short.
 const RUN_BITS: u32 = 28;
 // The API shows runs by number, and many clients hold numbers as doubles.
 const _: () = assert!((MOST << RUN_BITS) + (1 << RUN_BITS) < 1 << f64::MANTISSA_DIGITS);
 
-/// The number of the life that follows another, begun at that time.
+/// The successor of an incarnation.
 ///
-/// Minutes of the calendar since 2025, so that two restores of one backup do not get the same number,
-/// whose ids and fences would then mean two things; and one more than before wherever the calendar is
-/// behind or makes no sense.
+/// It is the number of minutes since 2025, so that two restores of one backup do not share ids and fences. If the wall
+/// clock is behind or implausible, it is the old number plus one.
 pub fn next(life: Incarnation, wall: Timestamp) -> Incarnation {
     let minutes = (wall.as_nanos() / 1_000_000_000 - FIRST) / 60;
     let minutes = u64::try_from(minutes).unwrap_or(0);
@@ -41,25 +39,24 @@ pub fn next(life: Incarnation, wall: Timestamp) -> Incarnation {
     Incarnation(minutes.max(life.0 + 1))
 }
 
-/// From when on no other life gets this number by the calendar: whoever begins one waits for it before he
-/// writes anything, so that the next try, of whatever backup and wherever, has another number. `None` if the
-/// calendar does not number lives, as one that makes no sense does not.
+/// When the wall clock stops yielding this incarnation. The caller waits until then before it writes, so that any later
+/// restore gets another number. `None` if that time has passed, or the number did not come from the clock.
 pub fn settled(life: Incarnation, wall: Timestamp) -> Option<Timestamp> {
     let end = i64::try_from(life.0 + 1).ok()?.checked_mul(60)?;
     let end = Timestamp::from_nanos(end.checked_add(FIRST)?.checked_mul(1_000_000_000)?);
-    // Two lives that began within a minute are one ahead.
+    // A second incarnation within one minute is one ahead of the clock.
     let soon = Timestamp::from_nanos(wall.as_nanos().checked_add(180_000_000_000)?);
     (wall < end && end <= soon).then_some(end)
 }
 
-/// The number below a life's first run: a run never has the tasks of one that this ledger does not
-/// remember, and whose tasks may still run.
+/// The id before an incarnation's first run. It keeps new task ids apart from those of runs that the backup lacks,
+/// which may still be running.
 pub(crate) fn last_run(life: Incarnation) -> u64 {
     life.0.min(MOST) << RUN_BITS
 }
 
-/// The bytes of the entry that begins a life. All sessions and streams end with it, and all masters
-/// but `keep` are out of the ledger for ever.
+/// Encodes the first entry of an incarnation. It closes all sessions and streams, and permanently removes all masters
+/// but `keep`.
 pub fn entry(incarnation: Incarnation, keep: Option<RaftId>, wall: Timestamp) -> Bytes {
     let command = CharterCommand::LifeBegan { incarnation, keep };
     let (module, body) = LedgerCommand::Charter(command).encode();
@@ -69,7 +66,7 @@ pub fn entry(incarnation: Incarnation, keep: Option<RaftId>, wall: Timestamp) ->
         time: Instant::ZERO,
         wall,
         principal: None,
-        // Applied again it changes nothing, so it needs no request id that is remembered.
+        // The command is idempotent, so it needs no request id for deduplication.
         request: RequestId {
             node: NodeId(0),
             generation: Generation(0),
@@ -91,36 +88,25 @@ pub fn entry(incarnation: Incarnation, keep: Option<RaftId>, wall: Timestamp) ->
 /// Why a disk's ledger cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ReplayError {
-    /// The log is none that can be continued.
+    /// Raft cannot start from the log.
     #[error("{0}")]
     Log(#[from] StartError),
-    /// The snapshot is not of this version, or not what was written.
+    /// The snapshot is damaged, or of an unsupported version.
     #[error("the snapshot of index {index} cannot be read: {error}")]
-    Snapshot {
-        /// Of the snapshot.
-        index: Index,
-        /// Why.
-        error: SnapshotError,
-    },
-    /// An entry is not of this version.
+    Snapshot { index: Index, error: SnapshotError },
+    /// This version cannot decode an entry.
     #[error("entry {index} cannot be applied by this version: {error}")]
-    Entry {
-        /// Its position.
-        index: Index,
-        /// Why.
-        error: DecodeError,
-    },
+    Entry { index: Index, error: DecodeError },
 }
 
 /// A stopped master's ledger, with everything in its log applied.
 #[derive(Clone, Debug)]
 pub struct Replayed {
-    /// The quorum as its log ends.
+    /// The Raft state at the end of the log.
     pub survey: Survey,
-    /// The ledger as its log ends.
+    /// The ledger at the end of the log.
     pub state: State,
-    /// When the last command was proposed, by its proposer's calendar; `None` without any after the
-    /// snapshot.
+    /// The proposer's wall clock in the last command. `None` if no command follows the snapshot.
     pub written: Option<Timestamp>,
 }
 

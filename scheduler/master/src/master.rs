@@ -1,4 +1,4 @@
-//! The master: what it holds, and which part of it an input is for.
+//! [`Master`] routes inputs and the effects of apply to its parts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,16 +28,15 @@ use crate::streams::Streams;
 use crate::upgrade::Protocols;
 use crate::words::Via;
 
-/// How long the machine at least leaves alone what is due by the clock. It looks with a tick of the quorum, so that
-/// it wakes for both at once: with every second one. Ours.
+/// The shortest interval between two checks of timeouts. They share the wakeup of every second Raft tick. Ours.
 const HOUSEKEEPING: Duration = Duration::from_millis(75);
 
-/// One master.
+/// The state machine of one master.
 ///
 /// # Invariants
-/// - nothing is acknowledged outside before the entry that holds it was applied here;
-/// - an agent is commanded only in the session that the ledger names, of this master;
-/// - soft state of the leader exists exactly while this master leads.
+/// - no write but a decline is acknowledged before its entry is applied here;
+/// - an agent is commanded only in the session that the ledger assigns to this master;
+/// - the leader's state exists exactly while this master leads.
 #[derive(Debug)]
 pub struct Master {
     pub(crate) config: Config,
@@ -91,7 +90,7 @@ pub struct Stats {
     pub proposed: u64,
     /// Requests answered with "unavailable".
     pub unavailable: u64,
-    /// Messages of peers that made no sense or came from somebody who may not send them.
+    /// Invalid or unauthorized messages from peers.
     pub bad_messages: u64,
     /// Offers made by the leader here.
     pub offers: u64,
@@ -101,9 +100,9 @@ pub struct Stats {
     pub images: u64,
     /// Notices sent to streams.
     pub notices: u64,
-    /// Commands dropped here as leader, because too many waited.
+    /// Commands that this leader dropped because its queue was full.
     pub commands_dropped: u64,
-    /// Whether the removal of agents is paused, because many vanished together.
+    /// Whether a mass outage has paused the removal of agents.
     pub removal_paused: bool,
     /// Agent sessions held.
     pub sessions: u64,
@@ -111,7 +110,7 @@ pub struct Stats {
     pub streams: u64,
     /// Members of the quorum that do not vote.
     pub learners: u64,
-    /// Voters replaced by a spare or by their newer selves while this master led.
+    /// Voters replaced by a spare or by a new master of the same name while this master led.
     pub voters_replaced: u64,
     /// Commands that this leader refused to propose because it could not decode them.
     pub undecodable_refused: u64,
@@ -124,10 +123,10 @@ pub struct Stats {
 }
 
 impl Master {
-    /// A master that goes on from what its disk holds.
+    /// Starts a master from its recovered log.
     ///
     /// # Errors
-    /// [`StartError`] when log or configuration cannot be continued.
+    /// [`StartError`] if Raft cannot start from the log or the configuration.
     pub fn new(config: Config, now: Instant, recovered: Recovered) -> Result<Master, StartError> {
         let dice = Dice::new(config.seed);
         let mut raft = shoal_quorum::Config::new(
@@ -186,7 +185,7 @@ impl Master {
         Ok(master)
     }
 
-    /// Takes in what happened. Many may be stepped before the next poll. No entry is applied here.
+    /// Handles one input, without applying entries. Any number of steps may precede the next poll.
     pub fn step(&mut self, now: Instant, input: Input) {
         assert!(now >= self.now, "the monotonic clock went back");
         self.now = now;
@@ -244,10 +243,10 @@ impl Master {
         self.hear_quorum();
     }
 
-    /// The next thing to do; call it until there is none.
+    /// The next output. Call this until it returns `None`.
     ///
-    /// Committed entries are applied here, one at a time, each when all that was to be done before is given out:
-    /// so the other masters hear of a commit before this one applies it, and all apply it at the same time.
+    /// It applies committed entries one at a time, each after all earlier outputs have been taken. Followers therefore
+    /// learn of a commit before the leader applies it, and all masters apply in parallel.
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
             if let Some(output) = self.outputs.pop_front() {
@@ -270,8 +269,8 @@ impl Master {
         }
     }
 
-    /// How many bytes the next [`Master::poll_output`] applies to the ledger; 0 if it has something else to give out.
-    /// Many take long, so what was given out should be on its way by then.
+    /// The size of the entry that the next [`Master::poll_output`] applies, or 0 if an output is queued. A large entry
+    /// takes long, so the shell should flush earlier outputs first.
     pub fn next_applied(&mut self) -> usize {
         match self.outputs.is_empty() && self.halted.is_none() {
             true => self.quorum.next_applied().unwrap_or(0),
@@ -284,7 +283,7 @@ impl Master {
         if self.halted.is_some() {
             return None;
         }
-        // Every input moves the quorum's tick on, so that a busy master would never be woken by that.
+        // Every input postpones Raft's deadline, which would therefore never wake a busy master.
         let is_due = self.housekeeping <= self.now;
         let tick = self.quorum.next_deadline().filter(|_| !is_due);
         let tick = tick.unwrap_or(self.housekeeping);
@@ -310,12 +309,10 @@ impl Master {
         self.quorum.applied()
     }
 
-    /// Who leads, as known here.
     pub fn leadership(&self) -> &Leadership {
         &self.status
     }
 
-    /// Counters.
     pub fn stats(&self) -> Stats {
         let lead = self.lead.as_deref();
         Stats {
@@ -338,7 +335,7 @@ impl Master {
         self.halted.as_ref()
     }
 
-    /// Everything that waits goes out: to the leader, or into an entry.
+    /// Makes the due decisions, and forwards or proposes all pending commands.
     fn flush(&mut self) {
         self.flush_updates();
         if self.lazy.is_due(self.now) {
@@ -353,8 +350,8 @@ impl Master {
         self.tell_guests();
     }
 
-    /// Submits a command under a new request id. What came before and waits for company goes ahead of it:
-    /// a framework that declines and then revives means it in this order.
+    /// Submits a command under a new request id. Deferred declines go first, so that a DECLINE and a later REVIVE keep
+    /// their order.
     pub(crate) fn submit(&mut self, command: LedgerCommand, waiter: Waiter) {
         let required = command.required_level();
         match required <= self.state.level() {
@@ -372,7 +369,8 @@ impl Master {
             }
             Waiter::Fact | Waiter::Decision(_) => Instant::NEVER,
         };
-        // Nobody repeats a fact or a decision; there are no more of them than agents and frameworks.
+        // Facts and decisions bypass the limit: no client would retry them, and the agents and frameworks bound their
+        // number.
         let asked = !matches!(waiter, Waiter::Fact | Waiter::Decision(_));
         if asked && !self.proposals.has_room() {
             self.refuse(waiter, Refused::Busy);
@@ -399,7 +397,7 @@ impl Master {
         self.proposals.submit(None, (module, body), waiter, expires);
     }
 
-    /// Submits what an agent says again until it has taken effect; without room it is left to that.
+    /// Submits a report that its agent repeats until it takes effect, so it can be dropped under load.
     pub(crate) fn submit_repeated(&mut self, command: LedgerCommand) {
         if self.proposals.has_room() {
             self.submit(command, Waiter::Fact);
@@ -410,7 +408,7 @@ impl Master {
         self.outputs.push_back(Output::Answer { ask, answer });
     }
 
-    /// Tells whoever waits that it will not be.
+    /// Reports the failure of a command to its waiter.
     pub(crate) fn refuse(&mut self, waiter: Waiter, refused: Refused) {
         match waiter {
             Waiter::Ask(ask) => {
@@ -456,14 +454,14 @@ impl Master {
                     self.refuse(waiter, refused);
                 }
             }
-            // Only those who do not apply the ledger are told so; a master has applied it.
+            // Only clients without a replica receive this message.
             LedgerMessage::Applied { .. } => self.stats.bad_messages += 1,
             LedgerMessage::Reconcile {
                 framework,
                 stream,
                 tasks,
             } => {
-                // What the other master was certain of may not be applied here so far.
+                // This replica may lag behind the sender's linearizable read.
                 self.when_certain(Then::ReconcileHere(framework, stream, tasks));
             }
             LedgerMessage::ReadFile { agent, read } => {
@@ -491,7 +489,7 @@ impl Master {
                 self.say_to_framework(Via::Relayed, agent, words);
             }
             LedgerMessage::OpenTunnel { agent, tunnel } => {
-                // Whoever wants it asks again.
+                // The requester retries if the session is not here.
                 let _here = self.open_tunnel_here(agent, tunnel);
             }
             LedgerMessage::KvTouch { request, sessions } => {
@@ -505,7 +503,7 @@ impl Master {
         }
     }
 
-    /// What is due by the clock, looked at ten times a second.
+    /// Checks all timeouts, about ten times a second.
     fn keep_house(&mut self) {
         if self.status.leader.is_some() {
             self.leader_heard = self.now;
@@ -552,8 +550,8 @@ impl Master {
         }
     }
 
-    /// Tells where the masters are. Of itself a master tells its present life: the ledger's row is of an
-    /// earlier one until it was led once since the start, and a new leader is asked for before that.
+    /// Reports the addresses of all masters. This master's entry comes from its configuration: after a restart its row
+    /// is stale until a leader commits the new one, and clients ask for the new leader before that.
     pub(crate) fn share_book(&mut self) {
         let mut book: Vec<MasterInfo> = self.state.charter.masters().cloned().collect();
         if let Some(own) = book.iter_mut().find(|row| row.raft == self.config.raft) {
@@ -562,13 +560,13 @@ impl Master {
         self.outputs.push_back(Output::Book(book));
     }
 
-    /// Whether the ledger knows this life of this master: before that it holds no session or stream.
+    /// Whether the ledger has this master's current generation. Until then it accepts no session or stream.
     pub(crate) fn is_known(&self) -> bool {
         let row = self.state.charter.master(self.config.raft);
         row.is_some_and(|row| row.generation == self.config.generation)
     }
 
-    /// Makes this life known to the ledger, once there is a leader to tell it to.
+    /// Registers this generation in the ledger, once there is a leader.
     fn announce(&mut self) {
         if self.status.leader.is_none() || self.announced {
             return;
@@ -589,7 +587,7 @@ impl Master {
             self.outputs.push_back(Output::Stopped);
             return;
         }
-        // A transfer is over within an election timeout, one way or the other.
+        // A transfer succeeds or fails within an election timeout.
         self.stopping = Some(self.now + Duration::from_secs(2));
         self.quorum
             .step(self.now, shoal_quorum::Input::Transfer { to: None });
@@ -601,7 +599,7 @@ impl Master {
         }
     }
 
-    /// Stops for good: this replica's state is not to be trusted.
+    /// Stops permanently, because this replica's state cannot be trusted.
     pub(crate) fn halt(&mut self, why: String) {
         let why: Arc<str> = Arc::from(why);
         self.halted = Some(Arc::clone(&why));

@@ -1,6 +1,6 @@
-//! What the gossip says of the nodes, and, at the leader, who should be in the quorum.
+//! The latest gossip state of each node.
 //!
-//! Gossip is a hint: a node is a master only because the Raft configuration says so.
+//! Gossip is a hint. Only the Raft configuration makes a node a master.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,9 +21,9 @@ use crate::proposals::{Decision, Waiter};
 use crate::state::LedgerCommand;
 use crate::upgrade::Process;
 
-/// How far behind a learner may be to be called caught up, in entries. Ours.
+/// The most entries by which a caught-up learner may lag. Ours.
 const CAUGHT_UP: u64 = 1_000;
-/// How often a change of the quorum is tried. Ours.
+/// The interval between attempts to change the membership. Ours.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
 /// The tag that carries a node's voter id, in decimal.
@@ -31,7 +31,6 @@ pub const RAFT_TAG: &str = "raft_id";
 /// The tag that carries a node's cluster, in hexadecimal; empty while it belongs to none.
 pub const CLUSTER_TAG: &str = "cluster";
 
-/// A node as the gossip saw it last.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) status: MemberStatus,
@@ -41,12 +40,11 @@ pub(crate) struct Seen {
     pub(crate) process: Process,
 }
 
-/// All nodes as the gossip saw them last.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     by_node: BTreeMap<NodeId, Seen>,
-    /// The voters that no living node carries, and since when. Each master looks for itself, so that
-    /// the watch outlives a leader.
+    /// Since when each voter has had no live node. Every master tracks this, so that the timer survives a change of
+    /// leader.
     missing: BTreeMap<RaftId, Instant>,
     /// The nodes that carry [`DISK_FULL_TAG`].
     full: BTreeSet<NodeId>,
@@ -56,12 +54,12 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Where a node stands; `None` if the gossip does not know it.
+    /// `None` if gossip does not know the node.
     pub(crate) fn status(&self, node: NodeId) -> Option<MemberStatus> {
         self.by_node.get(&node).map(|seen| seen.status)
     }
 
-    /// Whether the gossip says that a node is there.
+    /// Suspect and leaving nodes count as alive.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         match self.status(node) {
             Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving) => true,
@@ -80,20 +78,20 @@ impl Members {
         Some(seen.find(|seen| seen.raft == Some(raft))?.process.level)
     }
 
-    /// Whether a living node carries that voter id.
+    /// Whether a live node advertises this voter id.
     fn carries(&self, raft: RaftId) -> bool {
         self.by_node
             .iter()
             .any(|(node, seen)| seen.raft == Some(raft) && self.is_alive(*node))
     }
 
-    /// The label under which a voter id was seen last, alive or dead.
+    /// The name of the node with this voter id, alive or not.
     fn name_of(&self, raft: RaftId) -> Option<&Name> {
         let mut seen = self.by_node.values();
         seen.find(|seen| seen.raft == Some(raft))?.name.as_ref()
     }
 
-    /// How long no living node has carried a voter's id; `None` while one does.
+    /// How long a voter has had no live node. `None` while it has one.
     pub(crate) fn missing_for(&self, raft: RaftId, now: Instant) -> Option<Duration> {
         self.missing.get(&raft).map(|since| now.since(*since))
     }
@@ -115,7 +113,7 @@ impl Members {
             .then(|| Arc::from(format!("{noun} {}", full.join(", "))))
     }
 
-    /// Looks which voters a living node carries.
+    /// Starts or stops the timer of each voter.
     fn look_for(&mut self, voters: &[RaftId], own: RaftId, now: Instant) {
         self.missing.retain(|raft, _| voters.contains(raft));
         for raft in voters {
@@ -163,13 +161,13 @@ impl Master {
         }
     }
 
-    /// Notes which voters the gossip has lost.
+    /// Records which voters have no live node.
     pub(crate) fn watch_voters(&mut self) {
         let voters = &self.status.membership.voters;
         self.members.look_for(voters, self.config.raft, self.now);
     }
 
-    /// As leader: brings the quorum nearer to what it should be, one change at a time.
+    /// As leader: proposes at most one membership change. A new learner must support `level`.
     pub(crate) fn keep_quorum(&mut self) {
         if self.members.try_at > self.now {
             return;
@@ -189,7 +187,7 @@ impl Master {
         }
     }
 
-    /// Rows of masters that the quorum removed for ever go.
+    /// Deletes the ledger's rows of masters that were removed from the quorum.
     fn forget_removed(&mut self) {
         let removed: Vec<RaftId> = self
             .state
@@ -204,8 +202,8 @@ impl Master {
         }
     }
 
-    /// A living master that the quorum removed for ever is told so: its messages are refused, and
-    /// without a word it would wait for a leader for ever.
+    /// Notifies removed masters that are still running. Raft ignores them, so they would otherwise wait for a leader
+    /// forever.
     fn tell_removed(&mut self) {
         let ours = self.config.cluster.to_string();
         let incarnation = self.state.incarnation();
@@ -225,10 +223,11 @@ impl Master {
         }
     }
 
-    /// Another master says that this one is out. Who is in this one's own quorum is believed at once.
-    /// Anybody else only if its life of the cluster is newer, as after a restore, and this master has
-    /// heard of no leader for [`limits::ABANDONED`]: the word of one stranger, which may lie, ends no
-    /// master whose own life of the cluster goes on.
+    /// Halts if a notice of this master's removal is credible.
+    ///
+    /// A member of its own quorum is trusted. Any other sender needs a newer incarnation, as after a restore, and this
+    /// master must have had no leader for [`limits::ABANDONED`]. A false notice from outside therefore cannot halt a
+    /// working cluster.
     pub(crate) fn told_removed(&mut self, from: RaftId, raft: RaftId, incarnation: Incarnation) {
         let own = self.state.incarnation();
         let trusted = self.status.membership.contains(from);
@@ -250,7 +249,7 @@ impl Master {
         }
     }
 
-    /// A living master that is not in the quorum becomes a learner, if it supports the format level.
+    /// Adds a live master outside the quorum as a learner, if it supports the format level.
     fn newcomer(&self) -> Option<MembershipChange> {
         let membership = &self.status.membership;
         if membership.members().len() >= MEMBERS_MOST {
@@ -268,7 +267,7 @@ impl Master {
             .map(|id| MembershipChange::AddLearner { id })
     }
 
-    /// A caught-up learner takes the place of its older self, or of a voter that is dead for long.
+    /// A caught-up learner replaces a missing voter of the same name, or else a dead one.
     fn replacement(&self, progress: &[PeerProgress]) -> Option<MembershipChange> {
         let commit = self.quorum.commit();
         let caught_up = |id: &RaftId| {
@@ -299,14 +298,14 @@ impl Master {
         None
     }
 
-    /// A voter's label: the ledger's word, or the gossip's for one that died before it told the ledger.
+    /// A voter's name from the ledger, or from gossip if it failed before it registered.
     fn name_of(&self, voter: RaftId) -> Option<&Name> {
         let row = self.state.charter.master(voter);
         row.map(|row| &row.name)
             .or_else(|| self.members.name_of(voter))
     }
 
-    /// Whether a voter is dead for long, by Raft and by gossip.
+    /// Whether a voter is inactive in Raft and has been missing from gossip for `replace_dead`.
     fn is_dead(&self, voter: RaftId, progress: &[PeerProgress]) -> bool {
         let silent = progress.iter().any(|peer| peer.id == voter && !peer.active);
         let missing = self.members.missing_for(voter, self.now);
@@ -323,7 +322,7 @@ impl Master {
         }
     }
 
-    /// The membership is another: what an operator asked for may be done.
+    /// Answers the operator's request if the new membership fulfils it.
     pub(crate) fn membership_applied(&mut self) {
         self.watch_voters();
         let Some((change, ask)) = self.members.asked else {

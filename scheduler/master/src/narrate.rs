@@ -1,6 +1,6 @@
-//! What a command did, as events: the command gives the cue, its effects and the state the rest.
+//! Derives events from a command of the offers module, its effects and the resulting state.
 //!
-//! This runs for every command on every replica, so it copies pointers and little else.
+//! This runs for every command on every replica, so it copies little besides pointers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use shoal_offers::{
 use crate::built_in::{JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM};
 use crate::event::{Event, KilledBy, Ordered, Reported, What};
 
-/// How many of the newest completed tasks are looked at for one that ended in this very command.
+/// How many recently completed tasks are searched for one that this command ended.
 const COMPLETED_LOOK: usize = 64;
 
-/// Where events of one command go.
+/// Collects the events of one command.
 pub(crate) struct Story<'a> {
     pub(crate) wall: Timestamp,
     pub(crate) events: &'a mut Vec<Event>,
@@ -35,9 +35,9 @@ impl Story<'_> {
     }
 }
 
-/// What is kept of a command while it is applied.
+/// The fields of a command that its events need. Apply consumes the command itself.
 pub(crate) enum Cue {
-    /// Its effects say it all.
+    /// The effects alone determine the events.
     Effects,
     SessionOpened {
         master: NodeId,
@@ -98,7 +98,6 @@ pub(crate) enum Cue {
     },
 }
 
-/// Who kills on a stream.
 fn killed_by(stream: Option<StreamId>) -> KilledBy {
     match stream {
         None => KilledBy::Operator,
@@ -110,7 +109,7 @@ fn killed_by(stream: Option<StreamId>) -> KilledBy {
 }
 
 impl Cue {
-    /// Of a command that is about to be applied to this state.
+    /// Summarizes a command before it is applied to `state`.
     pub(crate) fn of(command: &OffersCommand, state: &Offers) -> Cue {
         match command {
             OffersCommand::OffersMade { .. }
@@ -248,7 +247,7 @@ impl Cue {
         }
     }
 
-    /// Tells what came of the command; `effects` are its own, `offers` is the state after it.
+    /// Emits the events. `effects` are the command's own, and `offers` is the state after it.
     pub(crate) fn tell(
         self,
         result: &Result<Outcome, Refusal>,
@@ -317,7 +316,6 @@ impl Cue {
         }
     }
 
-    /// Calls that do one thing or nothing.
     fn tell_done(self, offers: &Offers, story: &mut Story<'_>) {
         match self {
             Cue::Declined {
@@ -381,7 +379,7 @@ impl Cue {
     }
 }
 
-/// The offers that an accept names, without texts that are no ids. Most name one.
+/// The well-formed offer ids of an accept. Most have exactly one.
 fn named(offers: &[Result<OfferId, Arc<str>>]) -> Arc<[OfferId]> {
     match offers {
         [Ok(offer)] => Arc::new([*offer]),
@@ -389,7 +387,7 @@ fn named(offers: &[Result<OfferId, Arc<str>>]) -> Arc<[OfferId]> {
     }
 }
 
-/// Those offers that are out and the framework's.
+/// Those of `offers` that are outstanding and belong to the framework.
 fn own(offers: &[OfferId], framework: &FrameworkId, state: &Offers) -> Arc<[OfferId]> {
     let own = |id: &&OfferId| {
         let row = state.offer(**id);
@@ -485,7 +483,7 @@ fn subscription(framework: &FrameworkId, name: Arc<str>, holder: NodeId, offers:
     }
 }
 
-/// What holds for any command: offers that came and went, tasks that changed.
+/// Emits the events that any command can cause, such as changes of offers and tasks.
 fn tell_effects(
     effects: &[Effect],
     offers: &Offers,
@@ -538,7 +536,7 @@ fn tell_effects(
     }
 }
 
-/// What a framework is told of offers.
+/// Emits the events for new and rescinded offers.
 fn tell_notice(
     framework: &FrameworkId,
     notice: &Notice,
@@ -560,7 +558,7 @@ fn tell_notice(
     }
 }
 
-/// What was ordered of an agent, if that changed anything.
+/// Emits the event for an operator's command, unless it changed nothing.
 fn tell_order(order: AgentOrder, effects: &[Effect], story: &mut Story<'_>) {
     if effects.is_empty() {
         return;
@@ -587,7 +585,7 @@ fn tell_order(order: AgentOrder, effects: &[Effect], story: &mut Story<'_>) {
     story.tell(What::AgentOrdered { agent, order });
 }
 
-/// The tasks of a removed framework or of a draining agent are to end.
+/// Emits the kills of the tasks of a removed framework or a draining agent.
 fn tell_removal(effects: &[Effect], offers: &Offers, by: KilledBy, story: &mut Story<'_>) {
     for effect in effects {
         let Effect::AgentRunsChanged { agent, tasks } = effect else {
@@ -618,7 +616,7 @@ fn reported(report: &Report) -> Box<Reported> {
     })
 }
 
-/// The report that made a task's state so; it may have ended in the same command.
+/// The status update that put a task in this state. The same command may have completed the task.
 fn report_of(offers: &Offers, task: &TaskKey, state: TaskState) -> Option<Box<Reported>> {
     let of = |statuses: &[Report]| {
         let report = statuses.iter().rfind(|report| report.state == state)?;

@@ -45,7 +45,6 @@ pub struct Lease {
     /// The agent's node.
     #[prost(message, required, tag = "1")]
     pub node: Node,
-    /// The subnet.
     #[prost(message, required, tag = "2")]
     pub subnet: Subnet,
     /// What the agent reported last.

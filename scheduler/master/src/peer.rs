@@ -1,4 +1,4 @@
-//! What masters tell each other over the peer port.
+//! The messages between masters.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,107 +23,72 @@ pub enum PeerMessage {
 /// Messages that are not Raft's; encoded with postcard inside a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerMessage {
-    /// Put these into the ledger; the sender learns of it by applying them.
+    /// Commands for the leader to propose. The sender learns the outcomes by applying them.
     Forward {
         /// The sender's lowest outstanding counter.
         lowest: u64,
         /// In order.
         commands: Vec<Forwarded>,
     },
-    /// The leader refused one without writing it.
+    /// The leader refused a command without proposing it.
     Refused {
-        /// Of the sender's request.
         request: RequestId,
-        /// Why.
         refused: Refused,
     },
-    /// These requests were applied; for askers that do not apply the ledger themselves.
+    /// Outcomes for a client without a replica.
     Applied {
-        /// Of the sender's requests, with the typed outcome, encoded.
+        /// Each request with its encoded outcome.
         outcomes: Vec<(RequestId, Bytes)>,
     },
-    /// Answer a reconciliation on the stream that you hold.
+    /// Answer a reconciliation on a stream that the receiver holds.
     Reconcile {
-        /// Whose.
         framework: FrameworkId,
-        /// Of the caller.
         stream: StreamId,
-        /// Empty is all.
+        /// An empty list means all tasks.
         tasks: Vec<ReconcileTask>,
     },
-    /// Read a file from an agent whose session you hold.
-    ReadFile {
-        /// Which agent.
-        agent: AgentId,
-        /// What.
-        read: FileRead,
-    },
-    /// The answer.
+    /// Read a file from an agent whose session the receiver holds.
+    ReadFile { agent: AgentId, read: FileRead },
+    /// The answer to `ReadFile`.
     FilePiece {
-        /// Of the request.
         request: u64,
-        /// The piece.
         piece: Result<FilePiece, FileError>,
     },
-    /// My state's hash at that index.
-    Hash {
-        /// Of the hash.
-        index: Index,
-        /// The hash.
-        hash: StateHash,
-    },
-    /// You are out of the quorum for ever. From its leader, to a master that does not seem to know.
+    /// The sender's state hash at an index.
+    Hash { index: Index, hash: StateHash },
+    /// From the leader to a running master that was permanently removed from the quorum.
     Removed {
-        /// The voter id that is out.
+        /// The removed voter.
         raft: RaftId,
-        /// The life of the cluster that the sender leads.
+        /// The sender's incarnation.
         incarnation: Incarnation,
     },
-    /// As the leader: why is that framework offered what it is offered?
+    /// Asks the leader to explain a framework's offers.
     Explain {
         /// Echoed in the answer.
         request: u64,
-        /// Which.
         framework: FrameworkId,
     },
-    /// The answer.
+    /// The answer to `Explain`.
     Explained {
-        /// Of the request.
         request: u64,
         /// Absent if the sender does not lead, or knows no such framework.
         explained: Option<Box<Explanation>>,
     },
-    /// Say this to an executor on an agent whose session you hold.
-    ToExecutor {
-        /// Which agent.
-        agent: AgentId,
-        /// To whom, and what.
-        words: Words,
-    },
-    /// Say this to a framework whose stream you hold.
-    ToFramework {
-        /// Where the executor is.
-        agent: AgentId,
-        /// From whom, and what.
-        words: Words,
-    },
-    /// Have an agent whose session you hold open a connection.
-    OpenTunnel {
-        /// Which agent.
-        agent: AgentId,
-        /// Where to.
-        tunnel: Tunnel,
-    },
-    /// As the leader: renew these sessions of the coordination store.
+    /// Deliver a framework's message to an executor, on an agent whose session the receiver holds.
+    ToExecutor { agent: AgentId, words: Words },
+    /// Deliver an executor's message to a framework whose stream the receiver holds.
+    ToFramework { agent: AgentId, words: Words },
+    /// Have an agent open a tunnel. The receiver holds its session.
+    OpenTunnel { agent: AgentId, tunnel: Tunnel },
+    /// Asks the leader to renew sessions of the coordination store.
     KvTouch {
         /// The sender's generation and a number, echoed in the answer.
         request: (shoal_api::Generation, u64),
-        /// The sessions.
         sessions: Vec<i64>,
     },
-    /// The answer.
+    /// The answer to `KvTouch`.
     KvTouched {
-        /// Of the request.
         request: (shoal_api::Generation, u64),
         /// Those that were renewed.
         sessions: Vec<i64>,
@@ -133,12 +98,9 @@ pub enum LedgerMessage {
 /// One command on its way to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forwarded {
-    /// Its identity; a retry has the same.
+    /// A retry has the same id.
     pub request: RequestId,
-    /// On whose behalf.
     pub principal: Option<Principal>,
-    /// Whose command.
     pub module: ModuleNumber,
-    /// The command.
     pub body: Bytes,
 }

@@ -1,5 +1,4 @@
-//! Jobs that agents run by themselves: which agents can take them. The ledger's module of jobs sees no agents, so the
-//! leader tells it, as it does for services that are to be on every one.
+//! Chooses the agents for jobs that run without masters. The jobs module cannot see agents, so the leader decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ use crate::scans::Deadlines;
 use crate::state::LedgerCommand;
 
 impl Master {
-    /// Has such jobs where they should be. An agent that cannot be reached keeps what it has.
+    /// Proposes the changes to the pins of those jobs. An unreachable agent keeps its pins.
     pub(crate) fn pin_jobs(&mut self, deadlines: &mut Deadlines) {
         let lost = self.lost_site_members(deadlines);
         let (offers, jobs) = (&self.state.offers, &self.state.jobs);

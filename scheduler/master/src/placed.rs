@@ -33,7 +33,6 @@ pub struct Accept {
     pub claim: Bytes,
     /// Reservations and volumes, which precede the launches.
     pub changes: Vec<Change>,
-    /// The tasks.
     pub launches: Vec<Launch>,
 }
 

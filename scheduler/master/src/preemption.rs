@@ -1,5 +1,5 @@
-//! Priorities of services: what each agent has for them. The ledger's module of services sees no agents, so the leader
-//! looks where instances of lower priority could make room.
+//! Proposes the preemption of tasks of lower priority. The leader supplies the usage of each agent, which the services
+//! module cannot see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::proposals::Decision;
 use crate::state::{LedgerCommand, State};
 
 impl Master {
-    /// Has instances end for one of higher priority that waits for a place.
+    /// Evicts tasks for a pending instance of higher priority.
     pub(crate) fn make_room(&mut self) {
         let Some(lead) = &self.lead else { return };
         let now = Moment::new(lead.ledger_time(self.now), self.wall);
@@ -34,7 +34,7 @@ impl Master {
     }
 }
 
-/// Whether the quota of a service's role leaves as much as one instance takes.
+/// Whether one more instance fits in the quota of the service's role.
 pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
     let role = spec.holding.role.top();
     let Some((_, quota)) = offers.quotas().find(|(of, _)| **of == role) else {
@@ -48,7 +48,7 @@ pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
     })
 }
 
-/// The agents that could start something, and are to stay.
+/// The resource usage of each schedulable agent.
 pub(crate) fn crowds(state: &State) -> Vec<Crowd<'_>> {
     let offers = &state.offers;
     let agents = offers.agents();
@@ -65,7 +65,7 @@ fn crowd<'a>(state: &'a State, agent: AgentId, row: &'a AgentRow) -> Crowd<'a> {
         held: BTreeMap::new(),
         runs: Vec::new(),
     };
-    // Parts of one agent do not overlap, so that nothing here can clash.
+    // Parts of one agent do not overlap, so adding them cannot fail.
     for offer in offers.offers_on(agent) {
         let _ = crowd.free.add(&offer.offer.resources);
     }
@@ -99,7 +99,7 @@ fn stays(state: &State, instance: InstanceId) -> bool {
     placed.is_some_and(|placed| placed.fate == Fate::Stays)
 }
 
-/// A task of a run, which may be in the way if its run has a priority.
+/// Adds the task of a run. It can be preempted only if the run has a priority.
 fn add_slot(crowd: &mut Crowd<'_>, state: &State, task: TaskRef<'_>) {
     let resources = &task.row.assignment.spec.resources;
     if task.row.kill.is_some() {

@@ -1,7 +1,6 @@
-//! Commands of this master on their way into the ledger: asked once, retried under one id.
+//! This master's pending commands.
 //!
-//! A command waits here until this replica applies it, whoever leads meanwhile. What deliberately does
-//! not live here: what the leader does with a command (see `lead`).
+//! Each is retried under one request id, across changes of leader, until this replica applies it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,46 +16,44 @@ use crate::peer::Forwarded;
 /// How long an unanswered command waits before it is sent again. Ours.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Who waits for a command, and for what.
+/// What waits for the outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waiter {
-    /// A request from outside.
+    /// A client's request.
     Ask(Ask),
     /// A request to the coordination store.
     Kv(Ask),
-    /// An agent's session that is to open.
+    /// An agent's hello.
     Session(Conn),
-    /// A framework's stream that is to open.
+    /// A framework's subscription.
     Stream(Conn),
-    /// Nobody; to be retried until it is in, whoever leads.
+    /// Nothing. The command records an observation, and is retried under any leader until it is applied.
     Fact,
-    /// Nobody; a decision of the leader, void when it no longer leads.
+    /// The leader that made this decision. The command is dropped when its term ends.
     Decision(Decision),
 }
 
-/// What kind of decision of the leader is under way.
+/// The kind of a leader's decision, which determines what follows its commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// New offers.
     Offers,
-    /// An answer of the built-in scheduler.
+    /// A call of a built-in framework.
     BuiltIn,
-    /// The end of a framework that stayed away, or of an agent that was drained to be gone.
+    /// The removal of a timed-out framework or of a drained agent.
     Removal,
-    /// That time has passed.
+    /// A tick of services or jobs.
     Tick,
-    /// Anything else that need not be followed.
+    /// A decision that needs no follow-up.
     Other,
 }
 
 /// One command that is not applied yet.
 #[derive(Clone, Debug)]
 pub struct Outstanding {
-    /// What was asked.
     pub forwarded: Forwarded,
-    /// For whom.
     pub waiter: Waiter,
-    /// When the waiter is told that nobody answered; never for facts.
+    /// When the request times out. Facts and decisions never do.
     pub expires: Instant,
     resend: Instant,
     sent: bool,
@@ -68,8 +65,8 @@ pub struct Outstanding {
 ///
 /// # Invariants
 /// - counters ascend in the order of submission;
-/// - at most [`OUTSTANDING`] commands wait that somebody asked for or repeats; facts and decisions are never
-///   refused, and there are a few per agent and framework at most.
+/// - at most [`OUTSTANDING`] requests and repeated reports are pending. Facts and decisions can exceed that by a few
+///   per agent and framework.
 #[derive(Debug)]
 pub struct Proposals {
     node: NodeId,
@@ -81,7 +78,6 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// None yet, in this life of the node.
     pub fn new(node: NodeId, generation: Generation, plants: Plants) -> Proposals {
         Proposals {
             node,
@@ -103,7 +99,7 @@ impl Proposals {
         self.counter
     }
 
-    /// Whether the id is of this life of this node.
+    /// Whether this generation of this node issued the id.
     pub fn is_ours(&self, request: RequestId) -> bool {
         request.node == self.node && request.generation == self.generation
     }
@@ -158,14 +154,14 @@ impl Proposals {
         self.outstanding.remove(&request.counter)
     }
 
-    /// Everything that waits, for a comparison with a restored state.
+    /// The pending requests, to look up in a restored state.
     pub fn waiting(&self) -> impl Iterator<Item = RequestId> + '_ {
         self.outstanding
             .values()
             .map(|outstanding| outstanding.forwarded.request)
     }
 
-    /// Another leader: everything is to be sent to it.
+    /// Marks every command for sending to the new leader.
     pub fn leader_changed(&mut self) {
         self.unsent = self.outstanding.keys().copied().collect();
         for outstanding in self.outstanding.values_mut() {
@@ -218,7 +214,7 @@ impl Proposals {
         counters.into_iter().filter_map(take).collect()
     }
 
-    /// What is to be sent to the leader at this moment, in order.
+    /// Takes the commands to send to the leader, in order.
     pub fn take_unsent(&mut self, now: Instant) -> Vec<Forwarded> {
         let mut taken = Vec::with_capacity(self.unsent.len());
         for counter in std::mem::take(&mut self.unsent) {
@@ -237,12 +233,11 @@ impl Proposals {
         taken
     }
 
-    /// Whether anything is to be sent.
     pub fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Marks what waited too long for its leader to be sent again, and takes out what expired.
+    /// Schedules the due retries, and returns the commands that have timed out.
     pub fn expire(&mut self, now: Instant) -> Vec<Outstanding> {
         let mut expired = Vec::new();
         for (counter, outstanding) in &mut self.outstanding {

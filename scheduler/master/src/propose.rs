@@ -1,7 +1,4 @@
-//! From commands to the quorum: they go to the leader, and become entries there.
-//!
-//! What deliberately does not live here: who waits for a command (see `proposals`), how commands are packed (see
-//! `queue`), and what follows once an entry is committed (see `replicate`).
+//! Forwards pending commands to the leader, and receives those of other masters.
 
 use bytes::Bytes;
 use shoal_api::{NodeId, RaftId};
@@ -17,7 +14,7 @@ use crate::state::Outcome;
 use crate::upgrade::Verdict;
 
 impl Master {
-    /// What is to be sent goes to the leader, or into the own queue.
+    /// Sends the unsent commands to the leader, which may be this master.
     pub(crate) fn send_proposals(&mut self) {
         if !self.proposals.has_unsent() {
             return;
@@ -99,7 +96,7 @@ impl Master {
         }
     }
 
-    /// As leader: what is queued becomes entries.
+    /// Proposes the queued commands as Raft entries.
     pub(crate) fn propose(&mut self) {
         loop {
             let Some(lead) = &mut self.lead else { return };
@@ -113,7 +110,7 @@ impl Master {
         }
     }
 
-    /// As leader: the quorum did not take an entry.
+    /// Handles a proposal that Raft has dropped.
     pub(crate) fn entry_dropped(&mut self, data: &Bytes) {
         if let (Some(lead), Ok(entry)) = (&mut self.lead, Entry::decode(data)) {
             lead.queue.entry_dropped(&entry);

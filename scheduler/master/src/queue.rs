@@ -1,8 +1,8 @@
-//! The leader's queue: commands of all masters, packed into entries.
+//! Group commit: the leader packs the commands of all masters into entries.
 //!
-//! One entry takes everything that queued while the last ones were under way, so a burst of a thousand
-//! commands costs one append and one sync. While one is under way, the next waits a moment for company:
-//! an entry costs every master messages, a sync and a turn of its threads, however small it is.
+//! An entry takes everything that was queued since the last one, so a burst of a thousand commands costs one append and
+//! one sync. While an entry is in flight, the next waits briefly for more commands, because even a small entry costs
+//! every master messages, a sync and thread wakeups.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ use crate::limits::{
 };
 use crate::peer::Forwarded;
 
-/// How many of some commands travel together, told by the lengths of their bodies: at least one.
+/// How many commands with these body lengths fit in one batch. At least one.
 pub(crate) fn together(lengths: impl Iterator<Item = usize>, most: usize, room: usize) -> usize {
     let mut bytes = 0;
     let fitting = lengths.take(most).take_while(|length| {
@@ -34,11 +34,11 @@ struct Queued {
     level: FormatLevel,
 }
 
-/// Commands that wait for an entry, and the entries that wait for their commit.
+/// Queued commands, and uncommitted entries.
 ///
 /// # Invariants
 /// - a request is queued or in flight at most once;
-/// - at most [`QUEUED_AT_LEADER`] commands wait, at most [`ENTRIES_IN_FLIGHT`] entries fly;
+/// - at most [`QUEUED_AT_LEADER`] commands are queued, and at most [`ENTRIES_IN_FLIGHT`] entries are in flight;
 /// - those entries hold at most [`ENTRY_BYTES`] of commands, or one command. The leader sends no heartbeat while it
 ///   applies them.
 #[derive(Debug, Default)]
@@ -47,13 +47,13 @@ pub struct Queue {
     seen: Sorted<RequestId, ()>,
     /// The bytes of commands in each entry in flight, oldest first.
     flying: VecDeque<usize>,
-    /// Until when the next entry waits for company.
+    /// Until when the next entry waits for more commands.
     pause: Instant,
     dropped: u64,
 }
 
 impl Queue {
-    /// Takes a command unless it is here already; drops it when full, as its sender tries again.
+    /// Queues a command unless it is a duplicate. A full queue drops it, and its sender retries.
     pub fn push(&mut self, forwarded: Forwarded, lowest: u64, level: FormatLevel) {
         if self.waiting.len() >= QUEUED_AT_LEADER || forwarded.body.len() > COMMAND_BYTES {
             self.dropped += 1;
@@ -78,7 +78,7 @@ impl Queue {
         self.flying.pop_front();
     }
 
-    /// The quorum did not take an entry: its commands are tried again by their senders.
+    /// Forgets an entry that Raft has dropped. The senders retry its commands.
     pub fn entry_dropped(&mut self, entry: &Entry) {
         self.flying.pop_back();
         for command in &entry.commands {
@@ -91,13 +91,13 @@ impl Queue {
         self.dropped
     }
 
-    /// What waits, if it is little and nothing is under way.
+    /// The queued commands, if there are at most `most` and no entry is in flight.
     pub fn lonely(&self, most: usize) -> Option<impl Iterator<Item = &Forwarded>> {
         let few = (1..=most).contains(&self.waiting.len());
         (few && self.flying.is_empty()).then(|| self.waiting.iter().map(|queued| &queued.forwarded))
     }
 
-    /// When the next entry has waited long enough for company, if one waits for that.
+    /// The end of the batching delay, if an entry could be proposed.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.may_propose().then_some(self.pause)
     }
@@ -114,8 +114,7 @@ impl Queue {
         ENTRY_BYTES.saturating_sub(self.flying.iter().sum())
     }
 
-    /// The next entry to propose, if anything waits and another entry may fly. `time` is its ledger
-    /// time.
+    /// The next entry to propose, if the limits and the batching delay allow one. `time` is its ledger time.
     pub fn next_entry(&mut self, now: Instant, time: Instant, wall: Timestamp) -> Option<Bytes> {
         if !self.may_propose() {
             return None;
@@ -212,7 +211,7 @@ mod tests {
         assert_eq!(queue.next_deadline(), Some(start + ENTRY_PAUSE));
         assert_eq!(commands(&mut queue, start + ENTRY_PAUSE), 2);
         assert_eq!(queue.next_deadline(), None);
-        // With the others applied, or with enough of them, nothing waits.
+        // There is no delay if nothing is in flight, or if the batch is large.
         queue.push(forwarded(4), 1, FormatLevel::FIRST);
         queue.entry_applied();
         queue.entry_applied();

@@ -1,4 +1,4 @@
-//! What waits for a moment when this replica is certain, and for the leader's explanations.
+//! Linearizable reads (Raft's ReadIndex), and queries to the leader's allocator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use crate::limits::ASKS;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 
-/// How long the leader may take to explain. Ours.
+/// The timeout of a query to the leader. Ours.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(5);
 
-/// What is done once this replica has applied all that was committed at the asking.
+/// The action that runs once this replica has applied everything that was committed before the request.
 #[derive(Debug)]
 pub(crate) enum Then {
-    /// Show the state.
+    /// Return the state.
     Show(Ask),
-    /// Look at a call again that the ledger here would refuse.
+    /// Validate a call again that this replica would have refused.
     Call(Ask, FrameworkCall),
     /// Answer a reconciliation.
     Reconcile(Ask, FrameworkId, StreamId, Vec<ReconcileTask>),
-    /// Answer a reconciliation that another master took in, on a stream that is held here.
+    /// Answer a reconciliation that another master received, on a stream that this one holds.
     ReconcileHere(FrameworkId, StreamId, Vec<ReconcileTask>),
-    /// Look again for a task's sandbox.
+    /// Look up a task's sandbox again.
     ReadFile(Ask, FrameworkId, TaskId, FileRead),
-    /// Look again for a task to kill.
+    /// Look up a task and kill it.
     Kill(Ask, FrameworkId, TaskId, Option<Duration>),
     /// Report the zxid of the coordination store.
     KvSync(Ask),
@@ -39,20 +39,20 @@ pub(crate) enum Then {
     KvTouch(crate::kv::Toucher, Vec<i64>),
 }
 
-/// Everything that waits for certainty or for the leader.
+/// Pending reads and queries.
 ///
 /// # Invariants
-/// - at most [`ASKS`] of each wait.
+/// - at most [`ASKS`] of each are pending.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     number: u64,
     waiting: BTreeMap<ReadId, Then>,
-    /// Questions that the leader was asked.
+    /// The queries to the leader, with their deadlines.
     explanations: BTreeMap<u64, (Ask, Instant)>,
 }
 
 impl Master {
-    /// Does something once this replica is certain; refuses when too much waits.
+    /// Runs an action after a linearizable read. Refuses it if too many are pending.
     pub(crate) fn when_certain(&mut self, then: Then) {
         if self.reads.waiting.len() >= ASKS {
             self.not_certain(then, Refused::Busy);
@@ -123,7 +123,7 @@ impl Master {
             | Then::Reconcile(ask, ..)
             | Then::ReadFile(ask, ..)
             | Then::Kill(ask, ..) => ask,
-            // Whoever asked was told that it is on its way, and asks again when nothing comes.
+            // The call is already acknowledged. The framework repeats it if no update arrives.
             Then::ReconcileHere(..) => return,
             Then::KvSync(ask) => return self.kv_answer(ask, Err(refused)),
             Then::KvTouch(toucher, _) => return self.refuse_touch(toucher, refused),
@@ -155,7 +155,7 @@ impl Master {
         }
     }
 
-    /// Says why a framework is offered what it is offered, or asks the leader, who knows.
+    /// Explains a framework's offers. A follower asks the leader.
     pub(crate) fn explain(&mut self, ask: Ask, framework: FrameworkId) {
         if let Some(explained) = self.explain_here(&framework) {
             self.answer(ask, Answer::Explained(Box::new(explained)));
@@ -180,14 +180,14 @@ impl Master {
         lead.explain(framework, self.now, &self.state)
     }
 
-    /// Another master asks.
+    /// Answers a follower's query.
     pub(crate) fn explain_to(&mut self, to: RaftId, request: u64, framework: &FrameworkId) {
         let explained = self.explain_here(framework).map(Box::new);
         let message = PeerMessage::Ledger(LedgerMessage::Explained { request, explained });
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// The leader has answered.
+    /// Completes a query with the leader's answer.
     pub(crate) fn explained(&mut self, request: u64, explained: Option<Box<Explanation>>) {
         let Some((ask, _)) = self.reads.explanations.remove(&request) else {
             return;

@@ -1,7 +1,7 @@
 //! Passes what agents report after a restore from the offers module to the services module.
 //!
-//! An agent's hello lists its tasks, but carries only the status updates that no ledger has confirmed. So the services
-//! module hears nothing of a task that is unchanged since the old masters were lost, unless it is told here.
+//! An agent's hello lists its tasks, but carries only the status updates that no ledger has confirmed. Without this
+//! step the services module would miss every task that is unchanged since the old masters were lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -175,7 +175,8 @@ impl Join<'_> {
         self.change_services(|services, now, out| services.adopt(&orphan, now, out));
     }
 
-    /// Observes the quiet tasks, after the status updates of the hello. Adds the services to settle to `touched`.
+    /// Observes the tasks without an update, after the updates of the hello. Adds the services to reconcile to
+    /// `touched`.
     pub(crate) fn finish_reports(
         &mut self,
         quiet: Vec<Quiet>,

@@ -1,6 +1,4 @@
-//! From the quorum to the ledger: entries come in, effects go to whoever holds the session or the stream.
-//!
-//! What deliberately does not live here: how commands become entries (see `propose`).
+//! Handles Raft's outputs: applies entries and snapshots, and routes outcomes and effects to the master's parts.
 
 use bytes::Bytes;
 use shoal_api::{Index, Plant, Term};
@@ -19,7 +17,7 @@ use crate::proposals::{Outstanding, Waiter};
 use crate::state::{AppliedCommand, LedgerCommand, Outcome, State};
 
 impl Master {
-    /// Takes what the quorum says, up to the next entry that is to be applied.
+    /// Handles Raft's outputs up to the next committed entry.
     pub(crate) fn hear_quorum(&mut self) {
         while self.halted.is_none() && self.quorum.next_applied().is_none() {
             let Some(output) = self.quorum.poll_output() else {
@@ -29,7 +27,7 @@ impl Master {
         }
     }
 
-    /// Applies the next committed entry, and takes what the quorum says after it. False if there is none.
+    /// Applies the next committed entry, and handles the outputs that follow it. Returns false if there is none.
     pub(crate) fn apply_next(&mut self) -> bool {
         if self.halted.is_some() || self.quorum.next_applied().is_none() {
             return false;
@@ -74,7 +72,7 @@ impl Master {
                 self.tell_entry(index, what);
             }
             Applied::Membership(membership) => {
-                // A joint change is entered with the old voters still counted: a replacement began.
+                // Only the replacement of a voter enters a joint configuration.
                 let begins = membership.is_joint() && !self.status.membership.is_joint();
                 if begins && self.lead.is_some() {
                     self.stats.voters_replaced += 1;
@@ -105,12 +103,12 @@ impl Master {
         self.stats.commands += entry.commands.len() as u64;
         self.lazy.hurry(self.now, &entry.commands);
         self.compaction.add_entry(data);
-        // An accept of one task tells two. Growing step by step would copy them, each time into fresh memory.
+        // An accept of one task emits two events. Reserving for them avoids repeated reallocation.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
         let zxid = self.state.kv.zxid();
         let mut commands = (0..).zip(entry.commands).peekable();
         while let Some((position, command)) = commands.next() {
-            // What follows from a command is done while what it touched is still at hand.
+            // The effects of each command are handled at once, while its rows are still in the cache.
             let (level, module) = (self.state.level(), command.module);
             let following = commands.peek().map(|(_, command)| command);
             let applied = self
@@ -229,7 +227,7 @@ impl Master {
         }
     }
 
-    /// Whoever waited for a session or a stream was told that nobody answers. So nobody holds it here, and it is over.
+    /// Closes a session or stream that was committed after its request had timed out, and so has no connection.
     fn end_unawaited(&mut self, outcome: &Outcome) {
         let Outcome::Offers(Ok(opened)) = outcome else {
             return;
@@ -290,7 +288,7 @@ impl Master {
                 }
             }
             Effect::VolumeDestroyed { agent, terms } => self.remove_volume(agent, terms),
-            // Of interest to the leader alone.
+            // Only the leader needs these.
             Effect::FrameworkChanged { .. }
             | Effect::FrameworkGone { .. }
             | Effect::AgentChanged { .. }
@@ -307,7 +305,7 @@ impl Master {
         }
     }
 
-    /// The ledger is replaced: what waited for entries that were skipped is looked up in it.
+    /// Installs a snapshot, and completes the pending commands whose outcomes it contains.
     fn restore(&mut self, index: Index, chunks: &[Bytes]) {
         match State::read(chunks, self.config.plants) {
             Ok(state) => {
@@ -341,7 +339,7 @@ impl Master {
             if let Some(outcome) = self.state.outcome_of(request)
                 && let Some(outstanding) = self.proposals.settle(request)
             {
-                // What a stream would have been told first was skipped: its framework comes again.
+                // The snapshot skipped the stream's first notices, so the framework must subscribe again.
                 if let Waiter::Stream(conn) = outstanding.waiter {
                     self.stream_closed(conn);
                     self.outputs.push_back(Output::StreamRefused {
@@ -370,7 +368,7 @@ impl Master {
             .push_back(Output::TakeSnapshot { index, image });
     }
 
-    /// An image was serialised.
+    /// Passes a serialized snapshot to Raft.
     pub(crate) fn image_ready(&mut self, index: Index, chunks: std::sync::Arc<[Bytes]>) {
         self.imaging = false;
         self.compaction.measure(&chunks);

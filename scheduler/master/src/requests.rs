@@ -1,4 +1,4 @@
-//! Requests to this master: each becomes a command, a read, or an order to the quorum.
+//! Turns each client request into a command, a read or an input to Raft.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl Master {
         self.proposals.fence(ask);
     }
 
-    /// A command to a built-in framework, which is there once the cluster is founded.
+    /// Submits a command that needs a bootstrapped cluster, such as one for a built-in framework.
     fn founded(&mut self, ask: Ask, command: LedgerCommand) {
         match self.state.charter.identity() {
             Some(_) => self.submit(command, Waiter::Ask(ask)),
@@ -119,13 +119,13 @@ impl Master {
         }
     }
 
-    /// What an operator wants is written, and answered then.
+    /// Submits a command of the offers module. The answer follows its commit.
     fn order(&mut self, ask: Ask, command: OffersCommand) {
         self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
     }
 
     fn call(&mut self, ask: Ask, call: FrameworkCall) {
-        // Its stream is no secret, and nobody else's.
+        // The stream ids of built-in frameworks are predictable, so they authorize no caller.
         if is_built_in_at(self.state.level(), &call.framework) {
             let refusal = Refused::Offers(Refusal::UnknownFramework);
             self.answer(ask, Answer::Refused(refusal));
@@ -133,12 +133,12 @@ impl Master {
         }
         match self.check_call(&call) {
             Ok(()) => self.submit_call(ask, call),
-            // This replica may lag: certainty costs a round trip, but no write.
+            // This replica may lag. A linearizable read costs a round trip, but no write.
             Err(_) => self.when_certain(Then::Call(ask, call)),
         }
     }
 
-    /// This replica is certain: what it refuses is refused.
+    /// Validates a call after a linearizable read, so a refusal is final.
     pub(crate) fn call_again(&mut self, ask: Ask, call: FrameworkCall) {
         match self.check_call(&call) {
             Ok(()) => self.submit_call(ask, call),
@@ -248,7 +248,7 @@ impl Master {
     ) {
         let held = self.streams.conn_of(&framework, stream).is_some();
         if held && !self.lazy.is_full() {
-            // Losing this master takes the offers back anyway.
+            // If this master fails first, its stream closes, which returns the offers too.
             self.decline_lazily(Decline {
                 framework,
                 stream,
@@ -394,7 +394,7 @@ impl Master {
         }
     }
 
-    /// Where a task runs or ran, and whose sandbox has its files. Of the uses of its id the newest is meant.
+    /// The agent of a task, and the task whose sandbox has its files. A reused id refers to its newest launch.
     fn whereabouts(&self, framework: &FrameworkId, task: &TaskId) -> Option<(AgentId, TaskKey)> {
         let offers = &self.state.offers;
         if let Some(found) = offers.find_task(framework, task) {
@@ -403,7 +403,7 @@ impl Master {
         }
         let own = Some(task).filter(|_| *framework == jobs_framework());
         if let Some((agent, launch)) = own.and_then(|task| self.state.jobs.whereabouts(task)) {
-            // Its agent began it by itself.
+            // The agent started this run without a master.
             let key = TaskKey {
                 framework: framework.clone(),
                 task: task.clone(),
@@ -464,7 +464,6 @@ impl Master {
     }
 }
 
-/// The command of a call that is about operations, roles, executors, or the framework itself.
 fn command_of(framework: FrameworkId, stream: StreamId, call: Call) -> OffersCommand {
     match call {
         Call::Operate {

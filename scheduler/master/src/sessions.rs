@@ -1,6 +1,4 @@
-//! The agent sessions that this master holds: who is connected, and what was told to whom.
-//!
-//! What deliberately does not live here: what an agent should run. That is the ledger's.
+//! The connections of agents, with their ping timers and the tasks that each agent knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,26 +10,26 @@ use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, TaskKey
 
 use crate::input::Conn;
 
-/// How long a silent agent is let be before it is pinged. Ours.
+/// The silence after which an agent is pinged. Ours.
 const PING_AFTER: Duration = Duration::from_secs(5);
 /// How long an agent may be silent before its session is closed. Ours.
 const CLOSE_AFTER: Duration = Duration::from_secs(15);
-/// How long an agent that the gossip doubts may be silent before it is pinged, and how long it may take to answer. Ours:
-/// the gossip has asked it in vain for seconds by then, and its lease only begins to end.
+/// The silence after which an agent that gossip suspects is pinged, and the timeout of that ping. Ours: probes have
+/// failed for seconds by then, and closing the session only starts the lease timer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// How long an agent may say nothing to a launch before it is pinged, which it answers whatever its disk does. Ours.
+/// How long a launch may stay unanswered before a ping. An agent answers pings even if its disk stalls. Ours.
 const PING_ASKED: Duration = Duration::from_secs(1);
 /// How long a ping may stay unanswered while a launch is, before the session is closed. The agent can then report to
 /// another master, or its runs can start elsewhere, before their deadline. A ping from before the launch counts too.
 const CLOSE_ASKED: Duration = Duration::from_millis(2_500);
-/// How much of the time between two looks at the sessions counts as silence. Ours: looks are a tenth of a second apart, and a
-/// master that took longer (it was stopped, or read a snapshot) has neither asked nor listened meanwhile.
+/// The most time between two checks that counts as silence. Ours: checks are 100 ms apart, and a master that stalled,
+/// for example on a snapshot, has neither pinged nor read meanwhile.
 const LOOKS_APART: Duration = Duration::from_millis(300);
 /// How long a redirected agent counts as connected without a connection. It is shorter than [`CLOSE_ASKED`], so a failed
 /// redirect delays a launch less than a silent agent does.
 const REDIRECT_GRACE: Duration = Duration::from_secs(2);
 
-/// Tasks in the order of their launches: a new one is the last, and is found so without a look at any text.
+/// Tasks in launch order, so that inserting a new one compares no strings.
 #[derive(Debug, Default)]
 pub struct Known(BTreeSet<(LaunchIndex, TaskKey)>);
 
@@ -53,9 +51,8 @@ impl Known {
 /// One connection of an agent.
 #[derive(Debug)]
 pub struct Session {
-    /// Where the opening stands.
     pub phase: Phase,
-    /// Tasks that the agent knows: it reported them or was told to launch them.
+    /// Tasks that the agent has reported or was sent.
     pub known: Known,
     /// The dependencies that were sent last.
     pub dependencies: Option<shoal_api::dependencies::Dependencies>,
@@ -72,12 +69,12 @@ pub struct Session {
 }
 
 impl Session {
-    /// A task was launched, which the agent has to say something to.
+    /// Starts the timer for the reply to a launch.
     pub fn ask(&mut self, now: Instant) {
         self.asked.get_or_insert(now);
     }
 
-    /// So much of the time until now does not count against the agent.
+    /// Discounts the time during which this master was stalled.
     fn excuse(&mut self, deaf: Duration, now: Instant) {
         let times = [&mut self.heard].into_iter();
         for at in times.chain(&mut self.pinged).chain(&mut self.asked) {
@@ -106,26 +103,20 @@ fn is_reply(message: &AgentMessage) -> bool {
     }
 }
 
-/// How far a session is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Its opening is on the way into the ledger.
+    /// The hello is not committed yet.
     Opening,
-    /// The ledger names this master and this epoch.
-    Open {
-        /// Whose.
-        agent: AgentId,
-        /// Its number.
-        epoch: Epoch,
-    },
+    /// The ledger assigns the session to this master in this epoch.
+    Open { agent: AgentId, epoch: Epoch },
 }
 
-/// What the clock asks for.
+/// An expired timer of a session.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Due {
     /// Send a ping.
     Ping(Conn),
-    /// Too long silent.
+    /// Close the session.
     Silent(Conn),
 }
 
@@ -139,17 +130,16 @@ pub struct Sessions {
     open: BTreeMap<AgentId, Conn>,
     /// Sessions that redirected agents have closed, with the end of their grace period.
     deferred_closes: BTreeMap<(AgentId, Epoch), Instant>,
-    /// When [`Sessions::due`] was asked last.
+    /// The last call of [`Sessions::due`].
     looked: Instant,
 }
 
 impl Sessions {
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.by_conn.len()
     }
 
-    /// A node's hello arrived; false if the connection said one before.
+    /// Registers a hello. Returns false if the connection has already sent one.
     pub fn begin(&mut self, conn: Conn, agent: &AgentInfo, known: Known, now: Instant) -> bool {
         if self.by_conn.contains_key(&conn) {
             return false;
@@ -169,7 +159,7 @@ impl Sessions {
         true
     }
 
-    /// The ledger named this master; returns an older connection of the agent, to be closed.
+    /// Marks a session as committed. Returns the agent's older connection, which the caller must close.
     pub fn opened(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) -> Option<Conn> {
         let session = self.by_conn.get_mut(&conn)?;
         session.phase = Phase::Open { agent, epoch };
@@ -204,12 +194,10 @@ impl Sessions {
         Some(session)
     }
 
-    /// One session.
     pub fn get(&self, conn: Conn) -> Option<&Session> {
         self.by_conn.get(&conn)
     }
 
-    /// The connection is gone; returns what it was.
     pub fn remove(&mut self, conn: Conn) -> Option<Session> {
         let session = self.by_conn.remove(&conn)?;
         if let Phase::Open { agent, .. } = session.phase
@@ -220,7 +208,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Records that the agent was told to connect to another master.
+    /// Records that the agent was redirected to another master.
     pub fn redirect(&mut self, conn: Conn, now: Instant) {
         if let Some(session) = self.by_conn.get_mut(&conn) {
             session.redirected = Some(now);
@@ -256,7 +244,7 @@ impl Sessions {
         due
     }
 
-    /// All connections, also those whose session does not stand so far.
+    /// All connections, including those whose hello is not committed.
     pub fn conns(&self) -> Vec<Conn> {
         self.by_conn.keys().copied().collect()
     }
@@ -266,9 +254,9 @@ impl Sessions {
         self.open.iter().map(|(agent, conn)| (*agent, *conn))
     }
 
-    /// Who is to be pinged or given up; `status` is what the gossip says of a node, if it knows it.
+    /// The sessions to ping or close. `status` returns a node's state in gossip.
     ///
-    /// The gossip ends no session by itself: an agent whose datagrams get lost, but who answers here, stays.
+    /// Gossip alone closes no session: an agent that loses datagrams but answers pings stays connected.
     pub fn due(
         &mut self,
         now: Instant,

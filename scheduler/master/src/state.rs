@@ -1,8 +1,6 @@
-//! The whole ledger: its modules, composed. Every replica applies the same entries to one of these.
+//! The replicated state, which combines all ledger modules. Every replica applies the same entries to it.
 //!
-//! What lives here is typing (which module a command is for) and the few rules that join modules: a
-//! claim of a run's slots beside an accept, the built-in framework's acknowledgements, what a master's
-//! new life ends. What deliberately does not: any decision (see `lead`) and any message.
+//! This file decodes and deduplicates commands. `apply` has the rules that span modules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,18 +38,16 @@ use crate::narrate::{Cue, Story};
 use crate::placed::{PLACED_MODULE, Placed};
 use crate::{level1, life};
 
-/// A command with its type.
+/// A decoded command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LedgerCommand {
     /// Agents, frameworks, offers, tasks.
     Offers(OffersCommand),
     /// One-off runs.
     Runs(RunsCommand),
-    /// Services.
     Services(ServicesCommand),
-    /// Jobs.
     Jobs(JobsCommand),
-    /// The cluster itself.
+    /// Cluster metadata.
     Charter(CharterCommand),
     /// Raises the format level.
     LevelRaised(FormatLevel),
@@ -70,7 +66,7 @@ pub enum LedgerCommand {
 }
 
 impl LedgerCommand {
-    /// Reads a command back. `None` if the bytes are no command of this version.
+    /// `None` if this version does not know the command.
     pub fn decode(module: ModuleNumber, body: &Bytes) -> Option<LedgerCommand> {
         LedgerCommand::decode_at(FormatLevel::NEWEST, module, body)
     }
@@ -136,45 +132,37 @@ pub(crate) fn encoded<T: Serialize>(value: &T) -> Bytes {
     Bytes::from(out)
 }
 
-/// What came of a command, typed. Kept, encoded, for a repeated request.
+/// The result of a command. It is stored in encoded form, to answer a retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Of the offers' module.
     Offers(Result<shoal_offers::Outcome, Refusal>),
-    /// A run was created, or not.
     RunCreated(Result<RunId, RunRefusal>),
-    /// A run was told to end, or not.
     RunKilled(Result<(), RunRefusal>),
-    /// A claimed slot or instance did not wait; the offers went back.
+    /// A claimed slot or instance was not pending, so the offers were declined.
     SlotsTaken,
-    /// Done.
+    /// Success, for commands without a result.
     Charter,
-    /// The bytes were no command of this version.
+    /// This version cannot decode the command.
     Malformed,
-    /// Services were changed, or not.
     Deployed(Result<Option<Deployed>, ServiceRefusal>),
-    /// Jobs were changed, or not.
     JobsChanged(Result<(), JobRefusal>),
     /// Whether a transaction of records was applied.
     RecordsChanged(bool),
-    /// Of the coordination store.
     Kv(shoal_ledger::Proto<shoal_kv::Outcome>),
     /// The deployments that a batch started, or why it changed nothing.
     Batch(Result<Vec<Deployed>, Refused>),
 }
 
-/// One applied command.
 #[derive(Clone, Debug)]
 pub struct AppliedCommand {
-    /// Whose.
     pub request: RequestId,
-    /// What came of it; `None` if nobody can wait for it any more.
+    /// `None` if the request was not admitted, for example because it is stale.
     pub outcome: Option<Outcome>,
-    /// The same as it is kept; empty where there is none.
+    /// The outcome as stored. Empty if there is none.
     pub encoded: Bytes,
-    /// What it changed.
+    /// The changes in the offers module.
     pub effects: Vec<Effect>,
-    /// What it changed in the charter.
+    /// The change of the cluster metadata.
     pub charter: CharterChange,
     /// What it changed in the coordination store.
     pub kv: Vec<shoal_kv::Change>,
@@ -182,7 +170,7 @@ pub struct AppliedCommand {
     pub undecodable: bool,
 }
 
-/// The state that all replicas share. A clone is an image and costs a few pointers.
+/// The replicated state. A clone is a snapshot, and copies only a few pointers.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     /// The cluster and its masters.
@@ -191,9 +179,7 @@ pub struct State {
     pub offers: Offers,
     /// One-off runs.
     pub runs: Runs,
-    /// Services.
     pub services: Services,
-    /// Jobs.
     pub jobs: Jobs,
     /// Migrating drains.
     pub drains: Drains,
@@ -204,25 +190,24 @@ pub struct State {
     pub(crate) format: Format,
     pub(crate) outcomes: Outcomes,
     pub(crate) plants: Plants,
-    /// Where outcomes are encoded.
+    /// The buffer for encoding an outcome.
     scratch: Vec<u8>,
-    /// The memory that the next ones share.
+    /// The allocation that the next outcomes share.
     room: BytesMut,
     /// Services that wait to be reconciled after a series of status updates. Empty between entries.
     pub(crate) unsettled: std::collections::BTreeMap<u64, shoal_builtin::services::Trigger>,
 }
 
-/// The room for encoding that is kept between outcomes. Ours: most are smaller.
+/// The capacity that the encoding buffer keeps. Ours: most outcomes are smaller.
 const SCRATCH_BYTES: usize = 4_096;
-/// The memory that outcomes share, so that each needs none of its own: it goes with the last of them. Ours: ten or
-/// twenty accepts.
+/// The size of an allocation that outcomes share. It is freed with the last of them. Ours: ten or twenty accepts.
 const SHARED_BYTES: usize = 1_024;
 
-/// By what it is seen whether something new of a built-in framework waits for offers.
+/// The queues of the built-in frameworks before a command, to detect new pending work.
 #[derive(Clone, Copy, Debug)]
 struct Queued {
     runs: usize,
-    /// The newest instance: one may take the place of another that waited.
+    /// The newest instance. A count would miss one pending instance replacing another.
     services: u64,
     jobs: usize,
     /// Absent before an accept, which cannot add a role to those that wait.
@@ -243,7 +228,6 @@ impl State {
         self.format.level()
     }
 
-    /// How much waits for offers.
     fn queued(&self) -> Queued {
         Queued {
             runs: self.runs.queued(),
@@ -253,7 +237,7 @@ impl State {
         }
     }
 
-    /// The hash of everything.
+    /// The hash of all modules.
     pub fn hash(&self) -> StateHash {
         self.charter
             .hash()
@@ -268,14 +252,14 @@ impl State {
             .with(self.outcomes.hash())
     }
 
-    /// Takes the hashes of rows that changed since the last entry, which [`State::hash`] would take each
-    /// time: a row is hashed once, however many commands of an entry change it.
+    /// Caches the hashes of the rows that changed since the last entry, which [`State::hash`] would otherwise
+    /// recompute. A row is hashed once, however many commands of an entry change it.
     pub fn hash_changed(&mut self) {
         self.offers.hash_changed();
         self.outcomes.hash_changed();
     }
 
-    /// All invariants, at the cost of looking at everything.
+    /// Checks all invariants, which reads every row.
     ///
     /// # Errors
     /// The first [`Violation`].
@@ -292,7 +276,7 @@ impl State {
         self.outcomes.check()
     }
 
-    /// What stands for Mesos' master id.
+    /// The prefix of ids, where Mesos uses its master id.
     pub fn origin(&self) -> Origin {
         self.charter
             .identity()
@@ -300,7 +284,7 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The life of the cluster.
+    /// It rises with each restore or forced recovery.
     pub fn incarnation(&self) -> Incarnation {
         self.charter
             .identity()
@@ -308,12 +292,12 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The outcome of a request, if it is remembered.
+    /// The outcome of a request, if it is still stored.
     pub fn outcome_of(&self, request: RequestId) -> Option<Outcome> {
         postcard::from_bytes(self.encoded_outcome_of(&request)?).ok()
     }
 
-    /// The same as it is kept.
+    /// The same in encoded form.
     pub fn encoded_outcome_of(&self, request: &RequestId) -> Option<&Bytes> {
         self.outcomes.get(request)
     }
@@ -364,8 +348,7 @@ impl State {
         Ok(applied)
     }
 
-    /// Applies one command of an entry, after all that stand before it there. What it did is added to the events.
-    /// `following` is the next command of the same entry.
+    /// Applies the next command of an entry, and appends its events. `following` is the command after it in that entry.
     pub fn apply_next(
         &mut self,
         at: (Index, u32),
@@ -454,7 +437,7 @@ impl State {
     }
 }
 
-/// One command being applied, across modules.
+/// Applies one command across modules.
 pub(crate) struct Join<'a> {
     pub(crate) state: &'a mut State,
     index: Index,
@@ -540,7 +523,7 @@ impl Join<'_> {
         self.events.push(Event { wall, what });
     }
 
-    /// One command of the offers' module, with its effects and events kept.
+    /// Applies a command to the offers module, and records its effects and events.
     pub(crate) fn offers(
         &mut self,
         command: OffersCommand,
@@ -613,7 +596,7 @@ impl Join<'_> {
                     refuse: Duration::ZERO,
                 },
             };
-            // What is refused here was taken back already.
+            // A refusal means that the offers are already rescinded.
             let _ = self.offers(back);
             return Outcome::SlotsTaken;
         }
@@ -721,10 +704,10 @@ impl Join<'_> {
         Outcome::Charter
     }
 
-    /// A master has a newer life: sessions and streams of the older one are gone.
+    /// Closes the sessions and streams of a master's previous generation.
     fn end_older_life(&mut self, node: NodeId) {
         for (agent, epoch) in self.state.sessions_of(node) {
-            // A session that is older than its row ended by itself.
+            // A refusal means that the session is already closed.
             let _ = self.offers(OffersCommand::SessionClosed {
                 agent,
                 epoch,

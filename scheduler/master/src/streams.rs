@@ -11,17 +11,14 @@ use crate::repeats::Aliases;
 
 /// How long an update may stay unacknowledged before it is sent again; it doubles. Source: Mesos.
 const RESEND: Duration = Duration::from_secs(10);
-/// The most that it doubles to. Source: Mesos.
+/// The longest interval between resends. Source: Mesos.
 const RESEND_MOST: Duration = Duration::from_secs(600);
 
 /// One subscription.
 #[derive(Debug)]
 pub struct Stream {
-    /// Whose.
     pub framework: FrameworkId,
-    /// Which subscription of it.
     pub stream: StreamId,
-    /// Of its repeated offers.
     pub aliases: Aliases,
     heartbeat: Instant,
     resends: BTreeMap<TaskId, (Instant, Duration)>,
@@ -31,8 +28,8 @@ pub struct Stream {
 /// All streams of this master.
 ///
 /// # Invariants
-/// - a subscription is on one connection; an older one of a framework is here until it was told of its
-///   end.
+/// - a subscription has one connection;
+/// - a superseded subscription stays until its framework has been notified.
 #[derive(Debug, Default)]
 pub struct Streams {
     by_conn: BTreeMap<Conn, Stream>,
@@ -40,12 +37,11 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.by_conn.len()
     }
 
-    /// The ledger named this subscription.
+    /// Adds a committed subscription.
     pub fn open(
         &mut self,
         conn: Conn,
@@ -75,17 +71,14 @@ impl Streams {
             .copied()
     }
 
-    /// One stream.
     pub fn get(&self, conn: Conn) -> Option<&Stream> {
         self.by_conn.get(&conn)
     }
 
-    /// The aliases of one stream.
     pub fn aliases_mut(&mut self, conn: Conn) -> Option<&mut Aliases> {
         Some(&mut self.by_conn.get_mut(&conn)?.aliases)
     }
 
-    /// Takes a stream out; returns what it was.
     pub fn remove(&mut self, conn: Conn) -> Option<Stream> {
         let stream = self.by_conn.remove(&conn)?;
         self.by_subscription
@@ -93,12 +86,11 @@ impl Streams {
         Some(stream)
     }
 
-    /// All connections.
     pub fn conns(&self) -> Vec<Conn> {
         self.by_conn.keys().copied().collect()
     }
 
-    /// An update that wants an acknowledgement was sent.
+    /// Starts the resend timer of an update that needs an acknowledgement.
     pub fn update_sent(&mut self, conn: Conn, task: TaskId, now: Instant) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
             stream.resends.insert(task, (now + RESEND, RESEND));
@@ -117,7 +109,7 @@ impl Streams {
         due
     }
 
-    /// Tasks whose update is to be sent again if it still waits; the next time is twice as long after.
+    /// The updates whose resend timer has expired. Each interval doubles.
     pub fn resends(&mut self, now: Instant) -> Vec<(Conn, FrameworkId, TaskId)> {
         let mut all = Vec::new();
         for (conn, stream) in &mut self.by_conn {
@@ -128,7 +120,6 @@ impl Streams {
         all
     }
 
-    /// The status of an operation that wants an acknowledgement was sent.
     pub fn operation_sent(&mut self, conn: Conn, operation: &Arc<str>, now: Instant) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
             let due = (now + RESEND, RESEND);
@@ -136,7 +127,6 @@ impl Streams {
         }
     }
 
-    /// Operations whose status is to be sent again if it still waits, as [`Streams::resends`].
     pub fn operation_resends(&mut self, now: Instant) -> Vec<(Conn, FrameworkId, Arc<str>)> {
         let mut all = Vec::new();
         for (conn, stream) in &mut self.by_conn {
@@ -147,14 +137,13 @@ impl Streams {
         all
     }
 
-    /// An operation's status no longer waits.
     pub fn operation_settled(&mut self, conn: Conn, operation: &Arc<str>) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
             stream.operations.remove(operation);
         }
     }
 
-    /// A task's update no longer waits.
+    /// Stops the timer of an update that is not pending any more.
     pub fn settled(&mut self, conn: Conn, task: &TaskId) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
             stream.resends.remove(task);
@@ -162,7 +151,6 @@ impl Streams {
     }
 }
 
-/// Those whose time has come; the next one is twice as long after.
 fn due<K: Clone + Ord>(waiting: &mut BTreeMap<K, (Instant, Duration)>, now: Instant) -> Vec<K> {
     let mut due = Vec::new();
     for (key, (at, interval)) in waiting {

@@ -1,7 +1,6 @@
-//! Jobs at the leader: it names the times that have come, sends runs where agents are heard of, and says which runs it
-//! has lost sight of.
+//! Fires scheduled jobs, places their runs on responsive agents, and reports launches that may be lost.
 //!
-//! What deliberately does not live here: what follows from that. The ledger works it out.
+//! The jobs module derives the consequences during apply.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,29 +16,29 @@ use crate::master::Master;
 use crate::proposals::Decision;
 use crate::state::LedgerCommand;
 
-/// Jobs named at once; the rest follows in the next entry. Ours.
+/// The most jobs fired in one pass. The others follow in the next entry. Ours.
 const FIRED_AT_ONCE: usize = 1_000;
-/// Times that are worked out at once, after a long while without a leader; the rest follows. Ours.
+/// The most scheduled times computed in one pass, after a long time without a leader. Ours.
 const TIMES_AT_ONCE: u32 = 10_000;
 /// How long after its launch a run is moved at the earliest. It covers a report that its master cannot commit
 /// (`starts.rs`), and then one dial that times out after 2 s.
 const SAYS_WITHIN: Duration = Duration::from_secs(4);
-/// How long an agent must not be heard of before its runs begin elsewhere: it dials another master meanwhile, and tells
-/// that one what began. Ours.
+/// How long an agent must be unresponsive before its runs start elsewhere. Ours: enough to report them to another
+/// master.
 pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
-/// How long a master may not answer the leader before nothing counts as heard of the agents whose sessions it holds:
-/// what they say does not get through, whatever the gossip knows of it. Ours.
+/// How long a master may be silent before its agents count as unresponsive. Their reports cannot reach the leader,
+/// whatever gossip shows. Ours.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(1_500);
-/// How long a new leader waits for word of a run that may have ended while there was none. Ours.
+/// How long a new leader waits for the status of a run that may have ended during the election. Ours.
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
 
 impl Master {
-    /// Whether this leader hears of an agent: of its node, and of the master that holds its session.
+    /// Whether an agent and the master that holds its session are both responsive.
     fn hears(&self, agent: AgentId) -> bool {
         let Some(row) = self.state.offers.agent(agent) else {
             return false;
         };
-        // Who is not in the gossip, behind a NAT, is heard by its session alone.
+        // An agent outside gossip, for example behind NAT, is judged by its session alone.
         let answers = |node: NodeId| match self.members.status(node) {
             Some(MemberStatus::Alive | MemberStatus::Leaving) | None => true,
             Some(MemberStatus::Suspect | MemberStatus::Failed | MemberStatus::Left) => false,
@@ -49,7 +48,7 @@ impl Master {
             && master.is_some_and(|master| answers(master) && self.has_ear_of(master))
     }
 
-    /// Whether a master answers this leader.
+    /// Whether a master has recently responded to this leader.
     fn has_ear_of(&self, master: NodeId) -> bool {
         let Some(lead) = self.lead.as_ref().filter(|_| master != self.config.node) else {
             return true;
@@ -58,7 +57,7 @@ impl Master {
         self.now.since(last) < ANSWERS_WITHIN
     }
 
-    /// Notes which masters answer.
+    /// Records which masters are active in Raft.
     pub(crate) fn hear_masters(&mut self) {
         let progress = self.quorum.progress();
         let charter = &self.state.charter;
@@ -69,7 +68,7 @@ impl Master {
         }
     }
 
-    /// Whether a run of a job that would be in the way may have ended while nobody led: who knows has not said so yet.
+    /// Whether the run that would make a job skip may have ended during the election, and is not reported yet.
     fn may_be_free(&self, job: u64, spec: &JobSpec) -> bool {
         let Some(lead) = &self.lead else { return false };
         let patience = spec
@@ -81,7 +80,7 @@ impl Master {
             && runs.any(|(_, run)| matches!(run.stage, Stage::Placed { .. }) && run.is_in_the_way())
     }
 
-    /// Names the jobs whose time has come, each time once by this leader; the ledger takes it once.
+    /// Proposes each due time of a job once per term. Apply ignores duplicates.
     pub(crate) fn fire_jobs(&mut self) {
         let wall = self.wall;
         let Some(lead) = &mut self.lead else { return };
@@ -138,7 +137,7 @@ impl Master {
         }
     }
 
-    /// Runs of a job whose agents are not heard of.
+    /// The runs of a job on unresponsive agents.
     fn unheard(&self, job: u64) -> Vec<JobRunId> {
         let placed = self
             .state
@@ -151,7 +150,7 @@ impl Master {
         placed.map(|(id, _)| id).collect()
     }
 
-    /// Runs that were sent to agents which say nothing, and of which nothing is heard either.
+    /// Reports unconfirmed launches on agents that have stayed unresponsive.
     pub(crate) fn doubt_runs(&mut self) {
         let wall = self.wall;
         let is_old = |staged: Timestamp| shoal_builtin::has_elapsed(staged, SAYS_WITHIN, wall);
@@ -182,13 +181,13 @@ impl Master {
             if self.decide(command, Decision::Other).is_none()
                 && let Some(lead) = &mut self.lead
             {
-                // Too much waits: they are named again at the next look.
+                // Too many commands are pending, so the next check retries.
                 lead.doubted.retain(|id| !new.contains(id));
             }
         }
     }
 
-    /// Plans the runs that wait. It leaves out the offers of agents that this leader does not hear.
+    /// Places the pending runs, using only the offers of responsive agents.
     pub(crate) fn plan_jobs(&self, offers: &[Offer]) -> Plan<JobRunId> {
         let heard = offers.iter().filter(|offer| self.hears(offer.agent));
         let level_of = |agent: &AgentInfo| {
@@ -202,11 +201,11 @@ impl Master {
         jobs::place(&self.state.jobs, &self.state.fleet(), heard, level_of)
     }
 
-    /// When a leader has a job to name.
+    /// When the next job is due.
     pub(crate) fn next_job(&self) -> Option<Instant> {
         let lead = self.lead.as_ref()?;
         let (at, job) = self.state.jobs.next_time()?;
-        // What is due and could not be named is looked at again with everything else.
+        // An overdue job is retried at the next regular wakeup.
         let wait = u64::try_from(at.as_nanos().saturating_sub(self.wall.as_nanos())).ok()?;
         let is_ahead = wait > 0 && lead.fired.get(&job) != Some(&at);
         is_ahead.then(|| self.now + Duration::from_nanos(wait))

@@ -1,5 +1,6 @@
-//! Connections that an agent opens to a master so that it can be asked what only it knows. The question goes
-//! by its session, or by the master that holds that; whoever wants the connection waits for it, and asks again.
+//! Relays tunnel requests and framework messages to an agent, through the master that holds its session.
+//!
+//! Delivery is best effort. A requester retries a tunnel, and a message to an executor can be lost, as in Mesos.
 
 use shoal_api::session::{MasterMessage, Tunnel};
 use shoal_api::{AgentId, NodeId};
@@ -25,7 +26,7 @@ impl Master {
         }
     }
 
-    /// The same of an agent whose session is here; false if it is not.
+    /// The same for a session on this master. Returns false if there is none.
     pub(crate) fn open_tunnel_here(&mut self, agent: AgentId, tunnel: Tunnel) -> bool {
         let Some(conn) = self.sessions.conn_of(agent) else {
             return false;

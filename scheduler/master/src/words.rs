@@ -1,5 +1,5 @@
-//! Words between frameworks and their executors. Masters pass them on and keep none: what is on its way when a
-//! session or a stream ends is lost, as in Mesos.
+//! Relays the messages of executors to their frameworks. As in Mesos, a message is lost if the session or the stream
+//! closes.
 
 use shoal_api::AgentId;
 use shoal_api::executor::Words;
@@ -10,17 +10,17 @@ use crate::input::Output;
 use crate::master::Master;
 use crate::peer::{LedgerMessage, PeerMessage};
 
-/// By which way words came.
+/// How a message reached this master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
-    /// From whom says them.
+    /// From its sender.
     Here,
-    /// From another master, which believes that they can be said here. They are not passed on once more.
+    /// From another master. It is not relayed again.
     Relayed,
 }
 
 impl Master {
-    /// A framework says something to an executor.
+    /// Delivers or relays a framework's message to an executor.
     pub(crate) fn say_to_executor(&mut self, via: Via, agent: AgentId, words: Words) {
         if let Some(conn) = self.sessions.conn_of(agent) {
             self.tell_agent(conn, MasterMessage::Words(words));
@@ -35,7 +35,7 @@ impl Master {
         }
     }
 
-    /// An executor says something to its framework.
+    /// Delivers or relays an executor's message to its framework.
     pub(crate) fn say_to_framework(&mut self, via: Via, agent: AgentId, words: Words) {
         let row = self.state.offers.framework(&words.framework);
         let Some((stream, holder)) = row.and_then(|row| row.stream()) else {

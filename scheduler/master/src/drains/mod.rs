@@ -1,8 +1,8 @@
 //! The ledger module for migrating drains and rebalancing, from format level 2.
 //!
 //! A migrating drain cordons an agent, migrates its service instances and then stops the remaining tasks. This file
-//! holds the stored rows. `apply` joins them with the offers and services modules, `progress` derives what each
-//! instance waits for, and `supervisor` is the leader's part. The services module performs each single migration.
+//! holds the stored rows. `apply` joins them with the offers and services modules, and `progress` derives what each
+//! instance waits for. The leader's part is `leader::drains`. The services module performs each single migration.
 
 mod apply;
 mod command;
@@ -55,7 +55,6 @@ pub struct Unmoved {
     /// The path of its service.
     #[prost(string, tag = "1")]
     pub service: String,
-    /// Its name.
     #[prost(string, tag = "2")]
     pub instance: String,
     /// Why it did not migrate.

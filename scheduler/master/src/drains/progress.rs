@@ -15,7 +15,6 @@ use crate::state::State;
 /// An instance that has to leave its agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceProgress {
-    /// The instance.
     pub instance: InstanceId,
     /// The agent that it runs on.
     pub agent: AgentId,

@@ -9,7 +9,7 @@ use crate::master::Master;
 use crate::state::LedgerCommand;
 
 impl Master {
-    /// Proposes an override if it is news. An agent may report only the services of its own site.
+    /// Proposes an override that the ledger lacks. An agent may report only the services of its own site.
     pub(crate) fn override_reported(&mut self, agent: AgentId, bytes: &[u8]) {
         let news = Override::parse(bytes).and_then(|heard| {
             let services = &self.state.services;

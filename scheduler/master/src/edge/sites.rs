@@ -1,4 +1,4 @@
-//! Sites as the ledger knows them, and the leader's decision that a site is dark.
+//! Sites as the ledger knows them: their members, services, jobs and standbys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use crate::proposals::Decision;
 use crate::scans::Deadlines;
 use crate::state::{LedgerCommand, State};
 
-/// One site.
 #[derive(Clone, Debug, Default)]
 pub struct Site<'a> {
     /// The agents with its name as their `site` attribute, connected or not.

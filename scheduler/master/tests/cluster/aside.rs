@@ -1,4 +1,4 @@
-//! A master whose disk is full lets go of whom others can serve.
+//! A master with a full disk sheds the clients that other masters can serve.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn a_full_disk_sends_agents_and_callers_to_other_masters() {
     };
     assert_eq!(sees(&cluster), None, "its session is over");
 
-    // It refuses at once what it could not answer, and a new session.
+    // It immediately refuses writes, linearizable reads and new sessions.
     let refused = cluster.ask(full, Request::ReadStale);
     assert!(matches!(refused, Answer::State(_)), "what it has it shows");
     let kill = Request::KillRun(RunId(1));

@@ -1,8 +1,8 @@
-//! Commits: who hears of them, and when.
+//! The order and timing of commits, snapshots and fenced requests.
 
 use super::*;
 
-/// One input, a disk that is done at once, and what the master says to others.
+/// Steps one input with an instant disk. Returns the messages to other masters.
 fn give(cluster: &mut Cluster, to: RaftId, input: Input) -> Vec<(RaftId, PeerMessage)> {
     let (now, mut said) = (cluster.now, Vec::new());
     let master = cluster.masters.get_mut(&to).unwrap();
@@ -65,7 +65,7 @@ fn a_subscription_that_is_committed_too_late_is_over() {
     let leader = cluster.leader();
     let conn = cluster.conn();
     let said = give(&mut cluster, leader, subscribing(conn, |_| {}));
-    // Nobody hears of it before the framework is told that nobody answers.
+    // The request times out before any follower receives the entry.
     cluster.now = cluster.now + Duration::from_secs(11);
     give(&mut cluster, leader, Input::Wake);
     for (to, message) in said {

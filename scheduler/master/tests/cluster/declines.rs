@@ -1,8 +1,8 @@
-//! Declines: what waits with them, and what does not.
+//! Deferred declines and repeated offers.
 
 use super::*;
 
-/// How many offers of that framework are out at the leader.
+/// The number of a framework's outstanding offers at the leader.
 fn out(cluster: &Cluster, framework: &FrameworkId) -> usize {
     let leader = &cluster.masters[&cluster.leader()];
     leader.state().offers.offers_of(framework).count()
@@ -22,11 +22,11 @@ fn a_decline_waits_while_nobody_else_wants_the_offer() {
     assert!(matches!(cluster.ask(leader, call), Answer::Done));
     cluster.run(Duration::from_secs(5));
     assert_eq!(out(&cluster, &stage.framework), 1, "nothing was written");
-    // Somebody else's entry ends the quiet, and the next framework is offered what was given back.
+    // An unrelated entry flushes the decline, and the next framework is offered the resources.
     let (_, other, _) = cluster.subscribe(leader);
     assert_eq!(out(&cluster, &stage.framework), 0);
     assert_eq!(out(&cluster, &other), 1);
-    // While two want offers, a decline goes within a second.
+    // While two frameworks want offers, a decline is submitted within a second.
     let back = cluster.masters[&leader].state().offers.offers_of(&other);
     let back: Vec<_> = back.map(|row| row.offer.id).collect();
     let (framework, stream) = cluster.opened.values().last().unwrap().clone();
@@ -101,7 +101,7 @@ fn a_repeated_offer_is_rescinded_under_its_alias() {
     );
 }
 
-/// For so long the framework declines at once what it is offered, while the agents answer.
+/// Declines every offer immediately for this long, while the agents answer pings.
 fn decline_all(cluster: &mut Cluster, stage: &Stage, agents: &[Conn], time: Duration) {
     let end = cluster.now + time;
     while cluster.now < end {

@@ -1,4 +1,4 @@
-//! Services with one instance on every agent.
+//! System services, which have one instance on every agent.
 
 use shoal_api::holding::Holding;
 use shoal_api::service::{Backoff, ServiceKind, TaskTemplate, Trial, Unreachable, Upgrade, Victim};
@@ -70,7 +70,7 @@ fn deployed() -> (Cluster, RaftId, ServiceId) {
         groups: Vec::new(),
         others: Others::Respect,
     });
-    // No time goes by: a deployment must not take its first instance for all of them.
+    // No time passes: the deployment must count all agents in its first entry.
     cluster.step(
         leader,
         Input::Request {

@@ -1,10 +1,10 @@
-//! Pieces of files: asked for wherever the agent is.
+//! Reads of sandbox files follow the agent's session.
 
 use shoal_api::session::{FilePiece, FileRead};
 
 use super::*;
 
-/// What an agent was asked on a connection, if it was.
+/// The last read that was sent on a connection.
 fn asked(cluster: &Cluster, at: Conn) -> Option<FileRead> {
     let told = cluster.to_agents.iter().filter(|(_, conn, _)| *conn == at);
     let mut reads = told.filter_map(|(_, _, message)| match message {
@@ -36,7 +36,7 @@ fn who_reads_a_file_is_answered_though_the_master_between_dies() {
     };
     cluster.step(asked_at, Input::Request { ask, request });
     assert!(asked(&cluster, stage.agent_conn).is_some());
-    // The master dies with the question; the agent goes to the leader.
+    // The relaying master dies, and the agent reconnects to the leader.
     cluster.masters.remove(&holder);
     let again = cluster.agent(leader, 100);
     cluster.run(Duration::from_secs(1));

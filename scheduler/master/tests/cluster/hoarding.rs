@@ -1,4 +1,4 @@
-//! Offers that lie unanswered: who waits gets them in the end, and nobody else is disturbed.
+//! An unanswered offer is rescinded only if another framework is waiting.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn an_offer_that_lies_goes_to_who_waits() {
     assert_eq!(offers_of(&cluster, &busy).len(), 1);
     let told = |notice: &Notice| *notice == Notice::Rescind(stage.offer.id);
     assert!(cluster.notices.iter().any(|(_, _, notice)| told(notice)));
-    // Both leave what they have: they take turns, and nobody has all for ever.
+    // Neither framework answers, so they take turns.
     stage.live(&mut cluster, 155);
     assert_eq!(offers_of(&cluster, &stage.framework).len(), 1);
     assert!(offers_of(&cluster, &busy).is_empty());

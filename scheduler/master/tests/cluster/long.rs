@@ -1,4 +1,4 @@
-//! Commands that are as long as an entry, or longer.
+//! Commands near and above the size limit of an entry.
 
 use shoal_master::limits::COMMAND_BYTES;
 
@@ -11,7 +11,7 @@ fn a_command_that_no_entry_holds_is_refused_at_once() {
     let leader = cluster.leader();
     let other = *cluster.masters.keys().find(|id| **id != leader).unwrap();
     let role = Role::new(&"r".repeat(200)).unwrap();
-    // Each takes a little more than its role.
+    // Each weight encodes to slightly more than its role's name.
     let weights = |bytes: usize| vec![(role.clone(), Weight::ONE); bytes / 200];
     let answer = cluster.ask(other, Request::UpdateWeights(weights(COMMAND_BYTES)));
     assert!(

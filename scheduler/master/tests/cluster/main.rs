@@ -1,6 +1,6 @@
-//! Masters over a perfect network and instant disks: what the parts promise when nothing fails.
+//! Tests masters with a perfect network and instant disks.
 //!
-//! Faults are the simulator's (chaos-tests); here is the plain road of a task, step by step.
+//! The simulator in `chaos-tests` covers random faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,7 +131,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Carries everything until nothing more is said.
+    /// Delivers messages until no master has an output.
     fn settle(&mut self) {
         loop {
             let inputs = self.take_outputs();
@@ -396,7 +396,7 @@ impl Stage {
         }
     }
 
-    /// Lets time go by while the agent answers its master.
+    /// Advances time while the agent answers pings.
     fn live(&self, cluster: &mut Cluster, seconds: u64) {
         for _ in 0..seconds {
             cluster.run(Duration::from_secs(1));
@@ -426,7 +426,7 @@ impl Stage {
         })
     }
 
-    /// The agent reports, the framework hears of it and acknowledges.
+    /// Sends a status update, and has the framework acknowledge it.
     fn report(&self, cluster: &mut Cluster, key: &TaskKey, sequence: u64, state: TaskState) {
         let message = AgentMessage::Update(cluster.status(key, sequence, state));
         cluster.step(
@@ -492,7 +492,7 @@ fn a_task_goes_the_whole_road() {
     }
 }
 
-/// Every master told the same events, and those of the task in the order of its life.
+/// Checks that all masters emitted the same events, with the task's in lifecycle order.
 fn check_story(cluster: &Cluster, key: &TaskKey) {
     let mut told = cluster.events.values();
     let first = told.next().expect("masters tell events");
@@ -648,7 +648,7 @@ fn a_run_is_placed_and_ends() {
     view.state.check().unwrap();
 }
 
-/// Its id is known to all, and so is its stream.
+/// Its id and its stream id are predictable.
 #[test]
 fn nobody_speaks_for_the_built_in_framework() {
     let mut cluster = Cluster::new(1);
@@ -664,7 +664,7 @@ fn nobody_speaks_for_the_built_in_framework() {
         let answer = cluster.ask(leader, Request::Call(call));
         assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     }
-    // What came by another master is refused by the ledger.
+    // Apply refuses the command if it is forwarded.
     let cause = RemovalCause::Operator;
     let command = OffersCommand::FrameworkRemoved { framework, cause };
     let (module, body) = LedgerCommand::Offers(command).encode();
@@ -706,7 +706,7 @@ fn nobody_speaks_for_the_built_in_framework() {
     assert!(matches!(answer, Answer::RunCreated(_)), "{answer:?}");
 }
 
-/// A cluster of three whose third founder died before it said anything, and a newcomer with that name.
+/// A cluster of three whose third master died before it registered, and a new master with the given name.
 fn without_the_third(newcomer: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.masters.remove(&RaftId(3));
@@ -750,7 +750,7 @@ fn a_spare_replaces_a_dead_master_after_its_time() {
     let mut cluster = without_the_third("spare");
     cluster.run(Duration::from_secs(300));
     assert_eq!(voters(&cluster), [1, 2, 3], "too early");
-    // The gossip forgets the dead long before that; a new leader does not begin to count again.
+    // Neither gossip reaping the dead node nor a change of leader restarts the timer.
     for on in [RaftId(1), RaftId(2)] {
         cluster.step(on, Input::Member(MemberEvent::Reaped(NodeId(3))));
     }
@@ -785,7 +785,7 @@ fn a_stranger_ends_no_master_that_has_a_leader() {
             incarnation: Incarnation(1 << 20),
         }),
     };
-    // Steps without settling, which takes a halt for a fault.
+    // This avoids `settle`, which panics on a halt.
     let halted = |cluster: &mut Cluster| {
         let master = cluster.masters.get_mut(&one).unwrap();
         master.step(cluster.now, told());

@@ -19,7 +19,7 @@ mod volumes;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// An agent whose tasks start at once, pass their checks and stop when told to.
+/// An agent whose tasks start at once, pass their checks and stop when killed.
 #[derive(Default)]
 struct Agent {
     conn: Option<Conn>,

@@ -1,4 +1,4 @@
-//! Agents that say nothing, and what the gossip says of them meanwhile.
+//! Session timeouts, and how gossip affects them.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn with_agent() -> (Cluster, RaftId, Conn) {
     (cluster, leader, conn)
 }
 
-/// The gossip says that of the agent's node.
+/// Sets the agent's status in gossip.
 fn say(cluster: &mut Cluster, on: RaftId, status: MemberStatus) {
     let member = Member {
         id: NodeId(NODE),
@@ -63,7 +63,7 @@ fn an_agent_that_answers_stays_whatever_the_gossip_says() {
     }
 }
 
-/// A master whose agent was just told to launch a task.
+/// A master that has just sent a launch to its agent.
 fn with_launch() -> (Cluster, Stage) {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
@@ -139,7 +139,7 @@ fn a_master_that_stood_still_holds_that_against_no_agent() {
 fn a_master_that_always_has_something_to_do_still_looks_at_the_clock() {
     let (mut cluster, stage) = with_launch();
     for _ in 0..4_000 {
-        // As a shell does: first what waits, then the deadline if it has passed.
+        // Like a shell: pending inputs first, and then the deadline if it has passed.
         cluster.now = cluster.now + Duration::from_millis(1);
         cluster.step(stage.on, Input::PeerBroken(RaftId(9)));
         if cluster.masters[&stage.on].next_deadline() <= Some(cluster.now) {

@@ -1,4 +1,4 @@
-//! What a subscription brings, and what the next one of a framework finds.
+//! Subscriptions, framework failover, offer timeouts and reconciliation.
 
 use shoal_api::check::{Findings, Found};
 use shoal_api::executor::Words;
@@ -11,7 +11,7 @@ fn offers_of(cluster: &Cluster, framework: &FrameworkId) -> Vec<OfferId> {
     rows.map(|row| row.offer.id).collect()
 }
 
-/// What a stream was told, with when it is asked for.
+/// The number of status updates sent on a stream.
 fn updates(cluster: &Cluster, at: Conn) -> usize {
     let told = cluster.notices.iter().filter(|(_, conn, _)| *conn == at);
     told.filter(|(_, _, notice)| matches!(notice, Notice::Update(_)))
@@ -71,7 +71,7 @@ fn the_next_instance_has_its_own_description_and_is_told_what_nobody_acknowledge
     let state = cluster.masters[&leader].state();
     let row = state.offers.framework(&same).expect("it is there");
     assert_eq!(&*row.info.name, "next");
-    // Until it acknowledges, it is told again: after 10 s, then after twice as long each time.
+    // An unacknowledged update is resent after 10 s, and the interval then doubles.
     let mut times = Vec::new();
     for second in 1..=75 {
         let before = updates(&cluster, next);
