@@ -213,39 +213,23 @@ impl Master {
         )
     }
 
-    pub(crate) fn refuse_session(&mut self, conn: Conn) {
+    pub(crate) fn refuse_session(&mut self, conn: Conn, refusal: SessionRefusal) {
         self.sessions.remove(conn);
-        self.tell_agent(conn, MasterMessage::Refused(SessionRefusal::Unavailable));
+        self.tell_agent(conn, MasterMessage::Refused(refusal));
         self.outputs.push_back(Output::CloseSession(conn));
     }
 
     pub(crate) fn session_settled(&mut self, conn: Conn, outcome: Outcome) {
-        let refusal = match outcome {
-            Outcome::Offers(Ok(shoal_offers::Outcome::Session { agent, epoch })) => {
-                self.session_opened(conn, agent, epoch);
-                return;
-            }
-            Outcome::Offers(Err(Refusal::Session(refusal))) => refusal,
+        if let Outcome::Offers(Ok(shoal_offers::Outcome::Session { agent, epoch })) = outcome {
+            return self.session_opened(conn, agent, epoch);
+        }
+        let refusal = match outcome.into_offers_refusal() {
+            Some(Refusal::Session(refusal)) => refusal,
             // The limit may clear, so the agent should retry.
-            Outcome::Offers(Err(Refusal::TooMany { .. })) => SessionRefusal::Unavailable,
-            Outcome::Offers(Err(refusal)) => {
-                SessionRefusal::Invalid(Arc::from(refusal.to_string()))
-            }
-            Outcome::Offers(Ok(_))
-            | Outcome::RunCreated(_)
-            | Outcome::Deployed(_)
-            | Outcome::Batch(_)
-            | Outcome::JobsChanged(_)
-            | Outcome::RecordsChanged(_)
-            | Outcome::Kv(_)
-            | Outcome::RunKilled(_)
-            | Outcome::SlotsTaken
-            | Outcome::Charter
-            | Outcome::Malformed => SessionRefusal::Unavailable,
+            Some(Refusal::TooMany { .. }) | None => SessionRefusal::Unavailable,
+            Some(refusal) => SessionRefusal::Invalid(Arc::from(refusal.to_string())),
         };
-        self.sessions.remove(conn);
-        self.tell_agent(conn, MasterMessage::Refused(refusal));
-        self.outputs.push_back(Output::CloseSession(conn));
+        self.refuse_session(conn, refusal);
     }
 
     fn session_opened(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
@@ -269,8 +253,7 @@ impl Master {
             },
         );
         self.send_dependencies(agent, epoch);
-        let desired: Vec<Desired> = self.state.offers.desired(agent).collect();
-        for desired in desired {
+        for desired in Vec::from_iter(self.state.offers.desired(agent)) {
             self.want(agent, epoch, desired);
         }
         self.forget_unknown(conn, agent, epoch);
@@ -428,8 +411,7 @@ impl Master {
         for (agent, _) in open {
             self.session_changed(agent);
             if let Some(epoch) = self.commanded(agent) {
-                let desired: Vec<Desired> = self.state.offers.desired(agent).collect();
-                for desired in desired {
+                for desired in Vec::from_iter(self.state.offers.desired(agent)) {
                     self.want(agent, epoch, desired);
                 }
             }
@@ -442,7 +424,12 @@ impl Master {
         }
     }
 
-    fn submit_close(&mut self, agent: AgentId, epoch: Epoch, restarting: Option<Duration>) {
+    pub(crate) fn submit_close(
+        &mut self,
+        agent: AgentId,
+        epoch: Epoch,
+        restarting: Option<Duration>,
+    ) {
         let command = OffersCommand::SessionClosed {
             agent,
             epoch,

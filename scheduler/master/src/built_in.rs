@@ -206,7 +206,7 @@ impl Join<'_> {
         }
     }
 
-    fn end_slot(&mut self, slot: Slot) {
+    pub(crate) fn end_slot(&mut self, slot: Slot) {
         let row = self.state.runs.run(slot.run);
         let task = row.and_then(|row| slot.task_id(&row.spec.name).ok());
         if let Some(task) = task {

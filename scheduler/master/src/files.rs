@@ -89,9 +89,8 @@ impl Master {
         let offers = &self.state.offers;
         let gone = |row: &&AgentRow| matches!(row.presence, Presence::Unreachable { .. });
         let row = offers.agent(agent).filter(|row| !gone(row));
-        let holder = row.and_then(|row| row.presence.master());
-        let elsewhere = holder.filter(|master| *master != self.config.node);
-        let elsewhere = elsewhere.and_then(|master| self.state.charter.master_on(master));
+        let holder = self.state.session_holder(agent);
+        let elsewhere = holder.filter(|it| it.node != self.config.node);
         let here = self.sessions.conn_of(agent).map(Way::Here);
         let way = here.or_else(|| Some(Way::At(elsewhere?.raft, row?.epoch)));
         // A read is relayed only once. The first master finds the new route.

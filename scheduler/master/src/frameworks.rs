@@ -1,5 +1,7 @@
 //! The external frameworks whose streams this master holds: subscriptions, notices and reconciliation.
 
+use std::sync::Arc;
+
 use shoal_api::call::{FrameworkUpdate, ReconcileTask, Subscribe};
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::operation::OperationStatus;
@@ -11,6 +13,7 @@ use crate::limits::STREAMS;
 use crate::master::Master;
 use crate::proposals::Waiter;
 use crate::state::{LedgerCommand, Outcome};
+use crate::streams::Unacknowledged;
 
 /// A subscription that is not committed yet.
 #[derive(Clone, Copy, Debug)]
@@ -68,25 +71,11 @@ impl Master {
     }
 
     pub(crate) fn stream_settled(&mut self, conn: Conn, outcome: Outcome) {
-        let refused = match outcome {
-            Outcome::Offers(Ok(shoal_offers::Outcome::Subscribed { framework })) => {
-                self.stream_opened(conn, framework);
-                return;
-            }
-            Outcome::Offers(Err(refusal)) => Refused::Offers(refusal),
-            Outcome::Offers(Ok(_))
-            | Outcome::RunCreated(_)
-            | Outcome::Deployed(_)
-            | Outcome::Batch(_)
-            | Outcome::JobsChanged(_)
-            | Outcome::RecordsChanged(_)
-            | Outcome::Kv(_)
-            | Outcome::RunKilled(_)
-            | Outcome::SlotsTaken
-            | Outcome::Charter
-            | Outcome::Malformed => Refused::Unavailable,
-        };
-        self.refuse_stream(conn, &refused);
+        if let Outcome::Offers(Ok(shoal_offers::Outcome::Subscribed { framework })) = outcome {
+            return self.stream_opened(conn, framework);
+        }
+        let refused = outcome.into_offers_refusal().map(Refused::Offers);
+        self.refuse_stream(conn, &refused.unwrap_or(Refused::Unavailable));
     }
 
     fn stream_opened(&mut self, conn: Conn, framework: FrameworkId) {
@@ -140,13 +129,14 @@ impl Master {
             && status.update.is_some()
             && let Ok(task) = TaskId::new(&status.task)
         {
-            self.streams.update_sent(conn, task, self.now);
+            let update = Unacknowledged::Task(task);
+            self.streams.update_sent(conn, update, self.now);
         }
         if let Notice::Operation(status) = &notice
             && status.update.is_some()
         {
-            let operation = &status.operation;
-            self.streams.operation_sent(conn, operation, self.now);
+            let update = Unacknowledged::Operation(Arc::clone(&status.operation));
+            self.streams.update_sent(conn, update, self.now);
         }
         if let Notice::Rescind(offer) = &mut notice
             && let Some(held) = self.streams.get(conn)
@@ -196,21 +186,20 @@ impl Master {
         for conn in self.streams.heartbeats(self.now, every) {
             self.tell(conn, Notice::Heartbeat);
         }
-        for (conn, framework, task) in self.streams.resends(self.now) {
-            let key = self
-                .state
-                .offers
-                .find_task(&framework, &task)
-                .map(|found| found.key.clone());
-            match key.and_then(|key| self.state.offers.head_update(&key)) {
-                Some(status) => self.tell(conn, Notice::Update(status)),
-                None => self.streams.settled(conn, &task),
-            }
-        }
-        for (conn, framework, operation) in self.streams.operation_resends(self.now) {
-            match self.state.offers.pending_operation(&framework, &operation) {
-                Some(status) => self.tell(conn, Notice::Operation(status)),
-                None => self.streams.operation_settled(conn, &operation),
+        for (conn, framework, update) in self.streams.resends(self.now) {
+            let offers = &self.state.offers;
+            let notice = match &update {
+                Unacknowledged::Task(task) => {
+                    let found = offers.find_task(&framework, task);
+                    found.and_then(|it| offers.head_update(it.key).map(Notice::Update))
+                }
+                Unacknowledged::Operation(id) => offers
+                    .pending_operation(&framework, id)
+                    .map(Notice::Operation),
+            };
+            match notice {
+                Some(notice) => self.tell(conn, notice),
+                None => self.streams.settled(conn, &update),
             }
         }
         // Without a leader, an open stream would mislead its framework into waiting here.

@@ -59,14 +59,11 @@ impl Master {
         if is_admitted {
             return self.submit_kv(Waiter::Kv(ask), action, false);
         }
-        let error = Some(Error::RateExceeded.into());
-        self.kv_answer(
-            ask,
-            Ok(Outcome {
-                error,
-                ..Outcome::default()
-            }),
-        );
+        let outcome = Outcome {
+            error: Some(Error::RateExceeded.into()),
+            ..Outcome::default()
+        };
+        self.kv_answer(ask, Ok(outcome));
     }
 
     pub(crate) fn write_kv(&mut self, ask: Ask, write: shoal_kv::Write) {
@@ -102,14 +99,11 @@ impl Master {
     }
 
     pub(crate) fn kv_synced(&mut self, ask: Ask) {
-        let zxid = self.state.kv.zxid();
-        self.kv_answer(
-            ask,
-            Ok(Outcome {
-                zxid,
-                ..Outcome::default()
-            }),
-        );
+        let outcome = Outcome {
+            zxid: self.state.kv.zxid(),
+            ..Outcome::default()
+        };
+        self.kv_answer(ask, Ok(outcome));
     }
 
     /// Reports the store and its changes since the last call.
@@ -148,13 +142,7 @@ impl Master {
         };
         sessions.retain(|id| lead.kv_expiry.touch(&self.state.kv, *id, self.now));
         match toucher {
-            Toucher::Here(ask) => self.kv_answer(
-                ask,
-                Ok(Outcome {
-                    sessions,
-                    ..Outcome::default()
-                }),
-            ),
+            Toucher::Here(ask) => self.kv_answer(ask, Ok(renewed(sessions))),
             Toucher::Peer(to, request) => {
                 let message = PeerMessage::Ledger(LedgerMessage::KvTouched { request, sessions });
                 self.outputs.push_back(Output::Send { to, message });
@@ -171,13 +159,7 @@ impl Master {
 
     pub(crate) fn touched(&mut self, (generation, ask): (Generation, u64), sessions: Vec<i64>) {
         if generation == self.config.generation && self.kv.touches.remove(&Ask(ask)).is_some() {
-            self.kv_answer(
-                Ask(ask),
-                Ok(Outcome {
-                    sessions,
-                    ..Outcome::default()
-                }),
-            );
+            self.kv_answer(Ask(ask), Ok(renewed(sessions)));
         }
     }
 
@@ -200,5 +182,12 @@ impl Master {
                 Waiter::Decision(Decision::Other),
             );
         }
+    }
+}
+
+fn renewed(sessions: Vec<i64>) -> Outcome {
+    Outcome {
+        sessions,
+        ..Outcome::default()
     }
 }

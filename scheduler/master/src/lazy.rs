@@ -39,6 +39,17 @@ pub(crate) struct Decline {
     pub(crate) filters: Filters,
 }
 
+impl Decline {
+    pub(crate) fn into_command(self) -> OffersCommand {
+        OffersCommand::Declined {
+            framework: self.framework,
+            stream: self.stream,
+            offers: self.offers,
+            filters: self.filters,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Waiting {
     since: Instant,
@@ -167,15 +178,10 @@ impl Master {
 
     /// A filter starts at the call, so the time spent waiting is subtracted.
     fn submit_declines(&mut self, declines: Vec<Waiting>) {
-        for Waiting { since, decline, .. } in declines {
-            let waited = self.now.since(since);
-            let refuse = decline.filters.refuse.saturating_sub(waited);
-            let command = OffersCommand::Declined {
-                framework: decline.framework,
-                stream: decline.stream,
-                offers: decline.offers,
-                filters: Filters { refuse },
-            };
+        for mut it in declines {
+            let refuse = &mut it.decline.filters.refuse;
+            *refuse = refuse.saturating_sub(self.now.since(it.since));
+            let command = it.decline.into_command();
             self.submit(LedgerCommand::Offers(command), Waiter::Fact);
         }
     }

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use shoal_api::job::JobRunId;
 use shoal_api::offer::Offer;
 use shoal_api::ring::Ring;
 use shoal_api::{
     AgentId, Dice, FormatLevel, FrameworkId, Instant, NodeId, OfferId, RequestId, Role, Timestamp,
 };
-
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_ledger::ModuleNumber;
 use shoal_offers::allocator::{Allocator, Explanation, limits};
@@ -453,7 +451,7 @@ impl Master {
             return None;
         }
         let waiter = Waiter::Decision(decision);
-        Some(self.proposals.submit(None, command, waiter, Instant::NEVER))
+        Some(self.proposals.submit(command, waiter, Instant::NEVER))
     }
 
     pub(crate) fn decision_settled(

@@ -2,10 +2,9 @@
 //!
 //! A new leader restarts every timer, which can only extend a lease.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shoal_api::member::MemberStatus;
 use shoal_api::{AgentId, Instant, NodeId, Plant};
 use shoal_offers::{DisconnectCause, OffersCommand, Presence};
 
@@ -35,20 +34,15 @@ struct Watch {
 pub(crate) struct Leases {
     watches: BTreeMap<AgentId, Watch>,
     dead_masters: BTreeMap<NodeId, Instant>,
-    streams_ended: BTreeSet<NodeId>,
     paused_since: Option<Instant>,
     /// The earliest time of the next removal under `removal_rate`.
     next_removal: Instant,
-    look: bool,
 }
 
 impl Leases {
     /// Starts a timer for each disconnected agent in the ledger.
     pub(crate) fn over(state: &State, now: Instant) -> Leases {
-        let mut leases = Leases {
-            look: true,
-            ..Leases::default()
-        };
+        let mut leases = Leases::default();
         for (agent, row) in state.offers.agents() {
             leases.follow(agent, row.presence, now);
         }
@@ -83,10 +77,6 @@ impl Leases {
         self.watches.remove(&agent);
     }
 
-    pub(crate) fn look_now(&mut self) {
-        self.look = true;
-    }
-
     pub(crate) fn is_paused(&self) -> bool {
         self.paused_since.is_some()
     }
@@ -97,14 +87,9 @@ impl Master {
     pub(crate) fn keep_leases(&mut self) {
         self.watch_masters();
         let Some(lead) = &mut self.lead else { return };
-        lead.leases.look = false;
         let away = lead.leases.watches.len();
         let many = away >= VANISH_LEAST && away * VANISH_PART > self.state.offers.agents().count();
-        match (many, lead.leases.paused_since) {
-            (true, None) => lead.leases.paused_since = Some(self.now),
-            (false, Some(_)) => lead.leases.paused_since = None,
-            (true, Some(_)) | (false, None) => {}
-        }
+        lead.leases.paused_since = many.then(|| lead.leases.paused_since.unwrap_or(self.now));
         if lead
             .leases
             .paused_since
@@ -132,11 +117,10 @@ impl Master {
                 continue;
             };
             // Gossip can only have an outdated entry for an agent of a remote site.
-            let status = self.members.status(row.info.node);
-            let patience = match status.filter(|_| !row.info.is_confined()) {
-                Some(MemberStatus::Failed | MemberStatus::Left) => tuning.lease_failed,
-                Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving)
-                | None => tuning.lease_alive,
+            let has_failed = self.members.has_failed(row.info.node) && !row.info.is_confined();
+            let patience = match has_failed {
+                true => tuning.lease_failed,
+                false => tuning.lease_alive,
             };
             let due = self.now.since(watch.since) >= patience + watch.restarting;
             if due && !watch.ending && (rate.is_none() || *next_removal <= self.now) {
@@ -161,15 +145,15 @@ impl Master {
     fn watch_masters(&mut self) {
         let nodes: Vec<NodeId> = self.state.charter.masters().map(|info| info.node).collect();
         for node in nodes {
-            let gone = node != self.config.node && node != RUNS_HOLDER && self.has_failed(node);
+            let gone =
+                node != self.config.node && node != RUNS_HOLDER && self.members.has_failed(node);
             let Some(lead) = &mut self.lead else { return };
             if !gone {
                 lead.leases.dead_masters.remove(&node);
-                lead.leases.streams_ended.remove(&node);
                 continue;
             }
+            let first = !lead.leases.dead_masters.contains_key(&node);
             let since = *lead.leases.dead_masters.entry(node).or_insert(self.now);
-            let first = lead.leases.streams_ended.insert(node);
             if first {
                 for (framework, stream) in self.state.streams_of(node) {
                     let cause = DisconnectCause::HolderDied;
@@ -199,15 +183,6 @@ impl Master {
                         Waiter::Decision(Decision::Other),
                     );
                 }
-            }
-        }
-    }
-
-    fn has_failed(&self, node: NodeId) -> bool {
-        match self.members.status(node) {
-            Some(MemberStatus::Failed | MemberStatus::Left) => true,
-            Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving) | None => {
-                false
             }
         }
     }

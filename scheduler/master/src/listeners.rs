@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use shoal_api::ServiceSpec;
-pub use shoal_site::plan::Listener;
 use shoal_workload::Decoded;
 use shoal_workload::model::{Protocol, ProxyProtocol};
+
+pub use shoal_site::plan::Listener;
 
 /// The published ports that have options, by name.
 pub fn of(spec: &ServiceSpec) -> BTreeMap<String, Listener> {

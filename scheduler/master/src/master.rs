@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::session::SessionRefusal;
 use shoal_api::{Dice, Index, Instant, Plant, Timestamp};
 use shoal_quorum::{Quorum, RaftRole, Recovered, StartError};
 
@@ -394,7 +395,7 @@ impl Master {
         {
             self.answer(*ask, Answer::Done);
         }
-        self.proposals.submit(None, (module, body), waiter, expires);
+        self.proposals.submit((module, body), waiter, expires);
     }
 
     /// Submits a report that its agent repeats until it takes effect, so it can be dropped under load.
@@ -418,7 +419,7 @@ impl Master {
                 self.answer(ask, Answer::Refused(refused));
             }
             Waiter::Kv(ask) => self.kv_answer(ask, Err(refused)),
-            Waiter::Session(conn) => self.refuse_session(conn),
+            Waiter::Session(conn) => self.refuse_session(conn, SessionRefusal::Unavailable),
             Waiter::Stream(conn) => self.refuse_stream(conn, &refused),
             Waiter::Fact | Waiter::Decision(_) => {}
         }

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::member::DISK_FULL_TAG;
-use shoal_api::member::{Member, MemberEvent, MemberStatus};
+use shoal_api::member::{DISK_FULL_TAG, Member, MemberEvent, MemberStatus};
 use shoal_api::{FormatLevel, Incarnation, Instant, Name, NodeId, RaftId};
 use shoal_quorum::{ChangeRefusal, MembershipChange, PeerProgress};
 
@@ -65,6 +64,11 @@ impl Members {
             Some(MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving) => true,
             Some(MemberStatus::Left | MemberStatus::Failed) | None => false,
         }
+    }
+
+    /// Whether a node has failed or left. An unknown node has not.
+    pub(crate) fn has_failed(&self, node: NodeId) -> bool {
+        self.by_node.contains_key(&node) && !self.is_alive(node)
     }
 
     /// The process on a node; `None` if gossip does not know the node.
@@ -140,7 +144,6 @@ impl Master {
     }
 
     fn member_seen(&mut self, member: Member) {
-        let before = self.members.status(member.id);
         match member.tags.contains_key(DISK_FULL_TAG) {
             true => self.members.full.insert(member.id),
             false => self.members.full.remove(&member.id),
@@ -154,11 +157,6 @@ impl Master {
             name: member.name,
         };
         self.members.by_node.insert(member.id, seen);
-        if before != Some(member.status)
-            && let Some(lead) = &mut self.lead
-        {
-            lead.leases.look_now();
-        }
     }
 
     /// Records which voters have no live node.

@@ -2,18 +2,15 @@
 //!
 //! This runs for every command on every replica, so it copies little besides pointers.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Epoch, FrameworkId, NodeId, OfferId, Role, StreamId, TaskId, TaskKey, TaskState,
-    Timestamp, UpdateId,
+    Epoch, FrameworkId, NodeId, OfferId, StreamId, TaskId, TaskKey, TaskState, Timestamp,
 };
 use shoal_offers::{
-    AgentOrder, DisconnectCause, Effect, Offers, OffersCommand, Outcome, Refusal, RemovalCause,
-    Report, RescindCause,
+    AgentOrder, Effect, Offers, OffersCommand, Outcome, Refusal, RemovalCause, Report, RescindCause,
 };
 
 use crate::built_in::{JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM};
@@ -42,20 +39,16 @@ pub(crate) enum Cue {
     SessionOpened {
         master: NodeId,
     },
-    SessionClosed {
-        agent: AgentId,
-        restarting: Option<Duration>,
-    },
-    LeaseEnded {
-        agent: AgentId,
-    },
+    /// This event precedes those of the effects.
+    BeforeEffects(What),
+    /// This is the only event.
+    Only(What),
+    /// This is the only event, unless the call was ignored.
+    IfDone(What),
+    Silent,
     Subscribed {
         name: Arc<str>,
         holder: NodeId,
-    },
-    Disconnected {
-        framework: FrameworkId,
-        cause: DisconnectCause,
     },
     Removed {
         framework: FrameworkId,
@@ -65,21 +58,8 @@ pub(crate) enum Cue {
         framework: FrameworkId,
         offers: Arc<[OfferId]>,
     },
-    Declined {
-        framework: FrameworkId,
-        offers: Arc<[OfferId]>,
-        refuse: Duration,
-    },
     Rescinded {
         cause: RescindCause,
-    },
-    Suppressed {
-        framework: FrameworkId,
-        roles: BTreeSet<Role>,
-    },
-    Revived {
-        framework: FrameworkId,
-        roles: BTreeSet<Role>,
     },
     Ordered(AgentOrder),
     Kill {
@@ -87,11 +67,6 @@ pub(crate) enum Cue {
         task: Arc<str>,
         by: KilledBy,
         grace: Option<Duration>,
-    },
-    Acknowledged {
-        framework: FrameworkId,
-        task: Arc<str>,
-        update: UpdateId,
     },
     Updated {
         framework: FrameworkId,
@@ -126,20 +101,16 @@ impl Cue {
             | OffersCommand::QuotasChanged(_) => Cue::Rescinded {
                 cause: RescindCause::Wanted,
             },
-            OffersCommand::Operated {
-                framework, offers, ..
-            } => Cue::Accepted {
-                framework: framework.clone(),
-                offers: named(offers),
-            },
             OffersCommand::SessionOpened { master, .. } => Cue::SessionOpened { master: *master },
             OffersCommand::SessionClosed {
                 agent, restarting, ..
-            } => Cue::SessionClosed {
+            } => Cue::BeforeEffects(What::AgentDisconnected {
                 agent: *agent,
                 restarting: *restarting,
-            },
-            OffersCommand::LeaseEnded { agent, .. } => Cue::LeaseEnded { agent: *agent },
+            }),
+            OffersCommand::LeaseEnded { agent, .. } => {
+                Cue::BeforeEffects(What::AgentUnreachable { agent: *agent })
+            }
             OffersCommand::Subscribed { subscribe, holder }
             | OffersCommand::SubscribedWith {
                 subscribe, holder, ..
@@ -149,10 +120,10 @@ impl Cue {
             },
             OffersCommand::Disconnected {
                 framework, cause, ..
-            } => Cue::Disconnected {
+            } => Cue::Only(What::FrameworkDisconnected {
                 framework: framework.clone(),
                 cause: *cause,
-            },
+            }),
             OffersCommand::FrameworkRemoved { framework, cause } => Cue::Removed {
                 framework: framework.clone(),
                 cause: *cause,
@@ -163,15 +134,16 @@ impl Cue {
                 task,
                 update,
                 ..
-            } => Cue::Acknowledged {
+            } => Cue::IfDone(What::TaskAcknowledged {
                 framework: framework.clone(),
                 task: Arc::clone(task),
                 update: *update,
-            },
+            }),
             OffersCommand::FrameworkUpdated { framework, .. } => Cue::Updated {
                 framework: framework.clone(),
             },
             call @ (OffersCommand::Accepted { .. }
+            | OffersCommand::Operated { .. }
             | OffersCommand::Declined { .. }
             | OffersCommand::Suppressed { .. }
             | OffersCommand::Revived { .. }
@@ -183,6 +155,9 @@ impl Cue {
         match call {
             OffersCommand::Accepted {
                 framework, offers, ..
+            }
+            | OffersCommand::Operated {
+                framework, offers, ..
             } => Cue::Accepted {
                 framework: framework.clone(),
                 offers: named(offers),
@@ -192,23 +167,26 @@ impl Cue {
                 offers,
                 filters,
                 ..
-            } => Cue::Declined {
-                framework: framework.clone(),
-                offers: own(offers, framework, state),
-                refuse: filters.refuse,
+            } => match own(offers, framework, state) {
+                offers if offers.is_empty() => Cue::Silent,
+                offers => Cue::IfDone(What::OffersDeclined {
+                    framework: framework.clone(),
+                    offers,
+                    refuse: filters.refuse,
+                }),
             },
             OffersCommand::Suppressed {
                 framework, roles, ..
-            } => Cue::Suppressed {
+            } => Cue::IfDone(What::FrameworkSuppressed {
                 framework: framework.clone(),
-                roles: roles.clone(),
-            },
+                roles: roles.iter().cloned().collect(),
+            }),
             OffersCommand::Revived {
                 framework, roles, ..
-            } => Cue::Revived {
+            } => Cue::IfDone(What::FrameworkRevived {
                 framework: framework.clone(),
-                roles: roles.clone(),
-            },
+                roles: roles.iter().cloned().collect(),
+            }),
             OffersCommand::Kill {
                 framework,
                 stream,
@@ -234,7 +212,6 @@ impl Cue {
             | OffersCommand::OffersMade { .. }
             | OffersCommand::Rescinded { .. }
             | OffersCommand::TaskStatus { .. }
-            | OffersCommand::Operated { .. }
             | OffersCommand::OperationAcknowledged { .. }
             | OffersCommand::OperationsReconciled { .. }
             | OffersCommand::AgentOperated { .. }
@@ -270,12 +247,8 @@ impl Cue {
                 }
                 tell_effects(effects, offers, None, story);
             }
-            Cue::SessionClosed { agent, restarting } => {
-                story.tell(What::AgentDisconnected { agent, restarting });
-                tell_effects(effects, offers, None, story);
-            }
-            Cue::LeaseEnded { agent } => {
-                story.tell(What::AgentUnreachable { agent });
+            Cue::BeforeEffects(what) => {
+                story.tell(what);
                 tell_effects(effects, offers, None, story);
             }
             Cue::Subscribed { name, holder } => {
@@ -283,9 +256,7 @@ impl Cue {
                     story.tell(subscription(framework, name, holder, offers));
                 }
             }
-            Cue::Disconnected { framework, cause } => {
-                story.tell(What::FrameworkDisconnected { framework, cause });
-            }
+            Cue::Only(what) => story.tell(what),
             Cue::Removed { framework, cause } => {
                 story.tell(What::FrameworkRemoved { framework, cause });
                 tell_removal(effects, offers, KilledBy::Removal, story);
@@ -304,47 +275,13 @@ impl Cue {
                 let cause = Some(RescindCause::RoleGivenUp);
                 tell_effects(effects, offers, cause, story);
             }
-            Cue::Declined { .. }
-            | Cue::Suppressed { .. }
-            | Cue::Revived { .. }
-            | Cue::Kill { .. }
-            | Cue::Acknowledged { .. } => {
-                if *outcome == Outcome::Done {
-                    self.tell_done(offers, story);
-                }
-            }
-        }
-    }
-
-    fn tell_done(self, offers: &Offers, story: &mut Story<'_>) {
-        match self {
-            Cue::Declined {
-                framework,
-                offers,
-                refuse,
-            } => {
-                if !offers.is_empty() {
-                    story.tell(What::OffersDeclined {
-                        framework,
-                        offers,
-                        refuse,
-                    });
-                }
-            }
-            Cue::Suppressed { framework, roles } => {
-                let roles = roles.into_iter().collect();
-                story.tell(What::FrameworkSuppressed { framework, roles });
-            }
-            Cue::Revived { framework, roles } => {
-                let roles = roles.into_iter().collect();
-                story.tell(What::FrameworkRevived { framework, roles });
-            }
+            Cue::IfDone(what) if *outcome == Outcome::Done => story.tell(what),
             Cue::Kill {
                 framework,
                 task,
                 by,
                 grace,
-            } => {
+            } if *outcome == Outcome::Done => {
                 let id = TaskId::new(&task).ok();
                 if let Some(found) = id.and_then(|id| offers.find_task(&framework, &id)) {
                     story.tell(What::TaskKillOrdered {
@@ -355,26 +292,7 @@ impl Cue {
                     });
                 }
             }
-            Cue::Acknowledged {
-                framework,
-                task,
-                update,
-            } => story.tell(What::TaskAcknowledged {
-                framework,
-                task,
-                update,
-            }),
-            Cue::Effects
-            | Cue::SessionOpened { .. }
-            | Cue::SessionClosed { .. }
-            | Cue::LeaseEnded { .. }
-            | Cue::Subscribed { .. }
-            | Cue::Disconnected { .. }
-            | Cue::Removed { .. }
-            | Cue::Accepted { .. }
-            | Cue::Updated { .. }
-            | Cue::Ordered(_)
-            | Cue::Rescinded { .. } => unreachable!("not told by its outcome alone"),
+            Cue::IfDone(_) | Cue::Kill { .. } | Cue::Silent => {}
         }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Generation, Instant, NodeId, Plant, Plants, Principal, RequestId};
+use shoal_api::{Generation, Instant, NodeId, Plant, Plants, RequestId};
 use shoal_ledger::ModuleNumber;
 
 use crate::input::{Ask, Conn};
@@ -116,7 +116,7 @@ impl Proposals {
     /// Takes a command; it is sent with the next [`Proposals::take_unsent`].
     pub fn submit(
         &mut self,
-        principal: Option<Principal>,
+
         (module, body): (ModuleNumber, Bytes),
         waiter: Waiter,
         expires: Instant,
@@ -129,7 +129,7 @@ impl Proposals {
         };
         let forwarded = Forwarded {
             request,
-            principal,
+            principal: None,
             module,
             body,
         };

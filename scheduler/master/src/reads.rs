@@ -30,7 +30,7 @@ pub(crate) enum Then {
     /// Answer a reconciliation that another master received, on a stream that this one holds.
     ReconcileHere(FrameworkId, StreamId, Vec<ReconcileTask>),
     /// Look up a task's sandbox again.
-    ReadFile(Ask, FrameworkId, TaskId, FileRead),
+    ReadFile(Ask, FileRead),
     /// Look up a task and kill it.
     Kill(Ask, FrameworkId, TaskId, Option<Duration>),
     /// Report the zxid of the coordination store.
@@ -101,9 +101,7 @@ impl Master {
             Then::ReconcileHere(framework, stream, tasks) => {
                 self.reconcile_here(&framework, stream, &tasks);
             }
-            Then::ReadFile(ask, framework, task, read) => {
-                self.read_file_again(ask, &framework, &task, read);
-            }
+            Then::ReadFile(ask, read) => self.read_file_again(ask, read),
             Then::Kill(ask, framework, task, grace) => {
                 self.kill_again(ask, &framework, &task, grace);
             }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use shoal_api::{Index, Plant, Term};
 use shoal_ledger::{DecodeError, Entry, ModuleNumber};
-use shoal_offers::{DisconnectCause, Effect, OffersCommand};
+use shoal_offers::{DisconnectCause, Effect};
 use shoal_quorum::{Applied, Output as Raft, RaftRole, Status};
 
 use crate::charter::CharterChange;
@@ -14,7 +14,7 @@ use crate::level1;
 use crate::master::Master;
 use crate::peer::PeerMessage;
 use crate::proposals::{Outstanding, Waiter};
-use crate::state::{AppliedCommand, LedgerCommand, Outcome, State};
+use crate::state::{AppliedCommand, Outcome, State};
 
 impl Master {
     /// Handles Raft's outputs up to the next committed entry.
@@ -235,12 +235,7 @@ impl Master {
         if let shoal_offers::Outcome::Session { agent, epoch } = opened
             && self.sessions.of(*agent, *epoch).is_none()
         {
-            let command = OffersCommand::SessionClosed {
-                agent: *agent,
-                epoch: *epoch,
-                restarting: None,
-            };
-            self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+            self.submit_close(*agent, *epoch, None);
         }
         if let shoal_offers::Outcome::Subscribed { framework } = opened
             && let Some(row) = self.state.offers.framework(framework)

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::call::{Call, Filters, FrameworkCall, ReconcileTask};
+use shoal_api::call::{Call, FrameworkCall, ReconcileTask};
 use shoal_api::executor::Dismissal;
 use shoal_api::session::FileRead;
-use shoal_api::{AgentId, FrameworkId, OfferId, Plant, RaftId, StreamId, TaskId, TaskKey, Term};
+use shoal_api::{AgentId, FrameworkId, Plant, RaftId, StreamId, TaskId, TaskKey, Term};
 use shoal_builtin::RunsCommand;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
 use shoal_quorum::{MembershipChange, RaftRole};
@@ -154,15 +154,8 @@ impl Master {
             .map(|_| ())
     }
 
-    fn submit_call(
-        &mut self,
-        ask: Ask,
-        FrameworkCall {
-            framework,
-            stream,
-            mut call,
-        }: FrameworkCall,
-    ) {
+    fn submit_call(&mut self, ask: Ask, call: FrameworkCall) {
+        let (framework, stream, mut call) = (call.framework, call.stream, call.call);
         self.resolve_aliases(&framework, stream, &mut call);
         let command = match call {
             Call::Teardown => {
@@ -182,8 +175,13 @@ impl Master {
                 claim: None,
             },
             Call::Decline { offers, filters } => {
-                self.decline(ask, framework, stream, offers, filters);
-                return;
+                let decline = Decline {
+                    framework,
+                    stream,
+                    offers,
+                    filters,
+                };
+                return self.decline(ask, decline);
             }
             Call::Kill { task, agent, grace } => OffersCommand::Kill {
                 framework,
@@ -217,8 +215,7 @@ impl Master {
                 return;
             }
             Call::Reconcile(tasks) => {
-                self.reconcile(ask, framework, stream, tasks);
-                return;
+                return self.reconcile(ask, framework, stream, tasks);
             }
         };
         self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
@@ -238,33 +235,15 @@ impl Master {
         }
     }
 
-    fn decline(
-        &mut self,
-        ask: Ask,
-        framework: FrameworkId,
-        stream: StreamId,
-        offers: Vec<OfferId>,
-        filters: Filters,
-    ) {
-        let held = self.streams.conn_of(&framework, stream).is_some();
-        if held && !self.lazy.is_full() {
+    fn decline(&mut self, ask: Ask, decline: Decline) {
+        let conn = self.streams.conn_of(&decline.framework, decline.stream);
+        if conn.is_some() && !self.lazy.is_full() {
             // If this master fails first, its stream closes, which returns the offers too.
-            self.decline_lazily(Decline {
-                framework,
-                stream,
-                offers,
-                filters,
-            });
+            self.decline_lazily(decline);
             self.answer(ask, Answer::Done);
             return;
         }
-        let command = OffersCommand::Declined {
-            framework,
-            stream,
-            offers,
-            filters,
-        };
-        self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
+        self.order(ask, decline.into_command());
     }
 
     pub(crate) fn reconcile_certain(
@@ -348,44 +327,29 @@ impl Master {
         offset: u64,
         length: u32,
     ) {
-        match self.whereabouts(&framework, &task) {
-            Some((agent, key)) => {
-                let read = FileRead {
-                    request: 0,
-                    task: key,
-                    file,
-                    offset,
-                    length,
-                };
-                self.fetch_file(FileAsker::Ask(ask), agent, read);
-            }
-            None => {
-                let launch = shoal_api::LaunchIndex(0);
-                let key = TaskKey {
-                    framework: framework.clone(),
-                    task: task.clone(),
-                    launch,
-                };
-                let read = FileRead {
-                    request: 0,
-                    task: key,
-                    file,
-                    offset,
-                    length,
-                };
-                self.when_certain(Then::ReadFile(ask, framework, task, read));
-            }
+        let is_known = self.whereabouts(&framework, &task).is_some();
+        let task = TaskKey {
+            framework,
+            task,
+            launch: shoal_api::LaunchIndex(0),
+        };
+        let read = FileRead {
+            request: 0,
+            task,
+            file,
+            offset,
+            length,
+        };
+        match is_known {
+            true => self.read_file_again(ask, read),
+            false => self.when_certain(Then::ReadFile(ask, read)),
         }
     }
 
-    pub(crate) fn read_file_again(
-        &mut self,
-        ask: Ask,
-        framework: &FrameworkId,
-        task: &TaskId,
-        mut read: FileRead,
-    ) {
-        match self.whereabouts(framework, task) {
+    /// Points a read to the sandbox of its task, and starts it.
+    pub(crate) fn read_file_again(&mut self, ask: Ask, mut read: FileRead) {
+        let task = &read.task.task;
+        match self.whereabouts(&read.task.framework, task) {
             Some((agent, key)) => {
                 read.task = key;
                 self.fetch_file(FileAsker::Ask(ask), agent, read);

@@ -234,14 +234,8 @@ impl Sessions {
 
     /// Removes and returns the deferred closes whose grace period has ended.
     pub fn take_due_closes(&mut self, now: Instant) -> Vec<(AgentId, Epoch)> {
-        let mut due = Vec::new();
-        self.deferred_closes.retain(|session, deadline| {
-            if *deadline <= now {
-                due.push(*session);
-            }
-            now < *deadline
-        });
-        due
+        let due = self.deferred_closes.extract_if(.., |_, at| *at <= now);
+        due.map(|(session, _)| session).collect()
     }
 
     /// All connections, including those whose hello is not committed.

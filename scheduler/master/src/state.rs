@@ -29,6 +29,7 @@ use shoal_offers::{AgentOrder, Context, DisconnectCause, Effect, Offers, OffersC
 use crate::batch::{BATCH_MODULE, Step};
 use crate::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
 use crate::charter::{Charter, CharterChange, CharterCommand};
+use crate::config::MasterInfo;
 use crate::drains::{DrainCommand, Drains};
 use crate::edge::PINS_MODULE;
 use crate::event::{Event, What};
@@ -151,6 +152,16 @@ pub enum Outcome {
     Kv(shoal_ledger::Proto<shoal_kv::Outcome>),
     /// The deployments that a batch started, or why it changed nothing.
     Batch(Result<Vec<Deployed>, Refused>),
+}
+
+impl Outcome {
+    /// Why the offers module refused the command, if it did.
+    pub(crate) fn into_offers_refusal(self) -> Option<Refusal> {
+        let Outcome::Offers(result) = self else {
+            return None;
+        };
+        result.err()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -309,6 +320,12 @@ impl State {
             .filter(|(_, row)| row.presence.master() == Some(node))
             .map(|(agent, row)| (agent, row.epoch))
             .collect()
+    }
+
+    /// The master that holds an agent's session.
+    pub(crate) fn session_holder(&self, agent: AgentId) -> Option<&MasterInfo> {
+        let node = self.offers.agent(agent)?.presence.master()?;
+        self.charter.master_on(node)
     }
 
     /// The subscriptions that a node's master holds.
@@ -647,23 +664,8 @@ impl Join<'_> {
                     Err(refusal) => return Outcome::RunKilled(Err(refusal)),
                 };
                 self.tell(What::RunKillOrdered { run });
-                let name = self
-                    .state
-                    .runs
-                    .run(run)
-                    .map(|row| Arc::clone(&row.spec.name));
                 for slot in placed {
-                    let Some(Ok(task)) = name.as_ref().map(|name| slot.task_id(name)) else {
-                        continue;
-                    };
-                    // A task that ended meanwhile needs no kill.
-                    let _ = self.offers(OffersCommand::Kill {
-                        framework: runs_framework(),
-                        stream: Some(RUNS_STREAM),
-                        task: Arc::from(task.as_str()),
-                        agent: None,
-                        grace: None,
-                    });
+                    self.end_slot(slot);
                 }
                 Outcome::RunKilled(Ok(()))
             }

@@ -14,6 +14,13 @@ const RESEND: Duration = Duration::from_secs(10);
 /// The longest interval between resends. Source: Mesos.
 const RESEND_MOST: Duration = Duration::from_secs(600);
 
+/// The subject of an unacknowledged status update.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unacknowledged {
+    Task(TaskId),
+    Operation(Arc<str>),
+}
+
 /// One subscription.
 #[derive(Debug)]
 pub struct Stream {
@@ -21,8 +28,7 @@ pub struct Stream {
     pub stream: StreamId,
     pub aliases: Aliases,
     heartbeat: Instant,
-    resends: BTreeMap<TaskId, (Instant, Duration)>,
-    operations: BTreeMap<Arc<str>, (Instant, Duration)>,
+    resends: BTreeMap<Unacknowledged, (Instant, Duration)>,
 }
 
 /// All streams of this master.
@@ -59,7 +65,6 @@ impl Streams {
                 heartbeat,
                 aliases: Aliases::default(),
                 resends: BTreeMap::new(),
-                operations: BTreeMap::new(),
             },
         );
     }
@@ -91,9 +96,9 @@ impl Streams {
     }
 
     /// Starts the resend timer of an update that needs an acknowledgement.
-    pub fn update_sent(&mut self, conn: Conn, task: TaskId, now: Instant) {
+    pub fn update_sent(&mut self, conn: Conn, update: Unacknowledged, now: Instant) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
-            stream.resends.insert(task, (now + RESEND, RESEND));
+            stream.resends.insert(update, (now + RESEND, RESEND));
         }
     }
 
@@ -109,58 +114,28 @@ impl Streams {
         due
     }
 
-    /// The updates whose resend timer has expired. Each interval doubles.
-    pub fn resends(&mut self, now: Instant) -> Vec<(Conn, FrameworkId, TaskId)> {
+    /// The updates whose resend timer has expired, those of tasks first. Each interval doubles.
+    pub fn resends(&mut self, now: Instant) -> Vec<(Conn, FrameworkId, Unacknowledged)> {
         let mut all = Vec::new();
         for (conn, stream) in &mut self.by_conn {
-            for task in due(&mut stream.resends, now) {
-                all.push((*conn, stream.framework.clone(), task));
+            for (update, (at, interval)) in &mut stream.resends {
+                if *at <= now {
+                    *interval = (*interval * 2).min(RESEND_MOST);
+                    *at = now + *interval;
+                    all.push((*conn, stream.framework.clone(), update.clone()));
+                }
             }
         }
+        all.sort_by_key(|(.., it)| matches!(it, Unacknowledged::Operation(_)));
         all
-    }
-
-    pub fn operation_sent(&mut self, conn: Conn, operation: &Arc<str>, now: Instant) {
-        if let Some(stream) = self.by_conn.get_mut(&conn) {
-            let due = (now + RESEND, RESEND);
-            stream.operations.insert(Arc::clone(operation), due);
-        }
-    }
-
-    pub fn operation_resends(&mut self, now: Instant) -> Vec<(Conn, FrameworkId, Arc<str>)> {
-        let mut all = Vec::new();
-        for (conn, stream) in &mut self.by_conn {
-            for operation in due(&mut stream.operations, now) {
-                all.push((*conn, stream.framework.clone(), operation));
-            }
-        }
-        all
-    }
-
-    pub fn operation_settled(&mut self, conn: Conn, operation: &Arc<str>) {
-        if let Some(stream) = self.by_conn.get_mut(&conn) {
-            stream.operations.remove(operation);
-        }
     }
 
     /// Stops the timer of an update that is not pending any more.
-    pub fn settled(&mut self, conn: Conn, task: &TaskId) {
+    pub fn settled(&mut self, conn: Conn, update: &Unacknowledged) {
         if let Some(stream) = self.by_conn.get_mut(&conn) {
-            stream.resends.remove(task);
+            stream.resends.remove(update);
         }
     }
-}
-
-fn due<K: Clone + Ord>(waiting: &mut BTreeMap<K, (Instant, Duration)>, now: Instant) -> Vec<K> {
-    let mut due = Vec::new();
-    for (key, (at, interval)) in waiting {
-        if *at <= now {
-            *interval = (*interval * 2).min(RESEND_MOST);
-            *at = now + *interval;
-            due.push(key.clone());
-        }
-    }
-    due
 }
 
 #[cfg(test)]
@@ -172,22 +147,22 @@ mod tests {
         let mut streams = Streams::default();
         let framework = FrameworkId::new("f").unwrap();
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        let (conn, operation) = (Conn(1), Arc::from("o"));
-        streams.operation_sent(conn, &operation, at(0));
-        assert!(streams.operation_resends(at(99)).is_empty(), "no stream");
+        let (conn, operation) = (Conn(1), Unacknowledged::Operation(Arc::from("o")));
+        streams.update_sent(conn, operation.clone(), at(0));
+        assert!(streams.resends(at(99)).is_empty(), "no stream");
         streams.open(conn, framework.clone(), StreamId(1), Instant::NEVER);
-        streams.operation_sent(conn, &operation, at(0));
-        let all = vec![(conn, framework, Arc::clone(&operation))];
+        streams.update_sent(conn, operation.clone(), at(0));
+        let all = vec![(conn, framework, operation.clone())];
         let mut times = Vec::new();
         for second in 0..80 {
-            let due = streams.operation_resends(at(second));
+            let due = streams.resends(at(second));
             if !due.is_empty() {
                 assert_eq!(due, all);
                 times.push(second);
             }
         }
         assert_eq!(times, [10, 30, 70]);
-        streams.operation_settled(conn, &operation);
-        assert!(streams.operation_resends(at(9_999)).is_empty());
+        streams.settled(conn, &operation);
+        assert!(streams.resends(at(9_999)).is_empty());
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use shoal_api::FormatLevel;
-pub use shoal_kv::limits::SHARE_DEPTH;
 use shoal_kv::{Share, Write, path};
 use shoal_ledger::records::{Record, Records};
+
+pub use shoal_kv::limits::SHARE_DEPTH;
 
 /// The first level at which every master enforces teams.
 pub const LEVEL: FormatLevel = FormatLevel(3);

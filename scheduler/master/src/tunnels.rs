@@ -2,8 +2,8 @@
 //!
 //! Delivery is best effort. A requester retries a tunnel, and a message to an executor can be lost, as in Mesos.
 
+use shoal_api::AgentId;
 use shoal_api::session::{MasterMessage, Tunnel};
-use shoal_api::{AgentId, NodeId};
 
 use crate::input::Output;
 use crate::master::Master;
@@ -15,11 +15,8 @@ impl Master {
         if self.open_tunnel_here(agent, tunnel.clone()) {
             return;
         }
-        let row = self.state.offers.agent(agent);
-        let holder = row.and_then(|row| row.presence.master());
-        let elsewhere = holder.filter(|master: &NodeId| *master != self.config.node);
-        let elsewhere = elsewhere.and_then(|master| self.state.charter.master_on(master));
-        if let Some(holder) = elsewhere {
+        let holder = self.state.session_holder(agent);
+        if let Some(holder) = holder.filter(|it| it.node != self.config.node) {
             let to = holder.raft;
             let message = PeerMessage::Ledger(LedgerMessage::OpenTunnel { agent, tunnel });
             self.outputs.push_back(Output::Send { to, message });

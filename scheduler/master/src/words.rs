@@ -26,9 +26,7 @@ impl Master {
             self.tell_agent(conn, MasterMessage::Words(words));
             return;
         }
-        let row = self.state.offers.agent(agent);
-        let holder = row.and_then(|row| row.presence.master());
-        let to = holder.and_then(|node| self.state.charter.master_on(node));
+        let to = self.state.session_holder(agent);
         if let Some(to) = to.map(|info| info.raft).filter(|_| via == Via::Here) {
             let message = PeerMessage::Ledger(LedgerMessage::ToExecutor { agent, words });
             self.outputs.push_back(Output::Send { to, message });

@@ -12,11 +12,6 @@ mod sites;
 mod standbys;
 mod volumes;
 
-pub use pins::pins_framework;
-pub(crate) use pins::{PINS_MODULE, PINS_STREAM};
-pub(crate) use plans::SentPlans;
-pub use sites::Site;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,6 +19,11 @@ use shoal_api::{AgentId, FormatLevel, Instant};
 
 use crate::master::Master;
 use crate::scans::Deadlines;
+
+pub use pins::pins_framework;
+pub(crate) use pins::{PINS_MODULE, PINS_STREAM};
+pub(crate) use plans::SentPlans;
+pub use sites::Site;
 
 /// The leader's timers. A new leader restarts them.
 #[derive(Debug, Default)]
