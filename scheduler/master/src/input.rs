@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::call::FrameworkUpdate;
-use shoal_api::job::JobRefusal;
 use shoal_api::member::MemberEvent;
 use shoal_api::notice::Notice;
 use shoal_api::operation::Change;
@@ -13,17 +12,21 @@ use shoal_api::service::Deployed;
 use shoal_api::session::{AgentMessage, FileError, FilePiece, MasterMessage, Tunnel};
 use shoal_api::{
     AgentId, FormatLevel, FrameworkId, Index, Instant, NodeId, Principal, Protocol, RaftId, Role,
-    RunId, RunRefusal, RunSpec, ServiceRefusal, StreamId, TaskId, Term, Timestamp, Weight,
+    RunId, RunSpec, StreamId, TaskId, Term, Timestamp, Weight,
 };
 use shoal_builtin::{JobsCommand, ServicesCommand};
-use shoal_ledger::ModuleNumber;
+use shoal_ledger::{ModuleNumber, Proto};
 use shoal_offers::allocator::Explanation;
-use shoal_offers::{AgentOrder, MaintenanceOrder, QuotaChange, Refusal};
+use shoal_offers::{AgentOrder, MaintenanceOrder, QuotaChange};
 use shoal_quorum::{Batch, Membership, PeerProgress, Snapshot, Ticket};
 
-use crate::event::EntryEvents;
+use crate::config::MasterInfo;
+use crate::ledger::batch;
+use crate::ledger::drains::command::DrainCommand;
+use crate::ledger::events::EntryEvents;
+use crate::ledger::refusal::Refused;
+use crate::ledger::state::State;
 use crate::peer::PeerMessage;
-use crate::state::State;
 
 /// The connection of an agent or a framework. The shell assigns the number and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -137,7 +140,7 @@ pub enum Request {
     /// Drain, deactivate or reactivate an agent, or mark it gone.
     OrderAgent(AgentOrder),
     /// Start a migrating drain or a rebalance, for an operator.
-    Drain(crate::drains::DrainCommand),
+    Drain(DrainCommand),
     /// Commit a transaction of records.
     ChangeRecords(shoal_ledger::records::Transaction),
     /// Change quotas of roles, for an operator.
@@ -171,7 +174,7 @@ pub enum Request {
     /// Raise the ledger to the newest format level. Only the leader does this.
     FinalizeUpgrade,
     /// Commit changes together or not at all.
-    Batch(Vec<crate::batch::Step>),
+    Batch(Vec<batch::Step>),
     /// Write Shoal's own entries in the coordination store, like [`KvRequest::Internal`]. This request can be fenced.
     WriteKv(Box<shoal_kv::Write>),
     /// Handle a request only as the leader of this term. Its command is never forwarded to a later leader, and a
@@ -244,101 +247,6 @@ pub struct View {
     pub replace_dead: Duration,
 }
 
-/// Why a request is refused.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
-pub enum Refused {
-    /// No leader can be asked. Nothing changed; it is safe to ask again.
-    #[error("no leader answered in time; try again")]
-    Unavailable,
-    /// The request was sent to a leader, and nothing came back in time. It may have taken effect, or may yet.
-    #[error("no leader answered in time; the request may have been applied")]
-    Unanswered,
-    /// This master's disk is full. Nothing changed.
-    #[error("this master's disk is full; free space in its data directory, or ask another master")]
-    NoRoom,
-    /// Too many requests are pending. Nothing changed; retry later.
-    #[error("too many requests are waiting for the leader; try again later")]
-    Busy,
-    /// The ledger refused the call of a framework.
-    #[error("{0}")]
-    Offers(Refusal),
-    #[error("{0}")]
-    Run(RunRefusal),
-    #[error("{0}")]
-    Service(ServiceRefusal),
-    #[error("{0}")]
-    Job(JobRefusal),
-    #[error("task {0} does not exist")]
-    NoSuchTask(TaskId),
-    #[error("task {0} has ended")]
-    TaskEnded(TaskId),
-    /// A membership change, leadership transfer or upgrade was refused.
-    #[error("{0}")]
-    Quorum(Arc<str>),
-    /// The command would not fit in an entry. Nothing changed; split the request.
-    #[error(
-        "the request exceeds the limit of {} bytes for one ledger write; split it into several requests",
-        crate::limits::ASKED_BYTES
-    )]
-    TooLarge,
-    /// The request needs a higher format level than the cluster has. Nothing changed. Masters never send
-    /// this to each other.
-    #[error(
-        "this request needs format level {0}; upgrade every master, then run `shoal upgrade finalize`"
-    )]
-    NeedsLevel(FormatLevel),
-    /// A disk filled up while the request was in progress, so it may still take effect. Masters never send this
-    /// to each other.
-    #[error("the disk is full on {0}; the request may still take effect once there is free space")]
-    StalledByFullDisk(Arc<str>),
-    /// Too few voters can write, because the disks of the named masters are full. Nothing changed. Masters never
-    /// send this to each other.
-    #[error("the disk is full on {0}, so no majority of masters can write; free space there")]
-    QuorumDiskFull(Arc<str>),
-    /// The records changed after the transaction read them.
-    #[error("another request changed the same records; retry")]
-    Conflict,
-    /// A transaction of a [`Request::WriteKv`] failed. The others may have been applied.
-    #[error("{0}")]
-    Kv(Arc<str>),
-}
-
-impl Refused {
-    /// Whether a full disk is the cause, and nothing changed.
-    pub fn is_disk_full(&self) -> bool {
-        matches!(self, Refused::NoRoom | Refused::QuorumDiskFull(_))
-    }
-
-    /// Whether a subscriber receives this as an ERROR event. Otherwise it gets no stream.
-    pub fn is_event(&self) -> bool {
-        match self {
-            Refused::Offers(
-                Refusal::FrameworkRemoved
-                | Refusal::InvalidFramework(_)
-                | Refusal::PrincipalChanged
-                | Refusal::TooMany { .. },
-            )
-            | Refused::TooLarge => true,
-            Refused::Offers(_)
-            | Refused::Unavailable
-            | Refused::Unanswered
-            | Refused::NoRoom
-            | Refused::Busy
-            | Refused::Run(_)
-            | Refused::Service(_)
-            | Refused::Job(_)
-            | Refused::NoSuchTask(_)
-            | Refused::TaskEnded(_)
-            | Refused::NeedsLevel(_)
-            | Refused::StalledByFullDisk(_)
-            | Refused::QuorumDiskFull(_)
-            | Refused::Conflict
-            | Refused::Kv(_)
-            | Refused::Quorum(_) => false,
-        }
-    }
-}
-
 /// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Output {
@@ -389,7 +297,7 @@ pub enum Output {
     /// The leader, the term or the membership has changed.
     Status(Leadership),
     /// The address book of all masters, whenever it changes.
-    Book(Vec<crate::config::MasterInfo>),
+    Book(Vec<MasterInfo>),
     /// The events of an entry, in log order and after the entry's other outputs.
     Events(EntryEvents),
     /// A snapshot has replaced the ledger, so there are no events up to this index.
@@ -425,4 +333,14 @@ pub struct Leadership {
     /// Whether this master is the leader.
     pub leading: bool,
     pub membership: Membership,
+}
+
+impl From<batch::Step> for Request {
+    fn from(step: batch::Step) -> Request {
+        match step {
+            batch::Step::Services(command) => Request::ChangeServices(command),
+            batch::Step::Jobs(command) => Request::ChangeJobs(command),
+            batch::Step::Records(Proto(writes)) => Request::ChangeRecords(writes),
+        }
+    }
 }

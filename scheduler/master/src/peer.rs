@@ -5,11 +5,13 @@ use serde::{Deserialize, Serialize};
 use shoal_api::call::ReconcileTask;
 use shoal_api::executor::Words;
 use shoal_api::session::{FileError, FilePiece, FileRead, Tunnel};
-use shoal_api::{AgentId, FrameworkId, Incarnation, Index, Principal, RaftId, RequestId, StreamId};
+use shoal_api::{
+    AgentId, FormatLevel, FrameworkId, Incarnation, Index, Principal, RaftId, RequestId, StreamId,
+};
 use shoal_ledger::{ModuleNumber, StateHash};
 use shoal_offers::allocator::Explanation;
 
-use crate::input::Refused;
+use crate::ledger::refusal::Refused;
 
 /// A message between two masters (or, `Forward` only, from the bench).
 #[derive(Clone, Debug)]
@@ -103,4 +105,35 @@ pub struct Forwarded {
     pub principal: Option<Principal>,
     pub module: ModuleNumber,
     pub body: Bytes,
+}
+
+impl LedgerMessage {
+    /// The lowest level at which every master can decode this message.
+    pub fn required_level(&self) -> FormatLevel {
+        match self {
+            LedgerMessage::Forward { .. }
+            | LedgerMessage::Refused { .. }
+            | LedgerMessage::Applied { .. }
+            | LedgerMessage::Reconcile { .. }
+            | LedgerMessage::ReadFile { .. }
+            | LedgerMessage::FilePiece { .. }
+            | LedgerMessage::Hash { .. }
+            | LedgerMessage::Removed { .. }
+            | LedgerMessage::Explain { .. }
+            | LedgerMessage::Explained { .. }
+            | LedgerMessage::ToExecutor { .. }
+            | LedgerMessage::ToFramework { .. }
+            | LedgerMessage::OpenTunnel { .. } => FormatLevel::FIRST,
+            LedgerMessage::KvTouch { .. } | LedgerMessage::KvTouched { .. } => FormatLevel(2),
+        }
+    }
+}
+
+/// How a message reached this master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Via {
+    /// From its sender.
+    Here,
+    /// From another master. It is not relayed again.
+    Relayed,
 }

@@ -24,7 +24,7 @@ fn web(instances: u32) -> ServiceSpec {
     ServiceSpec {
         instances,
         kind: ServiceKind::Counted,
-        ..everywhere::everywhere()
+        ..system_services::everywhere()
     }
 }
 

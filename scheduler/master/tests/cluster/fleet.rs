@@ -5,7 +5,7 @@ use shoal_api::task::Demand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{Fleet, JobsCommand, ServicesCommand};
 
-use super::everywhere::everywhere;
+use super::system_services::everywhere;
 use super::*;
 
 const MASTER: RaftId = RaftId(1);

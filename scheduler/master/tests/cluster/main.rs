@@ -18,22 +18,22 @@ use shoal_master::{
 };
 use shoal_offers::{OffersCommand, RemovalCause};
 
-mod aside;
 mod commits;
 mod declines;
+mod disk_full;
 mod drains;
 mod edge;
-mod everywhere;
 mod files;
 mod fleet;
 mod hoarding;
-mod long;
-mod placing;
+mod large_commands;
+mod placement;
 mod redirects;
 mod restore;
-mod silence;
-mod starts;
+mod run_starts;
+mod session_timeouts;
 mod subscriptions;
+mod system_services;
 mod upgrade;
 
 struct Cluster {

@@ -1,0 +1,447 @@
+//! The leader's rounds of placement for services, jobs and runs.
+//!
+//! The allocator chooses whose turn it is on each agent, among built-in and external frameworks alike. The turn of a
+//! built-in framework is *held* here and never committed by itself: the planner uses it as an offer, and one
+//! [`Placed`] command records the offer and its tasks. The allocator counts a held offer in the framework's share.
+//!
+//! A round plans all held offers. The plan of services is committed in *slices*, each with all tasks of some agents.
+//!
+//! A large plan takes several steps of the master, which all read one image of the ledger. Each slice is checked against
+//! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use serde::Serialize;
+use shoal_api::call::{Filters, Launch};
+use shoal_api::limits::TASKS_PER_ACCEPT;
+use shoal_api::offer::Offer;
+use shoal_api::{AgentId, AgentInfo, FrameworkId, Instant, OfferId, Origin};
+use shoal_builtin::limits::PLACEMENTS_PER_PLAN;
+use shoal_builtin::services::{self, Backlog, Claim, Moment, Planner};
+use shoal_builtin::{Fleet as _, Placement, Plan};
+use shoal_offers::allocator::NewOffer;
+use shoal_offers::{OffersCommand, RescindCause};
+
+use crate::ledger::built_in::placed::{Accept, PLACED_MODULE, Placed};
+use crate::ledger::built_in::{jobs_framework, runs_framework, services_framework, stream_of};
+use crate::ledger::compat::level2;
+use crate::ledger::state::{LedgerCommand, State, claim_of};
+use crate::limits::{
+    COMMAND_BYTES, PLANNING_INTERVAL, PLANNING_WORK, SLICES_GUARANTEED, SLICES_IN_FLIGHT,
+};
+use crate::master::Master;
+use crate::replication::proposals::Decision;
+
+/// The leader's state of placement.
+///
+/// # Invariants
+/// - each agent is in at most one held offer, slice or command in flight, so the number of agents bounds them;
+/// - a round starts only when the ledger has applied all commands of the previous one.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    /// Offers that wait for the next round.
+    held: Vec<NewOffer>,
+    planning: Option<Planning>,
+    /// Placements of services that wait for a slice, each with its agent as the planner saw it.
+    planned: VecDeque<(Offer, Placement<Claim>, Arc<AgentInfo>)>,
+    /// What they were planned for.
+    backlog: Backlog,
+    /// The slices that this round has built.
+    slices: usize,
+    is_contested: bool,
+    /// Commands that the ledger has yet to apply.
+    in_flight: usize,
+    /// Whether this round answers committed offers, as all rounds do below format level 3.
+    is_replicated: bool,
+    /// Whether a built-in framework may have offers to answer.
+    pub(crate) is_due: bool,
+    /// Whether agents have returned to the allocator without a commit, which would otherwise start its next pass.
+    pub(crate) has_released: bool,
+}
+
+/// An unfinished plan of services.
+#[derive(Debug)]
+struct Planning {
+    planner: Planner,
+    offers: Vec<Offer>,
+    moment: Moment,
+    /// The ledger at the first step. A plan of one step needs no image.
+    image: Option<Box<State>>,
+    resume_at: Instant,
+    /// Whether services have asked for offers since the first step.
+    is_revived: bool,
+}
+
+impl Round {
+    /// The state of a new leader, which may find committed offers.
+    pub(crate) fn new() -> Round {
+        Round {
+            is_due: true,
+            ..Round::default()
+        }
+    }
+    /// Whether tasks are planned that the ledger does not have yet.
+    pub(crate) fn is_active(&self) -> bool {
+        self.in_flight > 0 || self.planning.is_some() || !self.planned.is_empty()
+    }
+
+    /// A framework has new work.
+    pub(crate) fn revived(&mut self, framework: &FrameworkId) {
+        if *framework != services_framework() {
+            self.is_contested |= self.is_active();
+        } else if let Some(planning) = &mut self.planning {
+            planning.is_revived = true;
+        }
+    }
+
+    /// Ends a contested round that has had its guaranteed slices. Returns the offers that it gives up.
+    fn give_way(&mut self, state: &State, now: Instant) -> Vec<Offer> {
+        if self.slices > 0 && !self.is_contested {
+            let own = services_framework();
+            self.is_contested = self.held.iter().any(|it| it.framework != own)
+                || self.backlog.is_outdated(&state.services, now);
+        }
+        match self.is_contested && self.slices >= SLICES_GUARANTEED {
+            true => self.planned.drain(..).map(|(offer, ..)| offer).collect(),
+            false => Vec::new(),
+        }
+    }
+
+    /// Takes the offers that need no commit out of the allocator's plan.
+    pub(crate) fn hold(&mut self, state: &State, offers: &mut Vec<NewOffer>) {
+        if !level2::replicates_built_in_offers(state.level()) {
+            let own = planned_frameworks();
+            (self.held).extend(offers.extract_if(.., |it| own.contains(&it.framework)));
+            self.is_due |= !self.held.is_empty();
+        }
+    }
+
+    /// The ledger has applied a command of this round.
+    pub(crate) fn applied(&mut self) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+        self.is_due = true;
+    }
+}
+
+/// The framework of pins is not among them: it numbers its tasks by the ids of committed offers.
+fn planned_frameworks() -> [FrameworkId; 3] {
+    [runs_framework(), services_framework(), jobs_framework()]
+}
+
+impl Master {
+    /// Continues the current round, or starts the next one.
+    pub(crate) fn place_built_in(&mut self) {
+        let Some(lead) = self.lead.as_mut().filter(|_| self.proposals.has_room()) else {
+            return;
+        };
+        if lead.round.is_due && !lead.round.is_active() {
+            lead.round.is_due = false;
+            lead.round.is_replicated = level2::replicates_built_in_offers(self.state.level());
+            let offers = self.take_offers(&runs_framework());
+            if !offers.is_empty() {
+                let plan = shoal_builtin::plan(&self.state.runs, &self.state.fleet(), &offers);
+                let placements = self.decline_rest(offers, plan);
+                self.accept(placements);
+            }
+            self.plan_services();
+            let offers = self.take_offers(&jobs_framework());
+            if !offers.is_empty() {
+                let plan = self.plan_jobs(&offers);
+                let placements = self.decline_rest(offers, plan);
+                self.accept(placements);
+            }
+            self.place_pins();
+        }
+        self.continue_planning();
+        while let Some(slice) = self.next_slice() {
+            self.accept(slice);
+        }
+    }
+
+    /// The offers that a framework may plan with.
+    fn take_offers(&mut self, framework: &FrameworkId) -> Vec<Offer> {
+        let committed = self.state.offers.offers_of(framework).map(|row| &row.offer);
+        if self.is_round_replicated() {
+            return committed.cloned().collect();
+        }
+        // They date from before the upgrade.
+        let offers: Vec<OfferId> = committed.map(|offer| offer.id).collect();
+        if !offers.is_empty() {
+            let cause = RescindCause::Wanted;
+            self.decide_placement(OffersCommand::Rescinded { offers, cause });
+        }
+        let Some(lead) = &mut self.lead else {
+            return Vec::new();
+        };
+        let own = (lead.round.held).extract_if(.., |it| it.framework == *framework);
+        let (fresh, stale): (Vec<_>, Vec<_>) = own.partition(|it| is_fresh(&self.state, it));
+        lead.release(stale.iter().map(|offer| offer.agent));
+        let offers = fresh.into_iter().zip(0..).map(|(new, number)| Offer {
+            id: OfferId {
+                origin: Origin::default(),
+                number,
+            },
+            framework: new.framework,
+            agent: new.agent,
+            role: new.role,
+            resources: new.resources,
+        });
+        offers.collect()
+    }
+
+    fn moment(&self) -> Option<Moment> {
+        let time = self.lead.as_ref()?.ledger_time(self.now);
+        Some(Moment {
+            level: self.state.level(),
+            ..Moment::new(time, self.wall)
+        })
+    }
+
+    fn plan_services(&mut self) {
+        let offers = self.take_offers(&services_framework());
+        let Some(now) = self.moment().filter(|_| !offers.is_empty()) else {
+            return;
+        };
+        let Some(lead) = &mut self.lead else { return };
+        let limit = match std::mem::take(&mut lead.round.is_contested) {
+            true => SLICES_GUARANTEED * self.config.tuning.slice_tasks,
+            false => usize::MAX,
+        };
+        lead.round.planning = Some(Planning {
+            planner: Planner::new(&self.state.services, now.time, limit),
+            offers,
+            moment: now,
+            image: None,
+            resume_at: self.now,
+            is_revived: false,
+        });
+        self.continue_planning();
+    }
+
+    /// When the next step of planning is due.
+    pub(crate) fn next_planning(&self) -> Option<Instant> {
+        let planning = self.lead.as_ref()?.round.planning.as_ref()?;
+        self.proposals.has_room().then_some(planning.resume_at)
+    }
+
+    /// Takes one step of planning, if one is due.
+    fn continue_planning(&mut self) {
+        let Some(lead) = &mut self.lead else { return };
+        let Some(mut own) = lead.round.planning.take_if(|it| it.resume_at <= self.now) else {
+            return;
+        };
+        let state = own.image.as_deref().unwrap_or(&self.state);
+        let (fleet, budget) = (
+            state.fleet(),
+            PLANNING_WORK * self.config.tuning.slice_tasks,
+        );
+        let now = own.moment.with(&fleet);
+        let Some((plan, backlog)) = own.planner.step(&state.services, now, &own.offers, budget)
+        else {
+            own.image
+                .get_or_insert_with(|| Box::new(self.state.clone()));
+            own.resume_at = self.now + PLANNING_INTERVAL;
+            lead.round.planning = Some(own);
+            return;
+        };
+        if own.is_revived {
+            // A decline would hide the unused offers from instances that the image lacks.
+            let used = BTreeSet::from_iter(plan.placements.iter().map(|it| it.offer));
+            let unused = Vec::from_iter(own.offers.extract_if(.., |it| !used.contains(&it.id)));
+            self.postpone(unused);
+        }
+        let placements = self.decline_rest(own.offers, plan);
+        let state = own.image.as_deref().unwrap_or(&self.state);
+        let planned = placements.into_iter().map(|(offer, placement)| {
+            let row = state
+                .offers
+                .agent(offer.agent)
+                .expect("the planner knows the agent");
+            (offer, placement, Arc::clone(row.info.content()))
+        });
+        if let Some(lead) = &mut self.lead {
+            lead.round.planned = planned.collect();
+            (lead.round.backlog, lead.round.slices) = (backlog, 0);
+        }
+    }
+
+    /// Builds the tasks of the next agents, if the ledger has applied enough of the earlier slices.
+    fn next_slice(&mut self) -> Option<Vec<(Offer, Placement<Claim>)>> {
+        let (now, fleet) = (self.moment()?, self.state.fleet());
+        let round = &mut self.lead.as_mut()?.round;
+        if round.planned.is_empty() || round.in_flight >= SLICES_IN_FLIGHT {
+            return None;
+        }
+        let (mut slice, mut tasks) = (Vec::new(), 0);
+        let (mut unusable, mut outdated) = (Vec::new(), round.give_way(&self.state, now.time));
+        round.slices += 1;
+        while tasks < self.config.tuning.slice_tasks
+            && let Some((offer, mut placement, info)) = round.planned.pop_front()
+        {
+            // An agent may have registered again with other attributes.
+            let row = self.state.offers.agent(offer.agent);
+            if row.is_none_or(|it| *it.info.content() != info) {
+                outdated.push(offer);
+                continue;
+            }
+            placement.unbuilt.truncate(PLACEMENTS_PER_PLAN);
+            tasks += placement.launches.len() + placement.unbuilt.len();
+            let is_current = services::build_tasks(
+                &self.state.services,
+                now.with(&fleet),
+                offer.agent,
+                &mut placement,
+            );
+            match placement.is_empty() {
+                true if is_current => unusable.push(offer),
+                true => outdated.push(offer),
+                false => slice.push((offer, placement)),
+            }
+        }
+        self.decline_unused(unusable);
+        self.postpone(outdated);
+        Some(slice)
+    }
+
+    /// Returns the placements of a plan with their offers, and gives up the other offers.
+    fn decline_rest<C>(&mut self, offers: Vec<Offer>, plan: Plan<C>) -> Vec<(Offer, Placement<C>)> {
+        let mut offers = BTreeMap::from_iter(offers.into_iter().map(|it| (it.id, it)));
+        let placements = plan.placements.into_iter();
+        let placements: Vec<_> =
+            (placements.filter_map(|it| Some((offers.remove(&it.offer)?, it)))).collect();
+        // A full plan is followed by another, which may use the other offers. A decline would filter them for 5 s.
+        if plan.deferred == 0 || placements.is_empty() {
+            self.decline_unused(offers.into_values().collect());
+        } else {
+            self.postpone(offers.into_values());
+        }
+        placements
+    }
+
+    /// Leaves offers to a later round. The allocator decides again about held ones.
+    fn postpone(&mut self, offers: impl IntoIterator<Item = Offer>) {
+        if let Some(lead) = self.lead.as_mut().filter(|it| !it.round.is_replicated) {
+            lead.release(offers.into_iter().map(|offer| offer.agent));
+        }
+    }
+
+    fn is_round_replicated(&self) -> bool {
+        self.lead.as_ref().is_some_and(|it| it.round.is_replicated)
+    }
+
+    /// Declines offers of one framework with the default filter.
+    fn decline_unused(&mut self, offers: Vec<Offer>) {
+        let filters = Filters::default();
+        if !self.is_round_replicated() {
+            if let Some(lead) = &mut self.lead {
+                lead.decline(&offers, filters.refuse, self.now);
+            }
+        } else if let Some(first) = offers.first() {
+            self.decide_placement(OffersCommand::Declined {
+                framework: first.framework.clone(),
+                stream: stream_of(&first.framework),
+                offers: offers.iter().map(|offer| offer.id).collect(),
+                filters,
+            });
+        }
+    }
+
+    /// Submits placements. Tasks beyond the limits of one command wait for the next round.
+    fn accept<C: Serialize>(&mut self, placements: Vec<(Offer, Placement<C>)>) {
+        if self.is_round_replicated() {
+            for one in placements {
+                let command = encode_within_limits(vec![one], |all| {
+                    let (offer, placement) = &all[0];
+                    let stream = stream_of(&offer.framework);
+                    let call = accept_of(placement).call(offer.framework.clone(), stream, offer.id);
+                    LedgerCommand::Offers(call).encode()
+                });
+                self.submit_placement(command, Vec::new());
+            }
+        } else if !placements.is_empty() {
+            let agents = placements.iter().map(|(offer, _)| offer.agent).collect();
+            let command = encode_within_limits(placements, |all| {
+                let accepts = all.iter().map(|(offer, placement)| {
+                    let offer = NewOffer {
+                        framework: offer.framework.clone(),
+                        role: offer.role.clone(),
+                        agent: offer.agent,
+                        resources: offer.resources.clone(),
+                    };
+                    (offer, accept_of(placement))
+                });
+                (PLACED_MODULE, Placed(accepts.collect()).encode())
+            });
+            self.submit_placement(command, agents);
+        }
+    }
+
+    /// Submits a call of a built-in framework. No offer is answered until it has been applied.
+    pub(crate) fn decide_placement(&mut self, call: OffersCommand) {
+        self.submit_placement(LedgerCommand::Offers(call).encode(), Vec::new());
+    }
+
+    /// The agents of the command's held offers return to the allocator when it has been applied.
+    fn submit_placement(&mut self, command: Encoded, agents: Vec<AgentId>) {
+        let request = self.decide_encoded(command, Decision::BuiltIn);
+        let Some(lead) = &mut self.lead else { return };
+        match request {
+            Some(request) => {
+                lead.round.in_flight += 1;
+                lead.promised.insert(request, agents);
+            }
+            None => lead.release(agents),
+        }
+    }
+}
+
+type Encoded = (shoal_ledger::ModuleNumber, bytes::Bytes);
+
+/// Whether apply would still make an offer that was held during a round.
+fn is_fresh(state: &State, offer: &NewOffer) -> bool {
+    let (framework, agent) = (
+        state.offers.framework(&offer.framework),
+        state.offers.agent(offer.agent),
+    );
+    framework.is_some_and(|it| {
+        it.info.roles.contains(&offer.role) && !it.suppressed.contains(&offer.role)
+    }) && agent.is_some_and(|it| it.free.contains(&offer.resources))
+        && state.fleet().is_schedulable(offer.agent)
+}
+
+fn accept_of<C: Serialize>(placement: &Placement<C>) -> Accept {
+    Accept {
+        claim: claim_of(&placement.claims),
+        changes: placement.changes.clone(),
+        launches: placement.launches.clone(),
+    }
+}
+
+/// Encodes placements, and halves them until a ledger entry holds them.
+fn encode_within_limits<C>(
+    mut all: Vec<(Offer, Placement<C>)>,
+    encode: impl Fn(&[(Offer, Placement<C>)]) -> Encoded,
+) -> Encoded {
+    let halve = |placement: &mut Placement<C>| {
+        let half = placement.launches.len().div_ceil(2);
+        placement.launches.truncate(half);
+        placement.claims.truncate(half);
+    };
+    for (_, placement) in &mut all {
+        while placement.launches.iter().map(Launch::tasks).sum::<usize>() > TASKS_PER_ACCEPT
+            && placement.launches.len() > 1
+        {
+            halve(placement);
+        }
+    }
+    loop {
+        let command = encode(&all);
+        match &mut all[..] {
+            _ if command.1.len() <= COMMAND_BYTES => return command,
+            [(_, only)] if only.launches.len() > 1 => halve(only),
+            [] | [_] => return command,
+            _ => all.truncate(all.len() / 2),
+        }
+    }
+}

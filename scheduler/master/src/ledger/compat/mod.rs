@@ -1,0 +1,7 @@
+//! Compatibility with older releases: their apply rules, and the format level that each command needs.
+
+pub(crate) mod launch_level;
+pub(crate) mod level1;
+pub(crate) mod level2;
+mod required_level;
+pub(crate) mod system_services;

@@ -1,0 +1,519 @@
+//! Events that describe what an entry changed, for operators and their tools.
+//!
+//! The master never reads them back. Every replica emits the same events for an entry, so a reader can resume at
+//! another master. The shell stores, expires and formats them.
+
+pub(crate) mod offers;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::offer::Offer;
+use shoal_api::{
+    AgentId, Exit, FrameworkId, Index, NodeId, OfferId, RaftId, Reason, Role, Room, RunId, Source,
+    TaskKey, TaskState, Term, Timestamp, UpdateId,
+};
+use shoal_builtin::services::{News, Story as DeploymentStory};
+use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
+
+use super::drains::command::DrainOptions;
+
+/// The position of an event: the index of its entry, and its number within that entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub index: Index,
+    /// From 0.
+    pub number: u32,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.index.0, self.number)
+    }
+}
+
+/// All events of one entry, in order; the first one has number 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntryEvents {
+    pub index: Index,
+    /// Never empty.
+    pub events: Vec<Event>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// The leader's wall clock. Absent for Raft's own entries.
+    pub wall: Option<Timestamp>,
+    pub what: What,
+}
+
+/// The origin of a kill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KilledBy {
+    /// Its framework.
+    Framework,
+    /// An operator, for this task.
+    Operator,
+    /// The task's run was killed.
+    Run,
+    /// The task's service stopped it.
+    Service,
+    /// The runs of the task's job were stopped.
+    Job,
+    /// Its framework was removed.
+    Removal,
+    /// The task's agent is draining.
+    Drain,
+}
+
+/// An operator's command for an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ordered {
+    /// It takes no new work, and its tasks are killed.
+    Drain {
+        /// The longest time between TERM and KILL.
+        grace: Option<Duration>,
+        /// Whether it is marked gone once it is empty.
+        mark_gone: bool,
+    },
+    /// It takes no new work.
+    Deactivate,
+    /// It takes new work again.
+    Reactivate,
+    /// Its service instances migrate, and then its remaining tasks stop.
+    Migrate(DrainOptions),
+}
+
+/// The kind of an event, and its details.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum What {
+    /// The first entry of a leader was committed.
+    LeaderElected {
+        term: Term,
+    },
+    /// The Raft configuration has changed to these voters and learners.
+    QuorumChanged {
+        voters: Vec<RaftId>,
+        learners: Vec<RaftId>,
+    },
+    /// The cluster was bootstrapped.
+    ClusterFounded,
+    /// A master joined, left or changed its address.
+    MastersChanged,
+    /// A master restarted, which closes its earlier sessions and streams.
+    MasterRestarted {
+        node: NodeId,
+    },
+    /// An agent opened a session.
+    AgentConnected {
+        agent: AgentId,
+        /// The node of the master that holds it.
+        master: NodeId,
+        /// Whether this is a reconnection.
+        again: bool,
+    },
+    /// An agent's session closed. Its lease continues.
+    AgentDisconnected {
+        agent: AgentId,
+        /// The lease extension that it requested for a planned restart.
+        restarting: Option<Duration>,
+    },
+    /// An agent's lease expired.
+    AgentUnreachable {
+        agent: AgentId,
+    },
+    /// An agent's disk became unwritable, or recovered.
+    AgentRoom {
+        agent: AgentId,
+        /// Unless there is room, it takes no new work.
+        room: Room,
+    },
+    /// An agent was removed, because another replaced it or its machine is down for maintenance.
+    AgentRemoved {
+        agent: AgentId,
+        /// The new agent with the same name and address.
+        by: Option<AgentId>,
+    },
+    /// An agent was marked as permanently gone.
+    AgentGone {
+        agent: AgentId,
+    },
+    /// An operator drained, deactivated or reactivated an agent.
+    AgentOrdered {
+        agent: AgentId,
+        order: Ordered,
+    },
+    FrameworkSubscribed {
+        framework: FrameworkId,
+        /// For display only.
+        name: Arc<str>,
+        /// The node of the master that holds its stream.
+        holder: NodeId,
+        /// Whether this is a resubscription.
+        again: bool,
+    },
+    /// A framework lost its stream.
+    FrameworkDisconnected {
+        framework: FrameworkId,
+        cause: DisconnectCause,
+    },
+    /// A framework was permanently removed.
+    FrameworkRemoved {
+        framework: FrameworkId,
+        cause: RemovalCause,
+    },
+    /// A framework suppressed offers for these roles. An empty list means all roles.
+    FrameworkSuppressed {
+        framework: FrameworkId,
+        roles: Vec<Role>,
+    },
+    /// A framework revived offers for these roles. An empty list means all roles.
+    FrameworkRevived {
+        framework: FrameworkId,
+        roles: Vec<Role>,
+    },
+    OfferMade(Arc<Offer>),
+    /// A framework sent an accept, which may have failed.
+    OffersAccepted {
+        framework: FrameworkId,
+        /// The well-formed offer ids, in the order of the call.
+        offers: Arc<[OfferId]>,
+        /// The number of tasks launched.
+        launched: u32,
+        /// The number of task groups among them.
+        groups: u32,
+        /// The number of tasks in those groups.
+        grouped: u32,
+        /// The number of tasks refused.
+        refused: u32,
+    },
+    OffersDeclined {
+        framework: FrameworkId,
+        /// The declined offers that were outstanding.
+        offers: Arc<[OfferId]>,
+        /// The duration of the decline filter.
+        refuse: Duration,
+    },
+    OfferRescinded {
+        framework: FrameworkId,
+        offer: OfferId,
+        /// Absent if the offer's agent went away.
+        cause: Option<RescindCause>,
+    },
+    TaskLaunched {
+        task: TaskKey,
+        agent: AgentId,
+        /// The offers that supplied its resources.
+        offers: Arc<[OfferId]>,
+    },
+    /// A launch was refused.
+    TaskRefused {
+        framework: FrameworkId,
+        /// The id as the framework sent it, which may be invalid.
+        task: Arc<str>,
+        /// The state that was reported to the framework.
+        state: TaskState,
+        reason: Option<Reason>,
+        /// For display only.
+        message: Arc<str>,
+    },
+    /// A task's state changed.
+    TaskStatus {
+        task: TaskKey,
+        agent: AgentId,
+        /// As a partition-aware framework sees it.
+        state: TaskState,
+        /// Absent if a master inferred the state.
+        report: Option<Box<Reported>>,
+    },
+    /// A framework acknowledged a task's pending status update.
+    TaskAcknowledged {
+        framework: FrameworkId,
+        task: Arc<str>,
+        update: UpdateId,
+    },
+    TaskKillOrdered {
+        task: TaskKey,
+        agent: AgentId,
+        by: KilledBy,
+        /// The time between TERM and KILL, if the kill specified one.
+        grace: Option<Duration>,
+    },
+    RunCreated {
+        run: RunId,
+        /// For display only.
+        name: Arc<str>,
+        /// The number of tasks.
+        count: u32,
+    },
+    RunKillOrdered {
+        run: RunId,
+    },
+    /// A framework's `FrameworkInfo` has changed.
+    FrameworkUpdated {
+        framework: FrameworkId,
+    },
+    /// A deployment started, progressed or ended.
+    Deployment(Box<DeploymentStory>),
+    /// The state or the health of a service instance has changed.
+    Instance(Box<News>),
+    /// An operation on an agent's resources was done, or refused.
+    Operation(Operated),
+}
+
+/// The details of an agent's status update.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reported {
+    /// The id that the framework acknowledges.
+    pub update: UpdateId,
+    pub source: Source,
+    pub reason: Option<Reason>,
+    /// For display. It may be empty.
+    pub message: Arc<str>,
+    /// By the wall clock of the source.
+    pub timestamp: Timestamp,
+    /// How the process ended.
+    pub exit: Option<Exit>,
+}
+
+/// An event about services.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OfServices<'a> {
+    /// See [`What::Deployment`].
+    Deployment(&'a DeploymentStory),
+    /// See [`What::Instance`].
+    Instance(&'a News),
+}
+
+impl What {
+    /// The names of all kinds.
+    pub const NAMES: &'static [&'static str] = &[
+        "leader_elected",
+        "quorum_changed",
+        "cluster_founded",
+        "masters_changed",
+        "master_restarted",
+        "agent_connected",
+        "agent_disconnected",
+        "agent_unreachable",
+        "agent_room",
+        "agent_removed",
+        "agent_gone",
+        "agent_ordered",
+        "framework_subscribed",
+        "framework_disconnected",
+        "framework_removed",
+        "framework_suppressed",
+        "framework_revived",
+        "offer_made",
+        "offers_accepted",
+        "offers_declined",
+        "offer_rescinded",
+        "task_launched",
+        "task_refused",
+        "task_status",
+        "task_acknowledged",
+        "task_kill_ordered",
+        "run_created",
+        "run_kill_ordered",
+        "framework_updated",
+        "deployment",
+        "instance",
+        "operation",
+        "agent_shutting_down",
+    ];
+
+    /// The name of its kind.
+    pub fn name(&self) -> &'static str {
+        match self {
+            What::LeaderElected { .. } => "leader_elected",
+            What::QuorumChanged { .. } => "quorum_changed",
+            What::ClusterFounded => "cluster_founded",
+            What::MastersChanged => "masters_changed",
+            What::MasterRestarted { .. } => "master_restarted",
+            What::AgentConnected { .. } => "agent_connected",
+            What::AgentDisconnected { .. } => "agent_disconnected",
+            What::AgentUnreachable { .. } => "agent_unreachable",
+            What::AgentRoom {
+                room: Room::ShuttingDown,
+                ..
+            } => "agent_shutting_down",
+            What::AgentRoom { .. } => "agent_room",
+            What::AgentRemoved { .. } => "agent_removed",
+            What::AgentGone { .. } => "agent_gone",
+            What::AgentOrdered { .. } => "agent_ordered",
+            What::FrameworkSubscribed { .. } => "framework_subscribed",
+            What::FrameworkDisconnected { .. } => "framework_disconnected",
+            What::FrameworkRemoved { .. } => "framework_removed",
+            What::FrameworkSuppressed { .. } => "framework_suppressed",
+            What::FrameworkRevived { .. } => "framework_revived",
+            What::OfferMade(_) => "offer_made",
+            What::OffersAccepted { .. } => "offers_accepted",
+            What::OffersDeclined { .. } => "offers_declined",
+            What::OfferRescinded { .. } => "offer_rescinded",
+            What::TaskLaunched { .. } => "task_launched",
+            What::TaskRefused { .. } => "task_refused",
+            What::TaskStatus { .. } => "task_status",
+            What::TaskAcknowledged { .. } => "task_acknowledged",
+            What::TaskKillOrdered { .. } => "task_kill_ordered",
+            What::RunCreated { .. } => "run_created",
+            What::RunKillOrdered { .. } => "run_kill_ordered",
+            What::FrameworkUpdated { .. } => "framework_updated",
+            What::Deployment(_) => "deployment",
+            What::Instance(_) => "instance",
+            What::Operation(_) => "operation",
+        }
+    }
+
+    /// The agent that it is about.
+    pub fn agent(&self) -> Option<AgentId> {
+        match self {
+            What::AgentConnected { agent, .. }
+            | What::AgentDisconnected { agent, .. }
+            | What::AgentUnreachable { agent }
+            | What::AgentRoom { agent, .. }
+            | What::AgentRemoved { agent, .. }
+            | What::AgentGone { agent }
+            | What::AgentOrdered { agent, .. }
+            | What::TaskLaunched { agent, .. }
+            | What::TaskStatus { agent, .. }
+            | What::TaskKillOrdered { agent, .. } => Some(*agent),
+            What::OfferMade(offer) => Some(offer.agent),
+            What::Instance(news) => Some(news.agent),
+            What::Operation(operated) => operated.agent,
+            What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::MasterRestarted { .. }
+            | What::FrameworkSubscribed { .. }
+            | What::FrameworkDisconnected { .. }
+            | What::FrameworkRemoved { .. }
+            | What::FrameworkSuppressed { .. }
+            | What::FrameworkRevived { .. }
+            | What::OffersAccepted { .. }
+            | What::OffersDeclined { .. }
+            | What::OfferRescinded { .. }
+            | What::TaskRefused { .. }
+            | What::TaskAcknowledged { .. }
+            | What::RunCreated { .. }
+            | What::FrameworkUpdated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Deployment(_) => None,
+        }
+    }
+
+    /// The framework that it is about.
+    pub fn framework(&self) -> Option<&FrameworkId> {
+        match self {
+            What::FrameworkSubscribed { framework, .. }
+            | What::FrameworkDisconnected { framework, .. }
+            | What::FrameworkRemoved { framework, .. }
+            | What::FrameworkUpdated { framework }
+            | What::FrameworkSuppressed { framework, .. }
+            | What::FrameworkRevived { framework, .. }
+            | What::OffersAccepted { framework, .. }
+            | What::OffersDeclined { framework, .. }
+            | What::OfferRescinded { framework, .. }
+            | What::TaskRefused { framework, .. }
+            | What::TaskAcknowledged { framework, .. } => Some(framework),
+            What::OfferMade(offer) => Some(&offer.framework),
+            What::Operation(operated) => operated.framework.as_ref(),
+            What::TaskLaunched { task, .. }
+            | What::TaskStatus { task, .. }
+            | What::TaskKillOrdered { task, .. } => Some(&task.framework),
+            What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::MasterRestarted { .. }
+            | What::AgentConnected { .. }
+            | What::AgentDisconnected { .. }
+            | What::AgentUnreachable { .. }
+            | What::AgentRoom { .. }
+            | What::AgentRemoved { .. }
+            | What::AgentGone { .. }
+            | What::AgentOrdered { .. }
+            | What::RunCreated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Deployment(_)
+            | What::Instance(_) => None,
+        }
+    }
+
+    /// The id of the task that it is about.
+    pub fn task(&self) -> Option<&str> {
+        match self {
+            What::TaskLaunched { task, .. }
+            | What::TaskStatus { task, .. }
+            | What::TaskKillOrdered { task, .. } => Some(task.task.as_str()),
+            What::TaskRefused { task, .. } | What::TaskAcknowledged { task, .. } => Some(task),
+            What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::MasterRestarted { .. }
+            | What::AgentConnected { .. }
+            | What::AgentDisconnected { .. }
+            | What::AgentUnreachable { .. }
+            | What::AgentRoom { .. }
+            | What::AgentRemoved { .. }
+            | What::AgentGone { .. }
+            | What::AgentOrdered { .. }
+            | What::FrameworkSubscribed { .. }
+            | What::FrameworkDisconnected { .. }
+            | What::FrameworkRemoved { .. }
+            | What::FrameworkSuppressed { .. }
+            | What::FrameworkRevived { .. }
+            | What::OfferMade(_)
+            | What::OffersAccepted { .. }
+            | What::OffersDeclined { .. }
+            | What::OfferRescinded { .. }
+            | What::RunCreated { .. }
+            | What::FrameworkUpdated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Deployment(_)
+            | What::Instance(_)
+            | What::Operation(_) => None,
+        }
+    }
+
+    /// The details of a deployment or instance event.
+    pub fn of_services(&self) -> Option<OfServices<'_>> {
+        match self {
+            What::Deployment(story) => Some(OfServices::Deployment(story)),
+            What::Instance(news) => Some(OfServices::Instance(news)),
+            What::LeaderElected { .. }
+            | What::QuorumChanged { .. }
+            | What::ClusterFounded
+            | What::MastersChanged
+            | What::MasterRestarted { .. }
+            | What::AgentConnected { .. }
+            | What::AgentDisconnected { .. }
+            | What::AgentUnreachable { .. }
+            | What::AgentRoom { .. }
+            | What::AgentRemoved { .. }
+            | What::AgentGone { .. }
+            | What::AgentOrdered { .. }
+            | What::FrameworkSubscribed { .. }
+            | What::FrameworkDisconnected { .. }
+            | What::FrameworkRemoved { .. }
+            | What::FrameworkSuppressed { .. }
+            | What::FrameworkRevived { .. }
+            | What::FrameworkUpdated { .. }
+            | What::OfferMade(_)
+            | What::OffersAccepted { .. }
+            | What::OffersDeclined { .. }
+            | What::OfferRescinded { .. }
+            | What::TaskLaunched { .. }
+            | What::TaskRefused { .. }
+            | What::TaskStatus { .. }
+            | What::TaskAcknowledged { .. }
+            | What::TaskKillOrdered { .. }
+            | What::RunCreated { .. }
+            | What::RunKillOrdered { .. }
+            | What::Operation(_) => None,
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Linearizable reads (Raft's ReadIndex), and queries to the leader's allocator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::call::{FrameworkCall, ReconcileTask};
+use shoal_api::session::FileRead;
+use shoal_api::{FrameworkId, Instant, RaftId, StreamId, TaskId};
+use shoal_offers::allocator::Explanation;
+use shoal_quorum::ReadId;
+
+use super::Master;
+use super::kv::Toucher;
+use crate::input::{Answer, Ask, Output, View};
+use crate::ledger::refusal::Refused;
+use crate::limits::ASKS;
+use crate::peer::{LedgerMessage, PeerMessage};
+use crate::replication::proposals::Waiter;
+
+/// The timeout of a query to the leader. Ours.
+const EXPLAINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The action that runs once this replica has applied everything that was committed before the request.
+#[derive(Debug)]
+pub(crate) enum Then {
+    /// Return the state.
+    Show(Ask),
+    /// Validate a call again that this replica would have refused.
+    Call(Ask, FrameworkCall),
+    /// Answer a reconciliation.
+    Reconcile(Ask, FrameworkId, StreamId, Vec<ReconcileTask>),
+    /// Answer a reconciliation that another master received, on a stream that this one holds.
+    ReconcileHere(FrameworkId, StreamId, Vec<ReconcileTask>),
+    /// Look up a task's sandbox again.
+    ReadFile(Ask, FileRead),
+    /// Look up a task and kill it.
+    Kill(Ask, FrameworkId, TaskId, Option<Duration>),
+    /// Report the zxid of the coordination store.
+    KvSync(Ask),
+    /// As leader, renew sessions of the coordination store.
+    KvTouch(Toucher, Vec<i64>),
+}
+
+/// Pending reads and queries.
+///
+/// # Invariants
+/// - at most [`ASKS`] of each are pending.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    number: u64,
+    waiting: BTreeMap<ReadId, Then>,
+    /// The queries to the leader, with their deadlines.
+    explanations: BTreeMap<u64, (Ask, Instant)>,
+}
+
+impl Master {
+    /// Runs an action after a linearizable read. Refuses it if too many are pending.
+    pub(crate) fn when_certain(&mut self, then: Then) {
+        if self.reads.waiting.len() >= ASKS {
+            self.not_certain(then, Refused::Busy);
+            return;
+        }
+        if self.is_read_only() {
+            self.certain(then);
+            return;
+        }
+        if let Some(refused) = self.disk_refusal() {
+            self.not_certain(then, refused);
+            return;
+        }
+        self.reads.number += 1;
+        let context = ReadId(self.reads.number);
+        self.reads.waiting.insert(context, then);
+        self.quorum
+            .step(self.now, shoal_quorum::Input::Read { context });
+    }
+
+    pub(crate) fn read_ready(&mut self, context: ReadId) {
+        if let Some(then) = self.reads.waiting.remove(&context) {
+            self.certain(then);
+        }
+    }
+
+    /// Starts all waiting reads again, so that a full disk answers them.
+    pub(crate) fn retry_reads(&mut self) {
+        for then in std::mem::take(&mut self.reads.waiting).into_values() {
+            self.when_certain(then);
+        }
+    }
+
+    fn certain(&mut self, then: Then) {
+        match then {
+            Then::Show(ask) => {
+                let view = self.view();
+                self.answer(ask, Answer::State(view));
+            }
+            Then::KvSync(ask) => self.kv_synced(ask),
+            Then::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
+            Then::Call(ask, call) => self.call_again(ask, call),
+            Then::Reconcile(ask, framework, stream, tasks) => {
+                self.reconcile_certain(ask, framework, stream, tasks);
+            }
+            Then::ReconcileHere(framework, stream, tasks) => {
+                self.reconcile_here(&framework, stream, &tasks);
+            }
+            Then::ReadFile(ask, read) => self.read_file_again(ask, read),
+            Then::Kill(ask, framework, task, grace) => {
+                self.kill_again(ask, &framework, &task, grace);
+            }
+        }
+    }
+
+    pub(crate) fn read_failed(&mut self, context: ReadId) {
+        if let Some(then) = self.reads.waiting.remove(&context) {
+            self.not_certain(then, Refused::Unavailable);
+        }
+    }
+
+    fn not_certain(&mut self, then: Then, refused: Refused) {
+        let ask = match then {
+            Then::Show(ask)
+            | Then::Call(ask, _)
+            | Then::Reconcile(ask, ..)
+            | Then::ReadFile(ask, ..)
+            | Then::Kill(ask, ..) => ask,
+            // The call is already acknowledged. The framework repeats it if no update arrives.
+            Then::ReconcileHere(..) => return,
+            Then::KvSync(ask) => return self.kv_answer(ask, Err(refused)),
+            Then::KvTouch(toucher, _) => return self.refuse_touch(toucher, refused),
+        };
+        self.refuse(Waiter::Ask(ask), refused);
+    }
+
+    /// The state that this master has applied, which may be stale.
+    pub fn view(&self) -> View {
+        let age = match self.status.leader {
+            Some(_) => Duration::ZERO,
+            None => self.now.since(self.leader_heard),
+        };
+        let membership = &self.status.membership;
+        let missing = membership.voters.iter();
+        let missing =
+            missing.filter_map(|id| Some((*id, self.members.missing_for(*id, self.now)?)));
+        View {
+            state: Arc::new(self.state.clone()),
+            index: self.quorum.applied(),
+            time: self.state.charter.time() + self.now.since(self.applied_at),
+            age,
+            leader: self.status.leader,
+            term: self.status.term,
+            membership: membership.clone(),
+            progress: self.quorum.progress(),
+            missing: missing.collect(),
+            replace_dead: self.config.tuning.replace_dead,
+        }
+    }
+
+    /// Explains a framework's offers. A follower asks the leader.
+    pub(crate) fn explain(&mut self, ask: Ask, framework: FrameworkId) {
+        if let Some(explained) = self.explain_here(&framework) {
+            self.answer(ask, Answer::Explained(Box::new(explained)));
+            return;
+        }
+        let own = self.config.raft;
+        let leader = self.status.leader.filter(|leader| *leader != own);
+        let Some(to) = leader.filter(|_| self.reads.explanations.len() < ASKS) else {
+            self.answer(ask, Answer::Refused(Refused::Unavailable));
+            return;
+        };
+        self.reads.number += 1;
+        let request = self.reads.number;
+        let message = PeerMessage::Ledger(LedgerMessage::Explain { request, framework });
+        self.outputs.push_back(Output::Send { to, message });
+        let by = self.now + EXPLAINED_WITHIN;
+        self.reads.explanations.insert(request, (ask, by));
+    }
+
+    fn explain_here(&mut self, framework: &FrameworkId) -> Option<Explanation> {
+        let lead = self.lead.as_mut()?;
+        lead.explain(framework, self.now, &self.state)
+    }
+
+    /// Answers a follower's query.
+    pub(crate) fn explain_to(&mut self, to: RaftId, request: u64, framework: &FrameworkId) {
+        let explained = self.explain_here(framework).map(Box::new);
+        let message = PeerMessage::Ledger(LedgerMessage::Explained { request, explained });
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Completes a query with the leader's answer.
+    pub(crate) fn explained(&mut self, request: u64, explained: Option<Box<Explanation>>) {
+        let Some((ask, _)) = self.reads.explanations.remove(&request) else {
+            return;
+        };
+        let answer = match explained {
+            Some(explained) => Answer::Explained(explained),
+            None => Answer::Refused(Refused::Unavailable),
+        };
+        self.answer(ask, answer);
+    }
+
+    pub(crate) fn expire_explanations(&mut self) {
+        let all = self.reads.explanations.iter();
+        let late = all.filter(|(_, (_, by))| *by <= self.now);
+        for request in late.map(|(request, _)| *request).collect::<Vec<u64>>() {
+            self.explained(request, None);
+        }
+    }
+}

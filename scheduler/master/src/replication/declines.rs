@@ -1,0 +1,240 @@
+//! Defers declines, so that an idle cluster rarely writes to disk.
+//!
+//! A decline is acknowledged at once, and shares the entry of the next command. An offer that returns unchanged can be
+//! made again in that same entry.
+
+use std::time::Duration;
+
+use shoal_api::call::Filters;
+use shoal_api::{FrameworkId, Instant, OfferId, StreamId};
+use shoal_ledger::{Command, Module};
+use shoal_offers::allocator::NewOffer;
+use shoal_offers::{Offers, OffersCommand};
+
+use super::proposals::{Decision, Waiter};
+use crate::ledger::state::LedgerCommand;
+use crate::limits;
+use crate::master::Master;
+
+/// How long a decline waits for another command. Ours.
+const WAIT: Duration = Duration::from_secs(1);
+/// The longest wait while at most one framework wants offers, in one role. No other could use the resources, so the
+/// decline waits until its filter expires, and one entry both declines and repeats the offers. Ours.
+const WAIT_ALONE: Duration = Duration::from_secs(10);
+/// Offers of one batch are declined within this time, and are repeated as one batch. Ours.
+const TOGETHER: Duration = Duration::from_millis(200);
+/// How often staggered declines wait for the last one, which merges their offers into one batch. Ours: each merge
+/// delays a framework by seconds, but each separate batch costs every disk a page per round.
+const GATHER: Duration = Duration::from_secs(60);
+/// The most queued declines that the leader examines for offers to repeat. Ours: some frameworks decline one by one,
+/// but more than this is not an idle cluster.
+const REPEATED: usize = 64;
+
+/// A DECLINE call that is acknowledged but not submitted.
+#[derive(Debug)]
+pub(crate) struct Decline {
+    pub(crate) framework: FrameworkId,
+    pub(crate) stream: StreamId,
+    pub(crate) offers: Vec<OfferId>,
+    pub(crate) filters: Filters,
+}
+
+impl Decline {
+    pub(crate) fn into_command(self) -> OffersCommand {
+        OffersCommand::Declined {
+            framework: self.framework,
+            stream: self.stream,
+            offers: self.offers,
+            filters: self.filters,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Waiting {
+    since: Instant,
+    /// The end of its wait.
+    over: Instant,
+    decline: Decline,
+}
+
+/// The deferred declines.
+///
+/// # Invariants
+/// - at most [`limits::LAZY`] are deferred.
+#[derive(Debug, Default)]
+pub(crate) struct Lazy {
+    waiting: Vec<Waiting>,
+    /// The time of the next check.
+    due: Option<Instant>,
+    /// Whether that check submits all of them.
+    hurried: bool,
+    /// When staggered declines were last merged.
+    gathered: Option<Instant>,
+}
+
+impl Lazy {
+    /// Whether the limit is reached. Further declines are acknowledged after their commit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.waiting.len() >= limits::LAZY
+    }
+
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    /// Ends the wait if an applied entry holds more than offers and declines, because the cluster is then not idle.
+    pub(crate) fn hurry(&mut self, now: Instant, entry: &[Command]) {
+        if self.due.is_some() && !self.hurried && !entry.iter().all(is_quiet) {
+            self.hurried = true;
+            self.due = Some(now);
+        }
+    }
+
+    /// If a merge is due, the time until which expired declines wait for the others with short filters.
+    fn gather(&mut self, now: Instant) -> Option<Instant> {
+        if self.gathered.is_some_and(|at| now < at + GATHER) {
+            return None;
+        }
+        let refused = |next: &&Waiting| next.decline.filters.refuse <= WAIT_ALONE;
+        let back = || self.waiting.iter().filter(refused);
+        let last = back().map(|next| next.over).max()?;
+        let longest = back().map(|next| last.since(next.since)).max()?;
+        if last <= now || longest > WAIT_ALONE {
+            return None;
+        }
+        self.gathered = Some(now);
+        Some(last)
+    }
+}
+
+/// Whether a command only makes or declines offers, as in an idle cluster.
+fn is_quiet(command: &Command) -> bool {
+    command.module == Offers::NUMBER && OffersCommand::is_offering(&command.body)
+}
+
+impl Master {
+    /// Defers a decline on a stream that this master holds.
+    pub(crate) fn decline_lazily(&mut self, decline: Decline) {
+        let since = self.now;
+        let (over, due) = match self.wanting() {
+            0 | 1 => {
+                let over = since + decline.filters.refuse.clamp(WAIT, WAIT_ALONE);
+                (over, over + TOGETHER)
+            }
+            _ => (since + WAIT, since + WAIT),
+        };
+        self.lazy.waiting.push(Waiting {
+            since,
+            over,
+            decline,
+        });
+        self.lazy.due = Some(self.lazy.due.map_or(due, |first| first.min(due)));
+    }
+
+    /// The number of framework roles that want offers, up to 2. Resources that one role declines are offered to
+    /// another.
+    fn wanting(&self) -> usize {
+        let frameworks = self.state.offers.frameworks();
+        frameworks
+            .filter(|(_, row)| row.wants_offers())
+            .flat_map(|(_, row)| row.info.roles.difference(&row.suppressed))
+            .take(2)
+            .count()
+    }
+
+    /// Submits the expired declines unless `repeat` has offered their resources again. Submits all if another role
+    /// wants offers.
+    pub(crate) fn flush_due(&mut self) {
+        if self.lazy.hurried || self.wanting() > 1 {
+            self.flush_lazy();
+            return;
+        }
+        let now = self.now;
+        if let Some(last) = self.lazy.gather(now) {
+            self.lazy.due = Some(last);
+            return;
+        }
+        let waiting = std::mem::take(&mut self.lazy.waiting).into_iter();
+        let (over, rest): (Vec<_>, Vec<_>) = waiting.partition(|next| next.over <= now);
+        let declines = Vec::from_iter(over.iter().map(|next| &next.decline));
+        let is_repeated = declines.iter().all(|it| it.filters.refuse <= WAIT_ALONE)
+            && self.repeat_offers(&declines);
+        if !is_repeated {
+            self.submit_declines(over);
+        }
+        let first = rest.iter().map(|next| next.over).min();
+        self.lazy.due = first.map(|first| first + TOGETHER);
+        self.lazy.waiting = rest;
+    }
+
+    /// Submits all deferred declines.
+    pub(crate) fn flush_lazy(&mut self) {
+        self.lazy.due = None;
+        self.lazy.hurried = false;
+        let all = std::mem::take(&mut self.lazy.waiting);
+        self.submit_declines(all);
+    }
+
+    /// A filter starts at the call, so the time spent waiting is subtracted.
+    fn submit_declines(&mut self, declines: Vec<Waiting>) {
+        for mut it in declines {
+            let refuse = &mut it.decline.filters.refuse;
+            *refuse = refuse.saturating_sub(self.now.since(it.since));
+            let command = it.decline.into_command();
+            self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+        }
+    }
+
+    /// In an idle cluster with one interested framework, repeats unfiltered offers in the entry that declines them.
+    pub(crate) fn offer_again(&mut self) {
+        let Some(offers) = self.repeated() else {
+            return;
+        };
+        self.stats.offers += offers.len() as u64;
+        let command = LedgerCommand::Offers(OffersCommand::OffersMade { offers });
+        self.decide(command, Decision::Other);
+    }
+
+    /// The offers to repeat, if the queue holds nothing but their declines.
+    fn repeated(&self) -> Option<Vec<NewOffer>> {
+        let waiting = self.lead.as_ref()?.queue.lonely(REPEATED)?;
+        let mut offers = Vec::new();
+        for forwarded in waiting {
+            if !OffersCommand::is_decline(&forwarded.body) {
+                return None;
+            }
+            let command = LedgerCommand::decode(forwarded.module, &forwarded.body)?;
+            let LedgerCommand::Offers(OffersCommand::Declined {
+                framework,
+                stream,
+                offers: declined,
+                filters,
+            }) = command
+            else {
+                return None;
+            };
+            let row = self.state.offers.check_stream(&framework, stream).ok()?;
+            if !filters.refuse.is_zero() || !row.wants_offers() {
+                return None;
+            }
+            for id in declined {
+                offers.push(self.as_it_went(&framework, id)?);
+            }
+        }
+        (!offers.is_empty() && self.wanting() == 1).then_some(offers)
+    }
+
+    /// A copy of an offer to make again, provided that it holds all unallocated resources of its agent.
+    pub(crate) fn as_it_went(&self, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
+        let offer = &self.state.offers.offer(id)?.offer;
+        let agent = self.state.offers.agent(offer.agent)?;
+        let whole = agent.free.is_empty() && self.state.offers.offers_on(offer.agent).count() == 1;
+        (whole && offer.framework == *framework).then(|| NewOffer {
+            framework: framework.clone(),
+            role: offer.role.clone(),
+            agent: offer.agent,
+            resources: offer.resources.clone(),
+        })
+    }
+}

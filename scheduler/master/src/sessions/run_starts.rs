@@ -1,0 +1,76 @@
+//! Starts of job runs that agents have reported to this master, and that are not committed yet.
+//!
+//! The leader moves a run if it hears neither of its start nor from the master that holds the agent's session. A
+//! master that cannot commit the report therefore closes the session, so that the agent reports to another master
+//! before the run starts twice. Other updates can wait: closing their sessions would add load to every election.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use shoal_api::job::{FRAMEWORK_ID, JobRunId};
+use shoal_api::{AgentId, Instant, StatusUpdate};
+
+use crate::input::Conn;
+use crate::master::Master;
+
+/// How long a report may stay uncommitted. It leaves the agent time to reconnect within [`REDIALS_WITHIN`].
+const COMMIT_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// The report of one start.
+#[derive(Debug)]
+pub(crate) struct Start {
+    agent: AgentId,
+    /// The connection that carried it last.
+    conn: Conn,
+    /// When it first arrived.
+    reported: Instant,
+}
+
+/// The uncommitted reports, by run.
+pub(crate) type Starts = BTreeMap<JobRunId, Start>;
+
+impl Master {
+    /// Records the updates that report the start of a job run, in a session or in its hello.
+    pub(crate) fn note_starts(&mut self, conn: Conn, agent: AgentId, updates: &[StatusUpdate]) {
+        let of_jobs = (updates.iter()).filter(|it| it.task.framework.as_str() == FRAMEWORK_ID);
+        let runs = of_jobs.filter_map(|it| JobRunId::parse(it.task.task.as_str()));
+        for run in runs.filter(|run| self.state.jobs.is_sent(*run)) {
+            let reported = self.starts.get(&run).map_or(self.now, |it| it.reported);
+            let start = Start {
+                agent,
+                conn,
+                reported,
+            };
+            self.starts.insert(run, start);
+        }
+    }
+
+    fn overdue_starts(&self) -> impl Iterator<Item = &Start> {
+        let has_alternative = self.lead.is_none() && self.status.membership.voters.len() > 1;
+        let starts = self.starts.values();
+        starts.filter(move |it| has_alternative && self.now.since(it.reported) >= COMMIT_WITHIN)
+    }
+
+    /// Whether an agent must report to another master. This master refuses its sessions meanwhile.
+    pub(crate) fn has_overdue_start(&self, agent: AgentId) -> bool {
+        self.overdue_starts().any(|start| start.agent == agent)
+    }
+
+    /// Closes the connections whose reports are overdue.
+    pub(crate) fn check_starts(&mut self) {
+        let (jobs, now) = (&self.state.jobs, self.now);
+        self.starts.retain(|run, start| {
+            jobs.is_sent(*run) && now.since(start.reported) < COMMIT_WITHIN + REDIALS_WITHIN
+        });
+        let conns: Vec<Conn> = self.overdue_starts().map(|start| start.conn).collect();
+        for conn in conns {
+            if self.sessions.get(conn).is_some() {
+                self.drop_session(conn);
+            }
+        }
+    }
+}
+
+/// How long an agent must be unresponsive before its runs start elsewhere. Ours: enough to report them to another
+/// master.
+pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
