@@ -17,6 +17,7 @@ mod master;
 pub mod peer;
 mod replication;
 mod sessions;
+mod stats;
 
 pub use config::{Config, MasterInfo, RemovalRate, Tuning};
 pub use input::{Answer, Ask, Conn, Input, KvRequest, Leadership, Output, Request, View};
@@ -39,6 +40,7 @@ pub use ledger::state::{LedgerCommand, Outcome, State};
 pub use ledger::volumes::named::VolumeUsers;
 pub use ledger::volumes::transfers;
 pub use ledger::{batch, drains, format, incarnation, state, teams};
-pub use master::{Master, Stats};
+pub use master::Master;
 pub use peer::{Forwarded, LedgerMessage, PeerMessage};
 pub use replication::upgrade;
+pub use stats::Stats;

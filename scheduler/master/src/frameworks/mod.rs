@@ -2,47 +2,84 @@
 
 mod relay;
 mod repeats;
-pub(crate) mod streams;
+mod streams;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::call::{FrameworkUpdate, ReconcileTask, Subscribe};
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::operation::OperationStatus;
-use shoal_api::{FrameworkId, StreamId, TaskId};
+use shoal_api::{Dice, FrameworkId, StreamId, TaskId};
 use shoal_offers::{DisconnectCause, OffersCommand};
 
-use self::streams::Unacknowledged;
+use self::streams::{Streams, Unacknowledged};
 use crate::input::{Conn, Output};
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::{LedgerCommand, Outcome};
 use crate::limits::STREAMS;
-use crate::master::Master;
+use crate::replication::Replica;
 use crate::replication::proposals::Waiter;
 
 /// A subscription that is not committed yet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pending {
+struct Pending {
     stream: StreamId,
     closed: bool,
 }
 
-impl Master {
-    pub(crate) fn subscribe(&mut self, conn: Conn, framework: FrameworkUpdate) {
-        if let Some(refused) = self.disk_refusal() {
-            self.refuse_stream(conn, &refused);
+/// The subscriptions on this master.
+///
+/// # Invariants
+/// - at most [`STREAMS`] are open or pending.
+#[derive(Debug, Default)]
+pub(crate) struct Frameworks {
+    streams: Streams,
+    pending_streams: BTreeMap<Conn, Pending>,
+}
+
+impl Frameworks {
+    pub(crate) fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub(crate) fn holds(&self, framework: &FrameworkId, stream: StreamId) -> bool {
+        self.streams.conn_of(framework, stream).is_some()
+    }
+
+    /// Closes the connection of a subscription that the ledger has ended.
+    pub(crate) fn stream_ended(
+        &mut self,
+        replica: &mut Replica,
+        framework: &FrameworkId,
+        stream: StreamId,
+    ) {
+        if let Some(conn) = self.streams.conn_of(framework, stream) {
+            self.close_stream(replica, conn);
+        }
+    }
+
+    pub(crate) fn subscribe(
+        &mut self,
+        replica: &mut Replica,
+        dice: &mut Dice,
+        conn: Conn,
+        framework: FrameworkUpdate,
+    ) {
+        if let Some(refused) = replica.disk_refusal() {
+            self.refuse_stream(replica, conn, &refused);
             return;
         }
-        if !self.is_known() || self.status.leader.is_none() {
-            self.refuse_stream(conn, &Refused::Unavailable);
+        if !replica.is_known() || replica.status.leader.is_none() {
+            self.refuse_stream(replica, conn, &Refused::Unavailable);
             return;
         }
         if self.streams.len() + self.pending_streams.len() >= STREAMS {
-            self.refuse_stream(conn, &Refused::Busy);
+            self.refuse_stream(replica, conn, &Refused::Busy);
             return;
         }
         // The version and variant bits of a random UUID.
-        let bits = self.dice.next_u128();
+        let bits = dice.next_u128();
         let stream = StreamId(bits & !(0xf << 76) & !(0xc << 60) | (0x4 << 76) | (0x8 << 60));
         self.pending_streams.insert(
             conn,
@@ -53,7 +90,7 @@ impl Master {
         );
         let FrameworkUpdate { info, constraints } = framework;
         let subscribe = Box::new(Subscribe { info, stream });
-        let holder = self.config.node;
+        let holder = replica.config.node;
         let command = if constraints.is_empty() {
             OffersCommand::Subscribed { subscribe, holder }
         } else {
@@ -63,38 +100,42 @@ impl Master {
                 constraints,
             }
         };
-        self.submit(LedgerCommand::Offers(command), Waiter::Stream(conn));
+        let command = LedgerCommand::Offers(command);
+        if let Err(refused) = replica.try_submit(command, Waiter::Stream(conn)) {
+            self.refuse_stream(replica, conn, &refused);
+        }
     }
 
     /// Refuses a pending subscription. Only its connection is notified.
-    pub(crate) fn refuse_stream(&mut self, conn: Conn, refused: &Refused) {
+    pub(crate) fn refuse_stream(&mut self, replica: &mut Replica, conn: Conn, refused: &Refused) {
         self.pending_streams.remove(&conn);
-        self.outputs.push_back(Output::StreamRefused {
+        replica.emit(Output::StreamRefused {
             conn,
             refused: refused.clone(),
         });
     }
 
-    pub(crate) fn stream_settled(&mut self, conn: Conn, outcome: Outcome) {
+    pub(crate) fn stream_settled(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
         if let Outcome::Offers(Ok(shoal_offers::Outcome::Subscribed { framework })) = outcome {
-            return self.stream_opened(conn, framework);
+            return self.stream_opened(replica, conn, framework);
         }
         let refused = outcome.into_offers_refusal().map(Refused::Offers);
-        self.refuse_stream(conn, &refused.unwrap_or(Refused::Unavailable));
+        self.refuse_stream(replica, conn, &refused.unwrap_or(Refused::Unavailable));
     }
 
-    fn stream_opened(&mut self, conn: Conn, framework: FrameworkId) {
+    fn stream_opened(&mut self, replica: &mut Replica, conn: Conn, framework: FrameworkId) {
         let Some(Pending { stream, closed }) = self.pending_streams.remove(&conn) else {
             return;
         };
         if closed {
-            self.disconnect(framework, stream, DisconnectCause::StreamClosed);
+            disconnect(replica, framework, stream, DisconnectCause::StreamClosed);
             return;
         }
-        let heartbeat = self.now + self.config.tuning.heartbeat;
+        let heartbeat = replica.now + replica.config.tuning.heartbeat;
         self.streams
             .open(conn, framework.clone(), stream, heartbeat);
-        self.outputs.push_back(Output::StreamOpened {
+        debug_assert!(self.streams.len() + self.pending_streams.len() <= STREAMS);
+        replica.emit(Output::StreamOpened {
             conn,
             framework: framework.clone(),
             stream,
@@ -102,31 +143,38 @@ impl Master {
     }
 
     /// Follows SUBSCRIBED with a heartbeat, as Mesos does, and then with all unacknowledged updates.
-    fn greet(&mut self, conn: Conn, framework: &FrameworkId, stream: StreamId) {
-        self.tell(conn, Notice::Heartbeat);
-        let pending: Vec<TaskStatus> = self
+    fn greet(
+        &mut self,
+        replica: &mut Replica,
+        conn: Conn,
+        framework: &FrameworkId,
+        stream: StreamId,
+    ) {
+        replica.tell(conn, Notice::Heartbeat);
+        let pending: Vec<TaskStatus> = replica
             .state
             .offers
             .pending_updates(framework)
             .map(|(_, status)| status)
             .collect();
         for status in pending {
-            self.notify(framework, stream, Notice::Update(status));
+            self.notify(replica, framework, stream, Notice::Update(status));
         }
         let operations: Vec<OperationStatus> =
-            self.state.offers.pending_operations(framework).collect();
+            replica.state.offers.pending_operations(framework).collect();
         for status in operations {
-            self.notify(framework, stream, Notice::Operation(status));
+            self.notify(replica, framework, stream, Notice::Operation(status));
         }
-    }
-
-    pub(crate) fn tell(&mut self, conn: Conn, notice: Notice) {
-        self.stats.notices += 1;
-        self.outputs.push_back(Output::ToStream { conn, notice });
     }
 
     /// Sends a notice, if this master holds the stream.
-    pub(crate) fn notify(&mut self, framework: &FrameworkId, stream: StreamId, mut notice: Notice) {
+    pub(crate) fn notify(
+        &mut self,
+        replica: &mut Replica,
+        framework: &FrameworkId,
+        stream: StreamId,
+        mut notice: Notice,
+    ) {
         let Some(conn) = self.streams.conn_of(framework, stream) else {
             return;
         };
@@ -135,13 +183,13 @@ impl Master {
             && let Ok(task) = TaskId::new(&status.task)
         {
             let update = Unacknowledged::Task(task);
-            self.streams.update_sent(conn, update, self.now);
+            self.streams.update_sent(conn, update, replica.now);
         }
         if let Notice::Operation(status) = &notice
             && status.update.is_some()
         {
             let update = Unacknowledged::Operation(Arc::clone(&status.operation));
-            self.streams.update_sent(conn, update, self.now);
+            self.streams.update_sent(conn, update, replica.now);
         }
         if let Notice::Rescind(offer) = &mut notice
             && let Some(held) = self.streams.get(conn)
@@ -149,18 +197,18 @@ impl Master {
             *offer = held.aliases.outward(*offer);
         }
         let greeted = matches!(notice, Notice::Subscribed { .. });
-        self.tell(conn, notice);
+        replica.tell(conn, notice);
         if greeted {
-            self.greet(conn, framework, stream);
+            self.greet(replica, conn, framework, stream);
         }
     }
 
-    pub(crate) fn close_stream(&mut self, conn: Conn) {
+    fn close_stream(&mut self, replica: &mut Replica, conn: Conn) {
         self.streams.remove(conn);
-        self.outputs.push_back(Output::CloseStream(conn));
+        replica.emit(Output::CloseStream(conn));
     }
 
-    pub(crate) fn stream_closed(&mut self, conn: Conn) {
+    pub(crate) fn stream_closed(&mut self, replica: &mut Replica, conn: Conn) {
         if let Some(pending) = self.pending_streams.get_mut(&conn) {
             // The subscription may still commit. The disconnect is submitted then.
             pending.closed = true;
@@ -169,30 +217,21 @@ impl Master {
         let Some(held) = self.streams.remove(conn) else {
             return;
         };
-        self.disconnect(held.framework, held.stream, DisconnectCause::StreamClosed);
+        disconnect(
+            replica,
+            held.framework,
+            held.stream,
+            DisconnectCause::StreamClosed,
+        );
     }
 
-    pub(crate) fn disconnect(
-        &mut self,
-        framework: FrameworkId,
-        stream: StreamId,
-        cause: DisconnectCause,
-    ) {
-        let command = OffersCommand::Disconnected {
-            framework,
-            stream,
-            cause,
-        };
-        self.submit(LedgerCommand::Offers(command), Waiter::Fact);
-    }
-
-    pub(crate) fn keep_streams(&mut self) {
-        let every = self.config.tuning.heartbeat;
-        for conn in self.streams.heartbeats(self.now, every) {
-            self.tell(conn, Notice::Heartbeat);
+    pub(crate) fn keep_streams(&mut self, replica: &mut Replica) {
+        let every = replica.config.tuning.heartbeat;
+        for conn in self.streams.heartbeats(replica.now, every) {
+            replica.tell(conn, Notice::Heartbeat);
         }
-        for (conn, framework, update) in self.streams.resends(self.now) {
-            let offers = &self.state.offers;
+        for (conn, framework, update) in self.streams.resends(replica.now) {
+            let offers = &replica.state.offers;
             let notice = match &update {
                 Unacknowledged::Task(task) => {
                     let found = offers.find_task(&framework, task);
@@ -203,34 +242,36 @@ impl Master {
                     .map(Notice::Operation),
             };
             match notice {
-                Some(notice) => self.tell(conn, notice),
+                Some(notice) => replica.tell(conn, notice),
                 None => self.streams.settled(conn, &update),
             }
         }
         // Without a leader, an open stream would mislead its framework into waiting here.
-        if self.now.since(self.leader_heard) >= self.config.tuning.orphaned_streams {
-            self.drop_streams();
+        if replica.leaderless_for() >= replica.config.tuning.orphaned_streams {
+            self.drop_streams(replica);
         }
     }
 
     /// Closes the streams that the ledger lacks after a snapshot has replaced it.
-    pub(crate) fn check_streams(&mut self) {
+    pub(crate) fn check_streams(&mut self, replica: &mut Replica) {
         for conn in self.streams.conns() {
             let named = self.streams.get(conn).is_some_and(|held| {
-                self.state
+                replica
+                    .state
                     .offers
                     .check_stream(&held.framework, held.stream)
                     .is_ok()
             });
             if !named {
-                self.close_stream(conn);
+                self.close_stream(replica, conn);
             }
         }
     }
 
     /// Answers a reconciliation on a stream that is held here.
     pub(crate) fn reconcile_here(
-        &mut self,
+        &self,
+        replica: &mut Replica,
         framework: &FrameworkId,
         stream: StreamId,
         tasks: &[ReconcileTask],
@@ -238,8 +279,58 @@ impl Master {
         let Some(conn) = self.streams.conn_of(framework, stream) else {
             return;
         };
-        for status in self.state.offers.reconcile(framework, tasks, self.wall) {
-            self.tell(conn, Notice::Update(status));
+        for status in replica
+            .state
+            .offers
+            .reconcile(framework, tasks, replica.wall)
+        {
+            replica.tell(conn, Notice::Update(status));
         }
     }
+
+    /// Disconnects a framework whose stream the ledger assigns to this master, unless it has a connection.
+    pub(crate) fn close_unconnected(&self, replica: &mut Replica, framework: &FrameworkId) {
+        if let Some(row) = replica.state.offers.framework(framework)
+            && let Some((stream, holder)) = row.stream()
+            && holder == replica.config.node
+            && self.streams.conn_of(framework, stream).is_none()
+        {
+            disconnect(
+                replica,
+                framework.clone(),
+                stream,
+                DisconnectCause::StreamClosed,
+            );
+        }
+    }
+
+    /// Closes all streams. Their frameworks get the same time to resubscribe as after a master's failure.
+    pub(crate) fn drop_streams(&mut self, replica: &mut Replica) {
+        for conn in self.streams.conns() {
+            let Some(held) = self.streams.remove(conn) else {
+                continue;
+            };
+            replica.emit(Output::CloseStream(conn));
+            disconnect(
+                replica,
+                held.framework,
+                held.stream,
+                DisconnectCause::HolderDied,
+            );
+        }
+    }
+}
+
+fn disconnect(
+    replica: &mut Replica,
+    framework: FrameworkId,
+    stream: StreamId,
+    cause: DisconnectCause,
+) {
+    let command = OffersCommand::Disconnected {
+        framework,
+        stream,
+        cause,
+    };
+    replica.submit_fact(LedgerCommand::Offers(command));
 }

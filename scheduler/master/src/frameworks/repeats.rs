@@ -12,8 +12,9 @@ use shoal_api::offer::Offered;
 use shoal_api::{FormatLevel, FrameworkId, OfferId, StreamId};
 use shoal_offers::allocator::limits::OFFER_PATIENCE;
 
-use crate::master::Master;
-use crate::replication::declines::Decline;
+use super::Frameworks;
+use crate::replication::Replica;
+use crate::replication::declines::{Decline, as_it_went};
 
 /// An alias is the offer's number plus a multiple of this.
 const ALIAS_STEP: u64 = 1_000_000_000_000_000;
@@ -51,7 +52,7 @@ impl Aliases {
     }
 }
 
-impl Master {
+impl Frameworks {
     /// Replaces aliases in a call. A master that does not hold the stream accepts any alias of an offer.
     pub(crate) fn resolve_aliases(
         &self,
@@ -73,12 +74,12 @@ impl Master {
 
     /// Repeats the offers of declines whose filters have expired. If any of them must be written, it repeats none and
     /// returns false, so that all share one entry.
-    pub(crate) fn repeat_offers(&mut self, declines: &[&Decline]) -> bool {
+    pub(crate) fn repeat_offers(&mut self, replica: &mut Replica, declines: &[&Decline]) -> bool {
         let Some(first) = declines.first() else {
             return false;
         };
         let conn = self.streams.conn_of(&first.framework, first.stream);
-        let (Some(conn), Some(mut offers)) = (conn, self.repeatable(declines)) else {
+        let (Some(conn), Some(mut offers)) = (conn, repeatable(replica, declines)) else {
             return false;
         };
         let Some(aliases) = self.streams.aliases_mut(conn) else {
@@ -86,38 +87,38 @@ impl Master {
         };
         aliases
             .0
-            .retain(|id, _| self.state.offers.offer(*id).is_some());
+            .retain(|id, _| replica.state.offers.offer(*id).is_some());
         for offered in &mut offers {
             let id = &mut std::sync::Arc::make_mut(&mut offered.offer).id;
             *aliases.0.entry(*id).or_default() += 1;
             *id = aliases.outward(*id);
         }
-        self.stats.offers += offers.len() as u64;
-        self.tell(conn, Notice::Offers(offers));
+        replica.stats.offers += offers.len() as u64;
+        replica.tell(conn, Notice::Offers(offers));
         true
     }
+}
 
-    fn repeatable(&self, declines: &[&Decline]) -> Option<Vec<Offered>> {
-        let (rows, first) = (&self.state.offers, declines.first()?);
-        let is_wanted = rows
-            .check_stream(&first.framework, first.stream)
-            .ok()?
-            .wants_offers();
-        let may_repeat = self.state.level() > FormatLevel::FIRST
-            && self.config.tuning.offer_timeout.is_none()
-            && self.status.leader.is_some();
-        if !is_wanted || !may_repeat || declines.iter().any(|it| it.stream != first.stream) {
-            return None;
-        }
-        let time = self.state.charter.time() + self.now.since(self.applied_at);
-        let mut offers = BTreeMap::new();
-        for id in declines.iter().flat_map(|it| &it.offers) {
-            self.as_it_went(&first.framework, *id)?;
-            let row = rows
-                .offer(*id)
-                .filter(|row| time.since(row.made) < OLDEST)?;
-            offers.insert(*id, rows.offered(row.offer.clone())?);
-        }
-        (!offers.is_empty()).then(|| offers.into_values().collect())
+fn repeatable(replica: &Replica, declines: &[&Decline]) -> Option<Vec<Offered>> {
+    let (rows, first) = (&replica.state.offers, declines.first()?);
+    let is_wanted = rows
+        .check_stream(&first.framework, first.stream)
+        .ok()?
+        .wants_offers();
+    let may_repeat = replica.state.level() > FormatLevel::FIRST
+        && replica.config.tuning.offer_timeout.is_none()
+        && replica.status.leader.is_some();
+    if !is_wanted || !may_repeat || declines.iter().any(|it| it.stream != first.stream) {
+        return None;
     }
+    let time = replica.state.charter.time() + replica.now.since(replica.applied_at);
+    let mut offers = BTreeMap::new();
+    for id in declines.iter().flat_map(|it| &it.offers) {
+        as_it_went(&replica.state, &first.framework, *id)?;
+        let row = rows
+            .offer(*id)
+            .filter(|row| time.since(row.made) < OLDEST)?;
+        offers.insert(*id, rows.offered(row.offer.clone())?);
+    }
+    (!offers.is_empty()).then(|| offers.into_values().collect())
 }

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use shoal_api::{RaftId, RequestId};
 use shoal_ledger::Sorted;
 
-use crate::input::Output;
 use crate::limits::OUTSTANDING;
-use crate::master::Master;
-use crate::peer::{LedgerMessage, PeerMessage};
+use crate::peer::LedgerMessage;
+use crate::replication::Replica;
 
 /// Pending requests and unsent outcomes. A new leader starts with none.
 ///
@@ -29,6 +28,7 @@ impl Guests {
             self.asked.remove(&first);
         }
         self.asked.insert(request, guest);
+        debug_assert!(self.asked.len() <= OUTSTANDING);
     }
 
     /// Queues an encoded outcome, if a client waits for it.
@@ -39,18 +39,10 @@ impl Guests {
         }
     }
 
-    pub(crate) fn take_answers(&mut self) -> BTreeMap<RaftId, Vec<(RequestId, Bytes)>> {
-        std::mem::take(&mut self.answers)
-    }
-}
-
-impl Master {
     /// Sends each client its outcomes in one message.
-    pub(crate) fn tell_guests(&mut self) {
-        let Some(lead) = &mut self.lead else { return };
-        for (to, outcomes) in lead.guests.take_answers() {
-            let message = PeerMessage::Ledger(LedgerMessage::Applied { outcomes });
-            self.outputs.push_back(Output::Send { to, message });
+    pub(crate) fn tell_guests(&mut self, replica: &mut Replica) {
+        for (to, outcomes) in std::mem::take(&mut self.answers) {
+            replica.send(to, LedgerMessage::Applied { outcomes });
         }
     }
 }

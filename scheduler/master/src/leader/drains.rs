@@ -14,37 +14,18 @@ use crate::ledger::drains::volumes::{awaits_volumes, next_move};
 use crate::ledger::drains::{DrainCommand, DrainRow};
 use crate::ledger::state::{LedgerCommand, State};
 use crate::limits::{MOVE_STALL, PLACEMENT_PATIENCE, REBALANCE_MOVES, UNMOVED_INSTANCES};
-use crate::master::Master;
+use crate::replication::Replica;
 use crate::replication::proposals::Decision;
 
 /// Timers for conditions that may be transient. A new leader restarts them.
 #[derive(Debug, Default)]
-pub(crate) struct Supervisor {
+pub(crate) struct DrainSupervisor {
     /// Since when each instance on a draining agent has been blocked.
     blocked: BTreeMap<InstanceId, Instant>,
     /// Since when the replacement in each move has waited for its target.
     unplaced: BTreeMap<InstanceId, Instant>,
     /// Since when each service has had this number of moves left.
     moves_left: BTreeMap<(u64, usize), Instant>,
-}
-
-impl Master {
-    pub(crate) fn supervise_migrations(&mut self, deadlines: &mut Deadlines) {
-        let Some(lead) = &mut self.lead else { return };
-        let now = lead.ledger_time(self.now);
-        let mut commands = lead.migrations.drains(&self.state, now);
-        commands.extend(lead.migrations.moves(&self.state, now));
-        if self.state.migrating_drains().next().is_some() || !lead.migrations.moves_left.is_empty()
-        {
-            deadlines.repeat();
-        }
-        if let Some(start) = next_move(&self.state).map(transfers::start) {
-            self.decide(LedgerCommand::Services(start), Decision::Other);
-        }
-        for command in commands {
-            self.decide(LedgerCommand::Drains(command), Decision::Other);
-        }
-    }
 }
 
 /// Keeps a timer running for each of these keys, and drops the others.
@@ -56,7 +37,7 @@ fn track<K: Ord>(timers: &mut BTreeMap<K, Instant>, keys: impl Iterator<Item = K
     *timers = running.collect();
 }
 
-impl Supervisor {
+impl DrainSupervisor {
     fn drains(&mut self, state: &State, now: Instant) -> Vec<DrainCommand> {
         let all = progress(state, now, None);
         let blocked = all.iter().filter(|one| one.step.is_blocked());
@@ -147,6 +128,25 @@ impl Supervisor {
         });
         let reasons: Vec<_> = reasons.take(REBALANCE_MOVES).collect();
         (!reasons.is_empty()).then_some(DrainCommand::Abandon(reasons))
+    }
+
+    pub(super) fn supervise_migrations(
+        &mut self,
+        replica: &mut Replica,
+        deadlines: &mut Deadlines,
+    ) {
+        let now = deadlines.ledger_time;
+        let mut commands = self.drains(&replica.state, now);
+        commands.extend(self.moves(&replica.state, now));
+        if replica.state.migrating_drains().next().is_some() || !self.moves_left.is_empty() {
+            deadlines.repeat();
+        }
+        if let Some(start) = next_move(&replica.state).map(transfers::start) {
+            replica.decide(LedgerCommand::Services(start), Decision::Other);
+        }
+        for command in commands {
+            replica.decide(LedgerCommand::Drains(command), Decision::Other);
+        }
     }
 }
 

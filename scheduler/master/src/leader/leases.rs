@@ -11,8 +11,8 @@ use shoal_offers::{DisconnectCause, OffersCommand, Presence};
 use super::LOOK;
 use crate::ledger::built_in::RUNS_HOLDER;
 use crate::ledger::state::{LedgerCommand, State};
-use crate::master::Master;
-use crate::replication::proposals::{Decision, Waiter};
+use crate::replication::Replica;
+use crate::replication::proposals::Decision;
 
 /// The fewest disconnected agents that count as a mass outage, which pauses removal. Ours.
 const VANISH_LEAST: usize = 5;
@@ -80,50 +80,43 @@ impl Leases {
     pub(crate) fn is_paused(&self) -> bool {
         self.paused_since.is_some()
     }
-}
 
-impl Master {
     /// Ends the expired leases, unless a mass outage has paused removal.
-    pub(crate) fn keep_leases(&mut self) {
-        self.watch_masters();
-        let Some(lead) = &mut self.lead else { return };
-        let away = lead.leases.watches.len();
-        let many = away >= VANISH_LEAST && away * VANISH_PART > self.state.offers.agents().count();
-        lead.leases.paused_since = many.then(|| lead.leases.paused_since.unwrap_or(self.now));
-        if lead
-            .leases
+    pub(super) fn keep_leases(&mut self, replica: &mut Replica) {
+        self.watch_masters(replica);
+        let away = self.watches.len();
+        let many =
+            away >= VANISH_LEAST && away * VANISH_PART > replica.state.offers.agents().count();
+        self.paused_since = many.then(|| self.paused_since.unwrap_or(replica.now));
+        if self
             .paused_since
-            .is_some_and(|since| self.now.since(since) < PAUSE_MOST)
+            .is_some_and(|since| replica.now.since(since) < PAUSE_MOST)
         {
             return;
         }
-        if self.config.plants.has(Plant::LeasesForever) {
+        if replica.config.plants.has(Plant::LeasesForever) {
             return;
         }
-        let tuning = &self.config.tuning;
+        let tuning = &replica.config.tuning;
         let rate = tuning.removal_rate;
         let mut over = Vec::new();
-        let Leases {
-            watches,
-            next_removal,
-            ..
-        } = &mut lead.leases;
+        let next_removal = &mut self.next_removal;
         // Unused rate does not accumulate into a burst.
-        if self.now.since(*next_removal) > LOOK {
-            *next_removal = self.now;
+        if replica.now.since(*next_removal) > LOOK {
+            *next_removal = replica.now;
         }
-        for (agent, watch) in watches {
-            let Some(row) = self.state.offers.agent(*agent) else {
+        for (agent, watch) in &mut self.watches {
+            let Some(row) = replica.state.offers.agent(*agent) else {
                 continue;
             };
             // Gossip can only have an outdated entry for an agent of a remote site.
-            let has_failed = self.members.has_failed(row.info.node) && !row.info.is_confined();
+            let has_failed = replica.members.has_failed(row.info.node) && !row.info.is_confined();
             let patience = match has_failed {
                 true => tuning.lease_failed,
                 false => tuning.lease_alive,
             };
-            let due = self.now.since(watch.since) >= patience + watch.restarting;
-            if due && !watch.ending && (rate.is_none() || *next_removal <= self.now) {
+            let due = replica.now.since(watch.since) >= patience + watch.restarting;
+            if due && !watch.ending && (rate.is_none() || *next_removal <= replica.now) {
                 if let Some(rate) = rate {
                     *next_removal = *next_removal + rate.interval();
                 }
@@ -132,56 +125,50 @@ impl Master {
             }
         }
         for (agent, epoch) in over {
-            self.stats.leases_ended += 1;
+            replica.stats.leases_ended += 1;
             let command = OffersCommand::LeaseEnded { agent, epoch };
-            self.submit(
-                LedgerCommand::Offers(command),
-                Waiter::Decision(Decision::Other),
-            );
+            replica.submit_decision(LedgerCommand::Offers(command), Decision::Other);
         }
     }
 
     /// Closes the streams of a master that gossip reports as failed at once, and its sessions after `redial`.
-    fn watch_masters(&mut self) {
-        let nodes: Vec<NodeId> = self.state.charter.masters().map(|info| info.node).collect();
+    fn watch_masters(&mut self, replica: &mut Replica) {
+        let nodes: Vec<NodeId> = replica
+            .state
+            .charter
+            .masters()
+            .map(|info| info.node)
+            .collect();
         for node in nodes {
-            let gone =
-                node != self.config.node && node != RUNS_HOLDER && self.members.has_failed(node);
-            let Some(lead) = &mut self.lead else { return };
+            let gone = node != replica.config.node
+                && node != RUNS_HOLDER
+                && replica.members.has_failed(node);
             if !gone {
-                lead.leases.dead_masters.remove(&node);
+                self.dead_masters.remove(&node);
                 continue;
             }
-            let first = !lead.leases.dead_masters.contains_key(&node);
-            let since = *lead.leases.dead_masters.entry(node).or_insert(self.now);
+            let first = !self.dead_masters.contains_key(&node);
+            let since = *self.dead_masters.entry(node).or_insert(replica.now);
             if first {
-                for (framework, stream) in self.state.streams_of(node) {
+                for (framework, stream) in replica.state.streams_of(node) {
                     let cause = DisconnectCause::HolderDied;
                     let command = OffersCommand::Disconnected {
                         framework,
                         stream,
                         cause,
                     };
-                    self.submit(
-                        LedgerCommand::Offers(command),
-                        Waiter::Decision(Decision::Other),
-                    );
+                    replica.submit_decision(LedgerCommand::Offers(command), Decision::Other);
                 }
             }
-            if self.now.since(since) >= self.config.tuning.redial {
-                if let Some(lead) = &mut self.lead {
-                    lead.leases.dead_masters.insert(node, self.now);
-                }
-                for (agent, epoch) in self.state.sessions_of(node) {
+            if replica.now.since(since) >= replica.config.tuning.redial {
+                self.dead_masters.insert(node, replica.now);
+                for (agent, epoch) in replica.state.sessions_of(node) {
                     let command = OffersCommand::SessionClosed {
                         agent,
                         epoch,
                         restarting: None,
                     };
-                    self.submit(
-                        LedgerCommand::Offers(command),
-                        Waiter::Decision(Decision::Other),
-                    );
+                    replica.submit_decision(LedgerCommand::Offers(command), Decision::Other);
                 }
             }
         }

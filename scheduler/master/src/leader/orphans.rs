@@ -15,7 +15,7 @@ use crate::ledger::built_in::usage::{crowds, is_within_quota};
 use crate::ledger::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
 use crate::ledger::state::{LedgerCommand, State};
 use crate::limits::PIN_KILLS;
-use crate::master::Master;
+use crate::replication::Replica;
 use crate::replication::proposals::Decision;
 
 impl State {
@@ -90,63 +90,60 @@ impl State {
     }
 }
 
-impl Master {
-    /// Unreserves the CPUs and memory of stopped orphans with volumes. The volumes stay, and a service that takes them over
-    /// reserves what it needs, which masters do from level 3.
-    pub(crate) fn free_ownerless_reservations(&mut self) {
-        let (state, services) = (&self.state, &self.state.services);
-        if !services.was_restored() || services.hold().is_some() || state.level() < FormatLevel(3) {
-            return;
-        }
-        let agents = state
-            .offers
-            .agents()
-            .filter(|(_, row)| row.is_connected() && !row.free.is_plain());
-        let commands = agents.filter_map(|(agent, row)| {
-            let unused = services.ownerless_reservations(&row.free);
-            (!unused.is_empty()).then_some(OffersCommand::AgentOperated {
-                agent,
-                change: Change::Unreserve(unused),
-                principal: None,
-            })
-        });
-        for command in Vec::from_iter(commands.take(PIN_KILLS)) {
-            self.decide(LedgerCommand::Offers(command), Decision::Other);
-        }
+/// Unreserves the CPUs and memory of stopped orphans with volumes. The volumes stay, and a service that takes them over
+/// reserves what it needs, which masters do from level 3.
+pub(super) fn free_ownerless_reservations(replica: &mut Replica) {
+    let (state, services) = (&replica.state, &replica.state.services);
+    if !services.was_restored() || services.hold().is_some() || state.level() < FormatLevel(3) {
+        return;
     }
+    let agents = state
+        .offers
+        .agents()
+        .filter(|(_, row)| row.is_connected() && !row.free.is_plain());
+    let commands = agents.filter_map(|(agent, row)| {
+        let unused = services.ownerless_reservations(&row.free);
+        (!unused.is_empty()).then_some(OffersCommand::AgentOperated {
+            agent,
+            change: Change::Unreserve(unused),
+            principal: None,
+        })
+    });
+    for command in Vec::from_iter(commands.take(PIN_KILLS)) {
+        replica.decide(LedgerCommand::Offers(command), Decision::Other);
+    }
+}
 
-    pub(crate) fn kill_duplicate_orphans(&mut self, deadlines: &mut Deadlines) {
-        if self.state.incarnation() == Incarnation(1) {
-            return;
-        }
-        let Some(lead) = &self.lead else { return };
-        let now = Moment::new(lead.ledger_time(self.now), self.wall);
-        let state = self.state.clone();
-        // An orphan that blocks its successor is killed after a wait.
-        if state
-            .services
-            .unmanaged()
-            .any(|it| it.is_replaced == Some(false))
-        {
-            deadlines.repeat();
-        }
-        for (tasks, stream) in [
-            (state.orphaned_pins(), JOBS_STREAM),
-            (state.replaced_instances(now), SERVICES_STREAM),
-        ] {
-            let alive = tasks
-                .iter()
-                .filter(|task| task.row.holds() && task.row.kill.is_none());
-            for task in alive.take(PIN_KILLS) {
-                let kill = OffersCommand::Kill {
-                    framework: task.key.framework.clone(),
-                    stream: Some(stream),
-                    task: Arc::from(task.key.task.as_str()),
-                    agent: None,
-                    grace: None,
-                };
-                self.decide(LedgerCommand::Offers(kill), Decision::Other);
-            }
+pub(super) fn kill_duplicate_orphans(replica: &mut Replica, deadlines: &mut Deadlines) {
+    if replica.state.incarnation() == Incarnation(1) {
+        return;
+    }
+    let now = Moment::new(deadlines.ledger_time, replica.wall);
+    let state = replica.state.clone();
+    // An orphan that blocks its successor is killed after a wait.
+    if state
+        .services
+        .unmanaged()
+        .any(|it| it.is_replaced == Some(false))
+    {
+        deadlines.repeat();
+    }
+    for (tasks, stream) in [
+        (state.orphaned_pins(), JOBS_STREAM),
+        (state.replaced_instances(now), SERVICES_STREAM),
+    ] {
+        let alive = tasks
+            .iter()
+            .filter(|task| task.row.holds() && task.row.kill.is_none());
+        for task in alive.take(PIN_KILLS) {
+            let kill = OffersCommand::Kill {
+                framework: task.key.framework.clone(),
+                stream: Some(stream),
+                task: Arc::from(task.key.task.as_str()),
+                agent: None,
+                grace: None,
+            };
+            replica.decide(LedgerCommand::Offers(kill), Decision::Other);
         }
     }
 }

@@ -127,6 +127,7 @@ impl Queue {
         let lengths = self.waiting.iter().map(|next| next.forwarded.body.len());
         let count = together(lengths.clone(), COMMANDS_PER_ENTRY, self.room());
         self.flying.push_back(lengths.take(count).sum());
+        debug_assert!(self.flying.len() <= ENTRIES_IN_FLIGHT);
         let commands = self.waiting.drain(..count).map(|queued| Command {
             header: Header {
                 version: queued.level.0,

@@ -8,16 +8,20 @@ use std::time::Duration;
 use shoal_api::{Instant, Timestamp};
 use shoal_ledger::StateHash;
 
-use crate::master::Master;
+use super::Lead;
+use super::job_pins::pin_jobs;
+use super::orphans::{free_ownerless_reservations, kill_duplicate_orphans};
+use super::services::keep_system_services;
+use crate::replication::Replica;
 
 /// In order: jobs are pinned according to the timers that the scan of sites starts.
-const SCANS: [fn(&mut Master, &mut Deadlines); 6] = [
-    Master::keep_system_services,
-    Master::supervise_migrations,
-    Master::kill_duplicate_orphans,
-    |master, _| master.free_ownerless_reservations(),
-    Master::supervise_edge,
-    Master::pin_jobs,
+const SCANS: [fn(&mut Lead, &mut Replica, &mut Deadlines); 6] = [
+    |_, replica, due| keep_system_services(replica, due),
+    |it, replica, due| it.migrations.supervise_migrations(replica, due),
+    |_, replica, due| kill_duplicate_orphans(replica, due),
+    |_, replica, _| free_ownerless_reservations(replica),
+    |it, replica, due| it.edge.supervise_edge(replica, &mut it.scheduler, due),
+    |it, replica, due| pin_jobs(replica, &it.edge, due),
 ];
 
 /// The inputs and the deadlines of the last run of each scan. A new leader has none.
@@ -28,7 +32,7 @@ pub(crate) struct Scans([Option<(StateHash, Deadlines)>; SCANS.len()]);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadlines {
     now: Instant,
-    ledger_time: Instant,
+    pub ledger_time: Instant,
     wall: Timestamp,
     next: Instant,
     next_wall: Option<Timestamp>,
@@ -70,36 +74,33 @@ impl Deadlines {
     }
 }
 
-impl Master {
+impl Lead {
     /// Runs the scans that are due.
-    pub(crate) fn scan(&mut self) {
-        let Some(lead) = &mut self.lead else { return };
-        let (mut scans, inputs) = (
-            std::mem::take(&mut lead.scans),
-            self.state.scheduling_hash(),
-        );
+    pub(super) fn scan(&mut self, replica: &mut Replica, time: Instant) {
+        let mut scans = std::mem::take(&mut self.scans);
+        let inputs = replica.state.scheduling_hash();
         let none = Deadlines {
-            now: self.now,
-            ledger_time: lead.ledger_time(self.now),
-            wall: self.wall,
+            now: replica.now,
+            ledger_time: time,
+            wall: replica.wall,
             next: Instant::NEVER,
             next_wall: None,
         };
         for (scan, last) in SCANS.iter().zip(&mut scans.0) {
-            if last.is_some_and(|(seen, it)| seen == inputs && !it.is_due(self.now, self.wall)) {
+            if last
+                .is_some_and(|(seen, it)| seen == inputs && !it.is_due(replica.now, replica.wall))
+            {
                 continue;
             }
-            let (mut deadlines, submitted) = (none, self.proposals.submitted());
-            self.stats.scans += 1;
-            scan(self, &mut deadlines);
+            let (mut deadlines, submitted) = (none, replica.proposals.submitted());
+            replica.stats.scans += 1;
+            scan(self, replica, &mut deadlines);
             // A decision that is dropped or refused leaves the inputs unchanged.
-            if self.proposals.submitted() != submitted || !self.proposals.has_room() {
+            if replica.proposals.submitted() != submitted || !replica.proposals.has_room() {
                 deadlines.repeat();
             }
             *last = Some((inputs, deadlines));
         }
-        if let Some(lead) = &mut self.lead {
-            lead.scans = scans;
-        }
+        self.scans = scans;
     }
 }

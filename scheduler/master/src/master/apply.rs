@@ -1,9 +1,9 @@
 //! Handles Raft's outputs: applies entries and snapshots, and routes outcomes and effects to the master's parts.
 
 use bytes::Bytes;
-use shoal_api::{Index, Plant, Term};
+use shoal_api::{FormatLevel, Index, Plant, RequestId, Term};
 use shoal_ledger::{DecodeError, Entry, ModuleNumber};
-use shoal_offers::{DisconnectCause, Effect};
+use shoal_offers::Effect;
 use shoal_quorum::{Applied, Output as Raft, RaftRole, Status};
 
 use super::Master;
@@ -16,12 +16,13 @@ use crate::ledger::refusal::Refused;
 use crate::ledger::state::{AppliedCommand, Outcome, State};
 use crate::peer::PeerMessage;
 use crate::replication::proposals::{Outstanding, Waiter};
+use crate::sessions::submit_close;
 
 impl Master {
     /// Handles Raft's outputs up to the next committed entry.
-    pub(crate) fn hear_quorum(&mut self) {
-        while self.halted.is_none() && self.quorum.next_applied().is_none() {
-            let Some(output) = self.quorum.poll_output() else {
+    pub(super) fn hear_quorum(&mut self) {
+        while self.replica.halted().is_none() && self.replica.quorum.next_applied().is_none() {
+            let Some(output) = self.replica.quorum.poll_output() else {
                 return;
             };
             self.quorum_says(output);
@@ -29,11 +30,11 @@ impl Master {
     }
 
     /// Applies the next committed entry, and handles the outputs that follow it. Returns false if there is none.
-    pub(crate) fn apply_next(&mut self) -> bool {
-        if self.halted.is_some() || self.quorum.next_applied().is_none() {
+    pub(super) fn apply_next(&mut self) -> bool {
+        if self.replica.halted().is_some() || self.replica.quorum.next_applied().is_none() {
             return false;
         }
-        if let Some(output) = self.quorum.poll_output() {
+        if let Some(output) = self.replica.quorum.poll_output() {
             self.quorum_says(output);
         }
         self.hear_quorum();
@@ -43,25 +44,28 @@ impl Master {
     fn quorum_says(&mut self, output: Raft) {
         match output {
             Raft::Send { to, message } => {
-                self.outputs.push_back(Output::Send {
+                self.replica.emit(Output::Send {
                     to,
                     message: PeerMessage::Raft(message),
                 });
             }
             Raft::Persist { ticket, batch } => {
-                self.outputs.push_back(Output::Persist { ticket, batch });
+                self.replica.emit(Output::Persist { ticket, batch });
             }
-            Raft::SaveSnapshot(snapshot) => self.outputs.push_back(Output::SaveSnapshot(snapshot)),
-            Raft::Compact { through } => self.outputs.push_back(Output::Compact(through)),
+            Raft::SaveSnapshot(snapshot) => self.replica.emit(Output::SaveSnapshot(snapshot)),
+            Raft::Compact { through } => self.replica.emit(Output::Compact(through)),
             Raft::Apply { index, kind, term } => self.entry(index, term, kind),
             Raft::Restore { index, chunks, .. } => self.restore(index, &chunks),
             Raft::Status(status) => self.status_changed(status),
             Raft::ReadReady { context, .. } => self.read_ready(context),
             Raft::ReadFailed { context } => self.read_failed(context),
             Raft::ProposalDropped { data, .. } => self.entry_dropped(&data),
-            Raft::ChangeRefused { change, reason } => self.change_refused(change, &reason),
+            Raft::ChangeRefused { change, reason } => {
+                self.autopilot
+                    .change_refused(&mut self.replica, change, &reason)
+            }
             Raft::TransferEnded(_) => self.transfer_ended(),
-            Raft::WantSnapshot { .. } => self.take_image(),
+            Raft::WantSnapshot { .. } => self.compaction.take_image(&mut self.replica),
         }
     }
 
@@ -74,22 +78,23 @@ impl Master {
             }
             Applied::Membership(membership) => {
                 // Only the replacement of a voter enters a joint configuration.
-                let begins = membership.is_joint() && !self.status.membership.is_joint();
+                let begins = membership.is_joint() && !self.replica.status.membership.is_joint();
                 if begins && self.lead.is_some() {
-                    self.stats.voters_replaced += 1;
+                    self.replica.stats.voters_replaced += 1;
                 }
                 let what = What::QuorumChanged {
                     voters: membership.voters.clone(),
                     learners: membership.learners.clone(),
                 };
                 self.tell_entry(index, what);
-                self.status.membership = membership;
-                self.membership_applied();
-                self.outputs.push_back(Output::Status(self.status.clone()));
+                self.replica.status.membership = membership;
+                self.autopilot.membership_applied(&mut self.replica);
+                self.replica
+                    .emit(Output::Status(self.replica.status.clone()));
             }
         }
-        self.state.hash_changed();
-        self.hashes.note(index, self.state.hash());
+        self.replica.state.hash_changed();
+        self.hashes.note(index, self.replica.state.hash());
     }
 
     fn apply(&mut self, index: Index, data: &Bytes) {
@@ -100,43 +105,44 @@ impl Master {
                 return;
             }
         };
-        self.stats.entries += 1;
-        self.stats.commands += entry.commands.len() as u64;
-        self.lazy.hurry(self.now, &entry.commands);
+        self.replica.stats.entries += 1;
+        self.replica.stats.commands += entry.commands.len() as u64;
+        self.replica.lazy.hurry(self.replica.now, &entry.commands);
         self.compaction.add_entry(data);
         // An accept of one task emits two events. Reserving for them avoids repeated reallocation.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
-        let zxid = self.state.kv.zxid();
+        let zxid = self.replica.state.kv.zxid();
         let mut commands = (0..).zip(entry.commands).peekable();
         while let Some((position, command)) = commands.next() {
             // The effects of each command are handled at once, while its rows are still in the cache.
-            let (level, module) = (self.state.level(), command.module);
+            let (level, module) = (self.replica.state.level(), command.module);
             let following = commands.peek().map(|(_, command)| command);
-            let applied = self
-                .state
-                .apply_next((index, position), command, following, &mut events);
+            let applied =
+                self.replica
+                    .state
+                    .apply_next((index, position), command, following, &mut events);
             if applied.undecodable {
                 self.undecodable_committed(index, position, module);
-                if self.halted.is_some() {
+                if self.replica.halted().is_some() {
                     return;
                 }
             }
             self.report_level(level);
             self.command_applied(applied);
-            self.applied_at = self.now;
+            self.replica.applied_at = self.replica.now;
         }
-        if self.state.kv.zxid() != zxid {
-            self.publish_kv();
+        if self.replica.state.kv.zxid() != zxid {
+            self.kv.publish_kv(&mut self.replica);
         }
         if !events.is_empty() {
-            self.outputs
-                .push_back(Output::Events(EntryEvents { index, events }));
+            self.replica
+                .emit(Output::Events(EntryEvents { index, events }));
         }
         if let Some(lead) = &mut self.lead {
             lead.queue.entry_applied();
         }
-        if self.compaction.is_due(index, &self.config.tuning) {
-            self.take_image();
+        if self.compaction.is_due(index, &self.replica.config.tuning) {
+            self.compaction.take_image(&mut self.replica);
         }
     }
 
@@ -144,16 +150,15 @@ impl Master {
     fn reject_entry(&mut self, index: Index, error: &DecodeError) {
         let why = format!("entry {index} cannot be applied by this version: {error}");
         match error.needs_newer_build() {
-            true => self.halt_as_too_old(why),
-            false => self.halt(why),
+            true => self.replica.halt_as_too_old(why),
+            false => self.replica.halt(why),
         }
     }
 
     fn undecodable_committed(&mut self, index: Index, position: u32, module: ModuleNumber) {
-        self.stats.undecodable_committed += 1;
-        if level1::skips_undecodable_commands(self.state.level()) {
-            self.outputs
-                .push_back(Output::CommandSkipped { index, module });
+        self.replica.stats.undecodable_committed += 1;
+        if level1::skips_undecodable_commands(self.replica.state.level()) {
+            self.replica.emit(Output::CommandSkipped { index, module });
         } else {
             let command = position as usize;
             self.reject_entry(index, &DecodeError::UnknownCommand { command, module });
@@ -163,8 +168,8 @@ impl Master {
     /// The one event of an entry that carries no commands.
     fn tell_entry(&mut self, index: Index, what: What) {
         let events = vec![Event { wall: None, what }];
-        self.outputs
-            .push_back(Output::Events(EntryEvents { index, events }));
+        self.replica
+            .emit(Output::Events(EntryEvents { index, events }));
     }
 
     fn command_applied(&mut self, command: AppliedCommand) {
@@ -180,9 +185,9 @@ impl Master {
         self.kv.changes.append(&mut kv);
         // The waiter first: SUBSCRIBED and the welcome precede what follows from them.
         if let Some(outcome) = &outcome {
-            match self.proposals.settle(request) {
+            match self.replica.proposals.settle(request) {
                 Some(outstanding) => self.settle(request, outstanding, outcome.clone()),
-                None if self.proposals.is_ours(request) => self.end_unawaited(outcome),
+                None if self.replica.proposals.is_ours(request) => self.end_unawaited(outcome),
                 None => {}
             }
         }
@@ -197,34 +202,46 @@ impl Master {
             CharterChange::Founded
             | CharterChange::Masters
             | CharterChange::Restarted(_)
-            | CharterChange::LifeBegan(_) => self.share_book(),
-            CharterChange::Ring => self.ring_changed(),
+            | CharterChange::LifeBegan(_) => self.replica.share_book(),
+            CharterChange::Ring => self.sessions.ring_changed(&mut self.replica),
         }
         for effect in effects {
             self.effect(effect);
         }
     }
 
-    pub(crate) fn settle(
+    pub(super) fn settle(
         &mut self,
-        request: shoal_api::RequestId,
+        request: RequestId,
         outstanding: Outstanding,
         outcome: Outcome,
     ) {
         match outstanding.waiter {
             Waiter::Ask(ask) => {
-                if !self.config.plants.has(Plant::AcknowledgeEarly) {
-                    self.answer(ask, answer_of(outcome));
+                if !self.replica.config.plants.has(Plant::AcknowledgeEarly) {
+                    self.replica.answer(ask, answer_of(outcome));
                 }
             }
             Waiter::Kv(ask) => match outcome {
-                Outcome::Kv(outcome) => self.kv_answer(ask, Ok(outcome.0)),
-                _ => self.kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
+                Outcome::Kv(outcome) => self.replica.kv_answer(ask, Ok(outcome.0)),
+                _ => self
+                    .replica
+                    .kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
             },
-            Waiter::Session(conn) => self.session_settled(conn, outcome),
-            Waiter::Stream(conn) => self.stream_settled(conn, outcome),
+            Waiter::Session(conn) => {
+                self.sessions
+                    .session_settled(&mut self.replica, conn, outcome)
+            }
+            Waiter::Stream(conn) => {
+                self.frameworks
+                    .stream_settled(&mut self.replica, conn, outcome)
+            }
             Waiter::Fact => {}
-            Waiter::Decision(decision) => self.decision_settled(request, decision, &outcome),
+            Waiter::Decision(decision) => {
+                if let Some(lead) = &mut self.lead {
+                    lead.decision_settled(request, decision, &outcome);
+                }
+            }
         }
     }
 
@@ -234,33 +251,35 @@ impl Master {
             return;
         };
         if let shoal_offers::Outcome::Session { agent, epoch } = opened
-            && self.sessions.of(*agent, *epoch).is_none()
+            && !self.sessions.is_open(*agent, *epoch)
         {
-            self.submit_close(*agent, *epoch, None);
+            submit_close(&mut self.replica, *agent, *epoch, None);
         }
-        if let shoal_offers::Outcome::Subscribed { framework } = opened
-            && let Some(row) = self.state.offers.framework(framework)
-            && let Some((stream, holder)) = row.stream()
-            && holder == self.config.node
-            && self.streams.conn_of(framework, stream).is_none()
-        {
-            self.disconnect(framework.clone(), stream, DisconnectCause::StreamClosed);
+        if let shoal_offers::Outcome::Subscribed { framework } = opened {
+            self.frameworks
+                .close_unconnected(&mut self.replica, framework);
         }
     }
 
     fn effect(&mut self, effect: Effect) {
         if let Some(lead) = &mut self.lead {
-            lead.follow(&effect, &self.state, self.now);
+            lead.follow(&effect, &self.replica.state, self.replica.now);
         }
         match effect {
-            Effect::SessionChanged { agent } => self.session_changed(agent),
-            Effect::AgentRunsChanged { agent, tasks } => self.command_agent(agent, &tasks),
+            Effect::SessionChanged { agent } => {
+                self.sessions.session_changed(&mut self.replica, agent)
+            }
+            Effect::AgentRunsChanged { agent, tasks } => {
+                self.sessions
+                    .command_agent(&mut self.replica, agent, &tasks)
+            }
             Effect::UpdateDurable {
                 agent,
                 task,
                 sequence,
             } => {
-                self.update_durable(agent, task, sequence);
+                self.sessions
+                    .update_durable(&mut self.replica, agent, task, sequence);
             }
             Effect::Notice {
                 framework,
@@ -268,8 +287,9 @@ impl Master {
                 holder,
                 notice,
             } => {
-                if holder == self.config.node {
-                    self.notify(&framework, stream, *notice);
+                if holder == self.replica.config.node {
+                    self.frameworks
+                        .notify(&mut self.replica, &framework, stream, *notice);
                 }
             }
             Effect::StreamEnded {
@@ -277,13 +297,14 @@ impl Master {
                 stream,
                 holder,
             } => {
-                if holder == self.config.node
-                    && let Some(conn) = self.streams.conn_of(&framework, stream)
-                {
-                    self.close_stream(conn);
+                if holder == self.replica.config.node {
+                    self.frameworks
+                        .stream_ended(&mut self.replica, &framework, stream);
                 }
             }
-            Effect::VolumeDestroyed { agent, terms } => self.remove_volume(agent, terms),
+            Effect::VolumeDestroyed { agent, terms } => {
+                self.sessions.remove_volume(&mut self.replica, agent, terms)
+            }
             // Only the leader needs these.
             Effect::FrameworkChanged { .. }
             | Effect::FrameworkGone { .. }
@@ -303,42 +324,42 @@ impl Master {
 
     /// Installs a snapshot, and completes the pending commands whose outcomes it contains.
     fn restore(&mut self, index: Index, chunks: &[Bytes]) {
-        match State::read(chunks, self.config.plants) {
+        match State::read(chunks, self.replica.config.plants) {
             Ok(state) => {
-                let before = std::mem::replace(&mut self.state, state).level();
+                let before = std::mem::replace(&mut self.replica.state, state).level();
                 self.report_level(before);
-                self.applied_at = self.now;
+                self.replica.applied_at = self.replica.now;
             }
             Err(error) => {
                 let why = format!("the snapshot of index {index} cannot be read: {error}");
                 match error.needs_newer_build() {
-                    true => self.halt_as_too_old(why),
-                    false => self.halt(why),
+                    true => self.replica.halt_as_too_old(why),
+                    false => self.replica.halt(why),
                 }
                 return;
             }
         }
-        self.outputs.push_back(Output::EventsSkipped(index));
-        if self.state.kv.node_count() > 0 {
+        self.replica.emit(Output::EventsSkipped(index));
+        if self.replica.state.kv.node_count() > 0 {
             self.kv.changes.push(shoal_kv::Change::Unknown);
-            self.publish_kv();
+            self.kv.publish_kv(&mut self.replica);
         }
         self.compaction.reset(index);
         self.compaction.measure(chunks);
-        if self.state.may_be_unreadable_by_0_2() {
+        if self.replica.state.may_be_unreadable_by_0_2() {
             // This master may roll back to that release, or send the snapshot to a master that runs it.
             self.compaction.force();
         }
-        self.hashes.note(index, self.state.hash());
-        let waiting: Vec<_> = self.proposals.waiting().collect();
+        self.hashes.note(index, self.replica.state.hash());
+        let waiting: Vec<_> = self.replica.proposals.waiting().collect();
         for request in waiting {
-            if let Some(outcome) = self.state.outcome_of(request)
-                && let Some(outstanding) = self.proposals.settle(request)
+            if let Some(outcome) = self.replica.state.outcome_of(request)
+                && let Some(outstanding) = self.replica.proposals.settle(request)
             {
                 // The snapshot skipped the stream's first notices, so the framework must subscribe again.
                 if let Waiter::Stream(conn) = outstanding.waiter {
-                    self.stream_closed(conn);
-                    self.outputs.push_back(Output::StreamRefused {
+                    self.frameworks.stream_closed(&mut self.replica, conn);
+                    self.replica.emit(Output::StreamRefused {
                         conn,
                         refused: Refused::Unavailable,
                     });
@@ -346,61 +367,48 @@ impl Master {
                 self.settle(request, outstanding, outcome);
             }
         }
-        self.share_book();
-        self.check_sessions();
-        self.check_streams();
-    }
-
-    pub(crate) fn take_image(&mut self) {
-        if self.imaging {
-            return;
-        }
-        self.imaging = true;
-        self.stats.images += 1;
-        let index = self.quorum.applied();
-        self.compaction.reset(index);
-        let image = std::sync::Arc::new(self.state.clone());
-        self.outputs
-            .push_back(Output::TakeSnapshot { index, image });
-    }
-
-    /// Passes a serialized snapshot to Raft.
-    pub(crate) fn image_ready(&mut self, index: Index, chunks: std::sync::Arc<[Bytes]>) {
-        self.imaging = false;
-        self.compaction.measure(&chunks);
-        let taken = shoal_quorum::Input::SnapshotTaken { index, chunks };
-        self.quorum.step(self.now, taken);
+        self.replica.share_book();
+        self.sessions.check_sessions(&mut self.replica);
+        self.frameworks.check_streams(&mut self.replica);
     }
 
     fn status_changed(&mut self, status: Status) {
         let led = self.lead.is_some();
         let leads = status.role == RaftRole::Leader;
-        let changed = self.status.leader != status.leader || self.status.term != status.term;
-        self.status = Leadership {
+        let changed =
+            self.replica.status.leader != status.leader || self.replica.status.term != status.term;
+        self.replica.status = Leadership {
             leader: status.leader,
             term: status.term,
             leading: leads,
             membership: status.membership,
         };
-        if status.leader.is_some() {
-            self.leader_heard = self.now;
-        }
+        self.replica.note_leader();
         if led && (!leads || changed) {
             self.lead = None;
-            for waiter in self.proposals.end_leadership() {
+            for waiter in self.replica.proposals.end_leadership() {
                 self.refuse(waiter, Refused::Unanswered);
             }
-            if let Some((_, ask)) = self.members.asked.take() {
-                self.answer(ask, Answer::Refused(Refused::Unanswered));
-            }
+            self.autopilot.leadership_lost(&mut self.replica);
         }
         if leads && self.lead.is_none() {
-            self.lead = Some(Box::new(Lead::new(self.now, self.dice.child("allocator"))));
+            let dice = self.dice.child("allocator");
+            self.lead = Some(Box::new(Lead::new(self.replica.now, dice)));
         }
+        debug_assert_eq!(self.lead.is_some(), leads);
         if changed {
-            self.proposals.leader_changed();
+            self.replica.proposals.leader_changed();
         }
-        self.outputs.push_back(Output::Status(self.status.clone()));
+        self.replica
+            .emit(Output::Status(self.replica.status.clone()));
+    }
+
+    /// Reports the level to the shell if it has risen above `before`.
+    fn report_level(&mut self, before: FormatLevel) {
+        let level = self.replica.state.level();
+        if level > before {
+            self.replica.emit(Output::LevelRaised(level));
+        }
     }
 }
 

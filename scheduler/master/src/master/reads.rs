@@ -1,21 +1,21 @@
 //! Linearizable reads (Raft's ReadIndex), and queries to the leader's allocator.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::call::{FrameworkCall, ReconcileTask};
 use shoal_api::session::FileRead;
 use shoal_api::{FrameworkId, Instant, RaftId, StreamId, TaskId};
 use shoal_offers::allocator::Explanation;
-use shoal_quorum::ReadId;
+use shoal_quorum::{Input as RaftInput, ReadId};
 
 use super::Master;
-use super::kv::Toucher;
-use crate::input::{Answer, Ask, Output, View};
+use super::kv::{Toucher, kv_synced, refuse_touch};
+use crate::input::{Answer, Ask};
 use crate::ledger::refusal::Refused;
 use crate::limits::ASKS;
-use crate::peer::{LedgerMessage, PeerMessage};
+use crate::peer::LedgerMessage;
+use crate::replication::Replica;
 use crate::replication::proposals::Waiter;
 
 /// The timeout of a query to the leader. Ours.
@@ -54,36 +54,62 @@ pub(crate) struct Reads {
     explanations: BTreeMap<u64, (Ask, Instant)>,
 }
 
+impl Reads {
+    /// Completes a query with the leader's answer.
+    pub(super) fn explained(
+        &mut self,
+        replica: &mut Replica,
+        request: u64,
+        explained: Option<Box<Explanation>>,
+    ) {
+        let Some((ask, _)) = self.explanations.remove(&request) else {
+            return;
+        };
+        let answer = match explained {
+            Some(explained) => Answer::Explained(explained),
+            None => Answer::Refused(Refused::Unavailable),
+        };
+        replica.answer(ask, answer);
+    }
+
+    pub(super) fn expire_explanations(&mut self, replica: &mut Replica) {
+        let all = self.explanations.iter();
+        let late = all.filter(|(_, (_, by))| *by <= replica.now);
+        for request in late.map(|(request, _)| *request).collect::<Vec<u64>>() {
+            self.explained(replica, request, None);
+        }
+    }
+}
+
 impl Master {
     /// Runs an action after a linearizable read. Refuses it if too many are pending.
-    pub(crate) fn when_certain(&mut self, then: Then) {
+    pub(super) fn when_certain(&mut self, then: Then) {
         if self.reads.waiting.len() >= ASKS {
             self.not_certain(then, Refused::Busy);
             return;
         }
-        if self.is_read_only() {
+        if self.replica.is_read_only() {
             self.certain(then);
             return;
         }
-        if let Some(refused) = self.disk_refusal() {
+        if let Some(refused) = self.replica.disk_refusal() {
             self.not_certain(then, refused);
             return;
         }
         self.reads.number += 1;
         let context = ReadId(self.reads.number);
         self.reads.waiting.insert(context, then);
-        self.quorum
-            .step(self.now, shoal_quorum::Input::Read { context });
+        self.replica.step_raft(RaftInput::Read { context });
     }
 
-    pub(crate) fn read_ready(&mut self, context: ReadId) {
+    pub(super) fn read_ready(&mut self, context: ReadId) {
         if let Some(then) = self.reads.waiting.remove(&context) {
             self.certain(then);
         }
     }
 
     /// Starts all waiting reads again, so that a full disk answers them.
-    pub(crate) fn retry_reads(&mut self) {
+    pub(super) fn retry_reads(&mut self) {
         for then in std::mem::take(&mut self.reads.waiting).into_values() {
             self.when_certain(then);
         }
@@ -92,17 +118,18 @@ impl Master {
     fn certain(&mut self, then: Then) {
         match then {
             Then::Show(ask) => {
-                let view = self.view();
-                self.answer(ask, Answer::State(view));
+                let view = self.replica.view();
+                self.replica.answer(ask, Answer::State(view));
             }
-            Then::KvSync(ask) => self.kv_synced(ask),
+            Then::KvSync(ask) => kv_synced(&mut self.replica, ask),
             Then::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
             Then::Call(ask, call) => self.call_again(ask, call),
             Then::Reconcile(ask, framework, stream, tasks) => {
                 self.reconcile_certain(ask, framework, stream, tasks);
             }
             Then::ReconcileHere(framework, stream, tasks) => {
-                self.reconcile_here(&framework, stream, &tasks);
+                self.frameworks
+                    .reconcile_here(&mut self.replica, &framework, stream, &tasks);
             }
             Then::ReadFile(ask, read) => self.read_file_again(ask, read),
             Then::Kill(ask, framework, task, grace) => {
@@ -111,7 +138,7 @@ impl Master {
         }
     }
 
-    pub(crate) fn read_failed(&mut self, context: ReadId) {
+    pub(super) fn read_failed(&mut self, context: ReadId) {
         if let Some(then) = self.reads.waiting.remove(&context) {
             self.not_certain(then, Refused::Unavailable);
         }
@@ -126,85 +153,44 @@ impl Master {
             | Then::Kill(ask, ..) => ask,
             // The call is already acknowledged. The framework repeats it if no update arrives.
             Then::ReconcileHere(..) => return,
-            Then::KvSync(ask) => return self.kv_answer(ask, Err(refused)),
-            Then::KvTouch(toucher, _) => return self.refuse_touch(toucher, refused),
+            Then::KvSync(ask) => return self.replica.kv_answer(ask, Err(refused)),
+            Then::KvTouch(toucher, _) => return refuse_touch(&mut self.replica, toucher, refused),
         };
         self.refuse(Waiter::Ask(ask), refused);
     }
 
-    /// The state that this master has applied, which may be stale.
-    pub fn view(&self) -> View {
-        let age = match self.status.leader {
-            Some(_) => Duration::ZERO,
-            None => self.now.since(self.leader_heard),
-        };
-        let membership = &self.status.membership;
-        let missing = membership.voters.iter();
-        let missing =
-            missing.filter_map(|id| Some((*id, self.members.missing_for(*id, self.now)?)));
-        View {
-            state: Arc::new(self.state.clone()),
-            index: self.quorum.applied(),
-            time: self.state.charter.time() + self.now.since(self.applied_at),
-            age,
-            leader: self.status.leader,
-            term: self.status.term,
-            membership: membership.clone(),
-            progress: self.quorum.progress(),
-            missing: missing.collect(),
-            replace_dead: self.config.tuning.replace_dead,
-        }
-    }
-
     /// Explains a framework's offers. A follower asks the leader.
-    pub(crate) fn explain(&mut self, ask: Ask, framework: FrameworkId) {
+    pub(super) fn explain(&mut self, ask: Ask, framework: FrameworkId) {
         if let Some(explained) = self.explain_here(&framework) {
-            self.answer(ask, Answer::Explained(Box::new(explained)));
+            self.replica
+                .answer(ask, Answer::Explained(Box::new(explained)));
             return;
         }
-        let own = self.config.raft;
-        let leader = self.status.leader.filter(|leader| *leader != own);
+        let own = self.replica.config.raft;
+        let leader = self.replica.status.leader.filter(|leader| *leader != own);
         let Some(to) = leader.filter(|_| self.reads.explanations.len() < ASKS) else {
-            self.answer(ask, Answer::Refused(Refused::Unavailable));
+            self.replica
+                .answer(ask, Answer::Refused(Refused::Unavailable));
             return;
         };
         self.reads.number += 1;
         let request = self.reads.number;
-        let message = PeerMessage::Ledger(LedgerMessage::Explain { request, framework });
-        self.outputs.push_back(Output::Send { to, message });
-        let by = self.now + EXPLAINED_WITHIN;
+        self.replica
+            .send(to, LedgerMessage::Explain { request, framework });
+        let by = self.replica.now + EXPLAINED_WITHIN;
         self.reads.explanations.insert(request, (ask, by));
     }
 
     fn explain_here(&mut self, framework: &FrameworkId) -> Option<Explanation> {
         let lead = self.lead.as_mut()?;
-        lead.explain(framework, self.now, &self.state)
+        let allocation = &mut lead.scheduler.allocation;
+        allocation.explain(framework, self.replica.now, &self.replica.state)
     }
 
     /// Answers a follower's query.
-    pub(crate) fn explain_to(&mut self, to: RaftId, request: u64, framework: &FrameworkId) {
+    pub(super) fn explain_to(&mut self, to: RaftId, request: u64, framework: &FrameworkId) {
         let explained = self.explain_here(framework).map(Box::new);
-        let message = PeerMessage::Ledger(LedgerMessage::Explained { request, explained });
-        self.outputs.push_back(Output::Send { to, message });
-    }
-
-    /// Completes a query with the leader's answer.
-    pub(crate) fn explained(&mut self, request: u64, explained: Option<Box<Explanation>>) {
-        let Some((ask, _)) = self.reads.explanations.remove(&request) else {
-            return;
-        };
-        let answer = match explained {
-            Some(explained) => Answer::Explained(explained),
-            None => Answer::Refused(Refused::Unavailable),
-        };
-        self.answer(ask, answer);
-    }
-
-    pub(crate) fn expire_explanations(&mut self) {
-        let all = self.reads.explanations.iter();
-        let late = all.filter(|(_, (_, by))| *by <= self.now);
-        for request in late.map(|(request, _)| *request).collect::<Vec<u64>>() {
-            self.explained(request, None);
-        }
+        self.replica
+            .send(to, LedgerMessage::Explained { request, explained });
     }
 }

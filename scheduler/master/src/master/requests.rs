@@ -6,32 +6,36 @@ use std::time::Duration;
 use shoal_api::call::{Call, FrameworkCall, ReconcileTask};
 use shoal_api::executor::Dismissal;
 use shoal_api::session::FileRead;
-use shoal_api::{AgentId, FrameworkId, Plant, RaftId, StreamId, TaskId, TaskKey, Term};
+use shoal_api::{AgentId, FormatLevel, FrameworkId, Plant, StreamId, TaskId, TaskKey, Term};
 use shoal_builtin::RunsCommand;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
-use shoal_quorum::{MembershipChange, RaftRole};
+use shoal_quorum::MembershipChange;
 
 use super::Master;
 use super::reads::Then;
-use crate::input::{Answer, Ask, Output, Request};
+use crate::input::{Answer, Ask, Request};
 use crate::ledger::built_in::{is_built_in_at, jobs_framework};
 use crate::ledger::compat::launch_level::reject_undecodable;
 use crate::ledger::refusal::Refused;
-use crate::ledger::state::LedgerCommand;
-use crate::peer::{LedgerMessage, PeerMessage, Via};
+use crate::ledger::state::{LedgerCommand, State};
+use crate::peer::{LedgerMessage, Via};
+use crate::replication::autopilot::transfer;
 use crate::replication::declines::Decline;
 use crate::replication::proposals::Waiter;
+use crate::replication::upgrade::may_raise;
 use crate::sessions::files::FileAsker;
 
 impl Master {
-    pub(crate) fn request(&mut self, ask: Ask, request: Request) {
+    pub(super) fn request(&mut self, ask: Ask, request: Request) {
         match request {
             Request::Call(call) => self.call(ask, call),
             Request::Read => self.when_certain(Then::Show(ask)),
-            Request::ReadStale => self.answer(ask, Answer::State(self.view())),
+            Request::ReadStale => self.replica.answer(ask, Answer::State(self.replica.view())),
             Request::CreateRun(spec) => match spec.check() {
                 Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
-                Err(refusal) => self.answer(ask, Answer::Refused(Refused::Run(refusal))),
+                Err(refusal) => self
+                    .replica
+                    .answer(ask, Answer::Refused(Refused::Run(refusal))),
             },
             Request::CreateRunWith(spec, secrets, demands) => {
                 let command = RunsCommand::create_with(spec, secrets, demands);
@@ -82,12 +86,20 @@ impl Master {
                 length,
             } => self.read_file(ask, framework, task, file, offset, length),
             Request::OpenTunnel { agent, tunnel } => {
-                self.open_tunnel(agent, tunnel);
-                self.answer(ask, Answer::Done);
+                self.sessions.open_tunnel(&mut self.replica, agent, tunnel);
+                self.replica.answer(ask, Answer::Done);
             }
-            Request::TransferLeadership(to) => self.transfer(ask, to),
-            Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
-            Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
+            Request::TransferLeadership(to) => transfer(&mut self.replica, ask, to),
+            Request::RemoveMaster(id) => self.autopilot.change_quorum(
+                &mut self.replica,
+                ask,
+                MembershipChange::Remove { id },
+            ),
+            Request::PromoteMaster(id) => self.autopilot.change_quorum(
+                &mut self.replica,
+                ask,
+                MembershipChange::Promote { id },
+            ),
             Request::FinalizeUpgrade => self.finalize_upgrade(ask),
             Request::WriteKv(write) => self.write_kv(ask, *write),
             Request::Fenced(term, request) => self.fenced(ask, term, *request),
@@ -95,8 +107,13 @@ impl Master {
     }
 
     fn fenced(&mut self, ask: Ask, term: Term, request: Request) {
-        if !self.status.leading || self.status.term != term || self.proposals.has_overdue() {
-            return self.answer(ask, Answer::Refused(Refused::Unavailable));
+        if !self.replica.status.leading
+            || self.replica.status.term != term
+            || self.replica.proposals.has_overdue()
+        {
+            return self
+                .replica
+                .answer(ask, Answer::Refused(Refused::Unavailable));
         }
         // A kill normally waits for a read, and its command would then escape the fence.
         if let Request::KillTask {
@@ -109,14 +126,16 @@ impl Master {
         } else {
             self.request(ask, request);
         }
-        self.proposals.fence(ask);
+        self.replica.proposals.fence(ask);
     }
 
     /// Submits a command that needs a bootstrapped cluster, such as one for a built-in framework.
     fn founded(&mut self, ask: Ask, command: LedgerCommand) {
-        match self.state.charter.identity() {
+        match self.replica.state.charter.identity() {
             Some(_) => self.submit(command, Waiter::Ask(ask)),
-            None => self.answer(ask, Answer::Refused(Refused::Unavailable)),
+            None => self
+                .replica
+                .answer(ask, Answer::Refused(Refused::Unavailable)),
         }
     }
 
@@ -127,12 +146,12 @@ impl Master {
 
     fn call(&mut self, ask: Ask, call: FrameworkCall) {
         // The stream ids of built-in frameworks are predictable, so they authorize no caller.
-        if is_built_in_at(self.state.level(), &call.framework) {
+        if is_built_in_at(self.replica.state.level(), &call.framework) {
             let refusal = Refused::Offers(Refusal::UnknownFramework);
-            self.answer(ask, Answer::Refused(refusal));
+            self.replica.answer(ask, Answer::Refused(refusal));
             return;
         }
-        match self.check_call(&call) {
+        match check_call(&self.replica.state, &call) {
             Ok(()) => self.submit_call(ask, call),
             // This replica may lag. A linearizable read costs a round trip, but no write.
             Err(_) => self.when_certain(Then::Call(ask, call)),
@@ -140,24 +159,19 @@ impl Master {
     }
 
     /// Validates a call after a linearizable read, so a refusal is final.
-    pub(crate) fn call_again(&mut self, ask: Ask, call: FrameworkCall) {
-        match self.check_call(&call) {
+    pub(super) fn call_again(&mut self, ask: Ask, call: FrameworkCall) {
+        match check_call(&self.replica.state, &call) {
             Ok(()) => self.submit_call(ask, call),
-            Err(refusal) => self.answer(ask, Answer::Refused(Refused::Offers(refusal))),
+            Err(refusal) => self
+                .replica
+                .answer(ask, Answer::Refused(Refused::Offers(refusal))),
         }
-    }
-
-    /// Whether a call came on the stream of its framework, as far as this replica knows.
-    fn check_call(&self, call: &FrameworkCall) -> Result<(), Refusal> {
-        let offers = &self.state.offers;
-        offers
-            .check_stream(&call.framework, call.stream)
-            .map(|_| ())
     }
 
     fn submit_call(&mut self, ask: Ask, call: FrameworkCall) {
         let (framework, stream, mut call) = (call.framework, call.stream, call.call);
-        self.resolve_aliases(&framework, stream, &mut call);
+        self.frameworks
+            .resolve_aliases(&framework, stream, &mut call);
         let command = match call {
             Call::Teardown => {
                 let cause = RemovalCause::Teardown { stream };
@@ -171,7 +185,7 @@ impl Master {
                 framework,
                 stream,
                 offers,
-                launches: reject_undecodable(&self.state, launches),
+                launches: reject_undecodable(&self.replica.state, launches),
                 filters,
                 claim: None,
             },
@@ -211,8 +225,13 @@ impl Master {
             | Call::Shutdown { .. }
             | Call::Update(_)) => command_of(framework, stream, call),
             Call::Words(agent, said) => {
-                self.say_to_executor(Via::Here, agent, said.by(framework));
-                self.answer(ask, Answer::Done);
+                self.sessions.say_to_executor(
+                    &mut self.replica,
+                    Via::Here,
+                    agent,
+                    said.by(framework),
+                );
+                self.replica.answer(ask, Answer::Done);
                 return;
             }
             Call::Reconcile(tasks) => {
@@ -229,7 +248,7 @@ impl Master {
         stream: StreamId,
         tasks: Vec<ReconcileTask>,
     ) {
-        if self.config.plants.has(Plant::ReconcileStale) {
+        if self.replica.config.plants.has(Plant::ReconcileStale) {
             self.reconcile_certain(ask, framework, stream, tasks);
         } else {
             self.when_certain(Then::Reconcile(ask, framework, stream, tasks));
@@ -237,37 +256,45 @@ impl Master {
     }
 
     fn decline(&mut self, ask: Ask, decline: Decline) {
-        let conn = self.streams.conn_of(&decline.framework, decline.stream);
-        if conn.is_some() && !self.lazy.is_full() {
+        let is_held = self.frameworks.holds(&decline.framework, decline.stream);
+        if is_held && !self.replica.lazy.is_full() {
             // If this master fails first, its stream closes, which returns the offers too.
-            self.decline_lazily(decline);
-            self.answer(ask, Answer::Done);
+            self.replica.decline_lazily(decline);
+            self.replica.answer(ask, Answer::Done);
             return;
         }
         self.order(ask, decline.into_command());
     }
 
-    pub(crate) fn reconcile_certain(
+    pub(super) fn reconcile_certain(
         &mut self,
         ask: Ask,
         framework: FrameworkId,
         stream: StreamId,
         tasks: Vec<ReconcileTask>,
     ) {
-        let holder = match self.state.offers.check_stream(&framework, stream) {
+        let holder = match self.replica.state.offers.check_stream(&framework, stream) {
             Ok(row) => row.stream().map(|(_, holder)| holder),
             Err(refusal) => {
-                self.answer(ask, Answer::Refused(Refused::Offers(refusal)));
+                self.replica
+                    .answer(ask, Answer::Refused(Refused::Offers(refusal)));
                 return;
             }
         };
-        self.answer(ask, Answer::Done);
+        self.replica.answer(ask, Answer::Done);
         match holder {
-            Some(node) if node == self.config.node => {
-                self.reconcile_here(&framework, stream, &tasks);
+            Some(node) if node == self.replica.config.node => {
+                self.frameworks
+                    .reconcile_here(&mut self.replica, &framework, stream, &tasks);
             }
             Some(node) => {
-                let Some(to) = self.state.charter.master_on(node).map(|info| info.raft) else {
+                let Some(to) = self
+                    .replica
+                    .state
+                    .charter
+                    .master_on(node)
+                    .map(|info| info.raft)
+                else {
                     return;
                 };
                 let message = LedgerMessage::Reconcile {
@@ -275,26 +302,31 @@ impl Master {
                     stream,
                     tasks,
                 };
-                let message = PeerMessage::Ledger(message);
-                self.outputs.push_back(Output::Send { to, message });
+                self.replica.send(to, message);
             }
             None => {}
         }
     }
 
-    pub(crate) fn kill_again(
+    pub(super) fn kill_again(
         &mut self,
         ask: Ask,
         framework: &FrameworkId,
         task: &TaskId,
         grace: Option<Duration>,
     ) {
-        if self.state.offers.find_task(framework, task).is_none() {
-            let refused = match self.whereabouts(framework, task) {
+        if self
+            .replica
+            .state
+            .offers
+            .find_task(framework, task)
+            .is_none()
+        {
+            let refused = match whereabouts(&self.replica.state, framework, task) {
                 Some(_) => Refused::TaskEnded(task.clone()),
                 None => Refused::NoSuchTask(task.clone()),
             };
-            self.answer(ask, Answer::Refused(refused));
+            self.replica.answer(ask, Answer::Refused(refused));
             return;
         }
         let command = OffersCommand::Kill {
@@ -308,10 +340,11 @@ impl Master {
     }
 
     fn remove_framework(&mut self, ask: Ask, framework: FrameworkId) {
-        if is_built_in_at(self.state.level(), &framework) {
+        if is_built_in_at(self.replica.state.level(), &framework) {
             let why = "the built-in framework cannot be removed";
             let refusal = Refusal::InvalidFramework(Arc::from(why));
-            self.answer(ask, Answer::Refused(Refused::Offers(refusal)));
+            self.replica
+                .answer(ask, Answer::Refused(Refused::Offers(refusal)));
             return;
         }
         let cause = RemovalCause::Operator;
@@ -328,7 +361,7 @@ impl Master {
         offset: u64,
         length: u32,
     ) {
-        let is_known = self.whereabouts(&framework, &task).is_some();
+        let is_known = whereabouts(&self.replica.state, &framework, &task).is_some();
         let task = TaskKey {
             framework,
             task,
@@ -348,85 +381,75 @@ impl Master {
     }
 
     /// Points a read to the sandbox of its task, and starts it.
-    pub(crate) fn read_file_again(&mut self, ask: Ask, mut read: FileRead) {
+    pub(super) fn read_file_again(&mut self, ask: Ask, mut read: FileRead) {
         let task = &read.task.task;
-        match self.whereabouts(&read.task.framework, task) {
+        match whereabouts(&self.replica.state, &read.task.framework, task) {
             Some((agent, key)) => {
                 read.task = key;
-                self.fetch_file(FileAsker::Ask(ask), agent, read);
-            }
-            None => self.answer(ask, Answer::Refused(Refused::NoSuchTask(task.clone()))),
-        }
-    }
-
-    /// The agent of a task, and the task whose sandbox has its files. A reused id refers to its newest launch.
-    fn whereabouts(&self, framework: &FrameworkId, task: &TaskId) -> Option<(AgentId, TaskKey)> {
-        let offers = &self.state.offers;
-        if let Some(found) = offers.find_task(framework, task) {
-            let assignment = &found.row.assignment;
-            return Some((assignment.agent, assignment.process()));
-        }
-        let own = Some(task).filter(|_| *framework == jobs_framework());
-        if let Some((agent, launch)) = own.and_then(|task| self.state.jobs.whereabouts(task)) {
-            // The agent started this run without a master.
-            let key = TaskKey {
-                framework: framework.clone(),
-                task: task.clone(),
-                launch,
-            };
-            return Some((agent, key));
-        }
-        let ended = offers.completed_tasks().rev().find(|ended| {
-            ended.assignment.key.framework == *framework && ended.assignment.key.task == *task
-        })?;
-        Some((ended.assignment.agent, ended.assignment.process()))
-    }
-
-    fn transfer(&mut self, ask: Ask, to: Option<RaftId>) {
-        if self.quorum.status().role != RaftRole::Leader {
-            self.refuse_follower(ask);
-            return;
-        }
-        if let Some(to) = to.filter(|to| !self.status.membership.votes(*to)) {
-            let why = Arc::from(format!("{to} is not a voter of this quorum"));
-            self.answer(ask, Answer::Refused(Refused::Quorum(why)));
-            return;
-        }
-        self.quorum
-            .step(self.now, shoal_quorum::Input::Transfer { to });
-        self.answer(ask, Answer::Done);
-    }
-
-    fn change_quorum(&mut self, ask: Ask, change: MembershipChange) {
-        if self.quorum.status().role != RaftRole::Leader {
-            self.refuse_follower(ask);
-            return;
-        }
-        if let Some((_, earlier)) = self.members.asked.replace((change, ask)) {
-            let why = Arc::from("another change was requested before this one was confirmed");
-            self.answer(earlier, Answer::Refused(Refused::Quorum(why)));
-        }
-        self.quorum
-            .step(self.now, shoal_quorum::Input::Change(change));
-    }
-
-    pub(crate) fn refuse_follower(&mut self, ask: Ask) {
-        let leader = self
-            .status
-            .leader
-            .and_then(|raft| self.state.charter.master(raft));
-        let refused = match leader {
-            Some(info) => {
-                let why = format!(
-                    "only the leader can do that; it is {} at {}",
-                    info.name, info.http
+                self.files.fetch_file(
+                    &mut self.replica,
+                    &self.sessions,
+                    FileAsker::Ask(ask),
+                    agent,
+                    read,
                 );
-                Refused::Quorum(Arc::from(why))
             }
-            None => Refused::Unavailable,
-        };
-        self.answer(ask, Answer::Refused(refused));
+            None => self
+                .replica
+                .answer(ask, Answer::Refused(Refused::NoSuchTask(task.clone()))),
+        }
     }
+
+    /// Raises the ledger to the newest level, on an operator's request.
+    fn finalize_upgrade(&mut self, ask: Ask) {
+        if self.replica.state.level() == FormatLevel::NEWEST {
+            self.replica.answer(ask, Answer::Done);
+        } else if self.lead.is_none() {
+            self.replica.refuse_follower(ask);
+        } else if let Err(refused) = may_raise(&self.replica) {
+            self.replica.answer(ask, Answer::Refused(refused));
+        } else {
+            let command = LedgerCommand::LevelRaised(FormatLevel::NEWEST);
+            if let Err(refused) = self.replica.submit_at_any_level(command, Waiter::Ask(ask)) {
+                self.refuse(Waiter::Ask(ask), refused);
+            }
+        }
+    }
+}
+
+/// Whether a call came on the stream of its framework, as far as this replica knows.
+fn check_call(state: &State, call: &FrameworkCall) -> Result<(), Refusal> {
+    let offers = &state.offers;
+    offers
+        .check_stream(&call.framework, call.stream)
+        .map(|_| ())
+}
+
+/// The agent of a task, and the task whose sandbox has its files. A reused id refers to its newest launch.
+fn whereabouts(
+    state: &State,
+    framework: &FrameworkId,
+    task: &TaskId,
+) -> Option<(AgentId, TaskKey)> {
+    let offers = &state.offers;
+    if let Some(found) = offers.find_task(framework, task) {
+        let assignment = &found.row.assignment;
+        return Some((assignment.agent, assignment.process()));
+    }
+    let own = Some(task).filter(|_| *framework == jobs_framework());
+    if let Some((agent, launch)) = own.and_then(|task| state.jobs.whereabouts(task)) {
+        // The agent started this run without a master.
+        let key = TaskKey {
+            framework: framework.clone(),
+            task: task.clone(),
+            launch,
+        };
+        return Some((agent, key));
+    }
+    let ended = offers.completed_tasks().rev().find(|ended| {
+        ended.assignment.key.framework == *framework && ended.assignment.key.task == *task
+    })?;
+    Some((ended.assignment.agent, ended.assignment.process()))
 }
 
 fn command_of(framework: FrameworkId, stream: StreamId, call: Call) -> OffersCommand {

@@ -7,6 +7,8 @@ use shoal_api::{
 use super::*;
 use crate::config::{Config, Tuning};
 use crate::input::Conn;
+use crate::input::{Answer, Ask};
+use crate::sessions::protocols::Protocols;
 
 #[test]
 fn a_command_above_the_level_is_refused_with_the_next_step() {
@@ -34,7 +36,7 @@ fn a_command_above_the_level_is_refused_with_the_next_step() {
     let Some(Output::Answer {
         answer: Answer::Refused(refused),
         ..
-    }) = master.outputs.pop_back()
+    }) = std::iter::from_fn(|| master.replica.pop_output()).last()
     else {
         panic!("the command was not refused");
     };
@@ -42,7 +44,7 @@ fn a_command_above_the_level_is_refused_with_the_next_step() {
         refused.to_string().contains("`shoal upgrade finalize`"),
         "{refused}"
     );
-    assert!(!master.proposals.has_unsent());
+    assert!(!master.replica.proposals.has_unsent());
 }
 
 #[test]

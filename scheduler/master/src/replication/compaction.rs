@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::Index;
+use shoal_quorum::Input as RaftInput;
 
+use super::Replica;
 use crate::config::Tuning;
+use crate::input::Output;
 
 /// How long the ledger must be unchanged to count as idle.
 const IDLE: Duration = Duration::from_secs(2);
@@ -19,6 +22,8 @@ pub(crate) struct Compaction {
     snapshot_bytes: u64,
     log_bytes: u64,
     is_forced: bool,
+    /// Whether the shell is serializing a snapshot.
+    imaging: bool,
 }
 
 impl Compaction {
@@ -57,6 +62,31 @@ impl Compaction {
     /// the next restart.
     pub(crate) fn is_due_when_idle(&self, unchanged_for: Duration) -> bool {
         unchanged_for >= IDLE && self.log_bytes >= IDLE_LOG_BYTES.max(self.snapshot_bytes / 2)
+    }
+
+    pub(crate) fn take_image(&mut self, replica: &mut Replica) {
+        if self.imaging {
+            return;
+        }
+        self.imaging = true;
+        replica.stats.images += 1;
+        let index = replica.quorum.applied();
+        self.reset(index);
+        let image = std::sync::Arc::new(replica.state.clone());
+        replica.emit(Output::TakeSnapshot { index, image });
+    }
+
+    /// Passes a serialized snapshot to Raft.
+    pub(crate) fn image_ready(
+        &mut self,
+        replica: &mut Replica,
+        index: Index,
+        chunks: std::sync::Arc<[Bytes]>,
+    ) {
+        self.imaging = false;
+        self.measure(&chunks);
+        let taken = RaftInput::SnapshotTaken { index, chunks };
+        replica.step_raft(taken);
     }
 }
 

@@ -11,10 +11,9 @@ use shoal_ledger::{Command, Module};
 use shoal_offers::allocator::NewOffer;
 use shoal_offers::{Offers, OffersCommand};
 
-use super::proposals::{Decision, Waiter};
-use crate::ledger::state::LedgerCommand;
+use super::Replica;
+use crate::ledger::state::{LedgerCommand, State};
 use crate::limits;
-use crate::master::Master;
 
 /// How long a decline waits for another command. Ours.
 const WAIT: Duration = Duration::from_secs(1);
@@ -26,9 +25,6 @@ const TOGETHER: Duration = Duration::from_millis(200);
 /// How often staggered declines wait for the last one, which merges their offers into one batch. Ours: each merge
 /// delays a framework by seconds, but each separate batch costs every disk a page per round.
 const GATHER: Duration = Duration::from_secs(60);
-/// The most queued declines that the leader examines for offers to repeat. Ours: some frameworks decline one by one,
-/// but more than this is not an idle cluster.
-const REPEATED: usize = 64;
 
 /// A DECLINE call that is acknowledged but not submitted.
 #[derive(Debug)]
@@ -113,11 +109,12 @@ fn is_quiet(command: &Command) -> bool {
     command.module == Offers::NUMBER && OffersCommand::is_offering(&command.body)
 }
 
-impl Master {
+impl Replica {
     /// Defers a decline on a stream that this master holds.
     pub(crate) fn decline_lazily(&mut self, decline: Decline) {
+        debug_assert!(!self.lazy.is_full());
         let since = self.now;
-        let (over, due) = match self.wanting() {
+        let (over, due) = match wanting(&self.state) {
             0 | 1 => {
                 let over = since + decline.filters.refuse.clamp(WAIT, WAIT_ALONE);
                 (over, over + TOGETHER)
@@ -132,21 +129,10 @@ impl Master {
         self.lazy.due = Some(self.lazy.due.map_or(due, |first| first.min(due)));
     }
 
-    /// The number of framework roles that want offers, up to 2. Resources that one role declines are offered to
-    /// another.
-    fn wanting(&self) -> usize {
-        let frameworks = self.state.offers.frameworks();
-        frameworks
-            .filter(|(_, row)| row.wants_offers())
-            .flat_map(|(_, row)| row.info.roles.difference(&row.suppressed))
-            .take(2)
-            .count()
-    }
-
     /// Submits the expired declines unless `repeat` has offered their resources again. Submits all if another role
     /// wants offers.
-    pub(crate) fn flush_due(&mut self) {
-        if self.lazy.hurried || self.wanting() > 1 {
+    pub(crate) fn flush_due(&mut self, repeat: impl FnOnce(&mut Replica, &[&Decline]) -> bool) {
+        if self.lazy.hurried || wanting(&self.state) > 1 {
             self.flush_lazy();
             return;
         }
@@ -158,8 +144,8 @@ impl Master {
         let waiting = std::mem::take(&mut self.lazy.waiting).into_iter();
         let (over, rest): (Vec<_>, Vec<_>) = waiting.partition(|next| next.over <= now);
         let declines = Vec::from_iter(over.iter().map(|next| &next.decline));
-        let is_repeated = declines.iter().all(|it| it.filters.refuse <= WAIT_ALONE)
-            && self.repeat_offers(&declines);
+        let is_repeated =
+            declines.iter().all(|it| it.filters.refuse <= WAIT_ALONE) && repeat(self, &declines);
         if !is_repeated {
             self.submit_declines(over);
         }
@@ -169,7 +155,7 @@ impl Master {
     }
 
     /// Submits all deferred declines.
-    pub(crate) fn flush_lazy(&mut self) {
+    pub(super) fn flush_lazy(&mut self) {
         self.lazy.due = None;
         self.lazy.hurried = false;
         let all = std::mem::take(&mut self.lazy.waiting);
@@ -182,59 +168,31 @@ impl Master {
             let refuse = &mut it.decline.filters.refuse;
             *refuse = refuse.saturating_sub(self.now.since(it.since));
             let command = it.decline.into_command();
-            self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+            self.submit_fact(LedgerCommand::Offers(command));
         }
     }
+}
 
-    /// In an idle cluster with one interested framework, repeats unfiltered offers in the entry that declines them.
-    pub(crate) fn offer_again(&mut self) {
-        let Some(offers) = self.repeated() else {
-            return;
-        };
-        self.stats.offers += offers.len() as u64;
-        let command = LedgerCommand::Offers(OffersCommand::OffersMade { offers });
-        self.decide(command, Decision::Other);
-    }
+/// The number of framework roles that want offers, up to 2. Resources that one role declines are offered to
+/// another.
+pub(crate) fn wanting(state: &State) -> usize {
+    let frameworks = state.offers.frameworks();
+    frameworks
+        .filter(|(_, row)| row.wants_offers())
+        .flat_map(|(_, row)| row.info.roles.difference(&row.suppressed))
+        .take(2)
+        .count()
+}
 
-    /// The offers to repeat, if the queue holds nothing but their declines.
-    fn repeated(&self) -> Option<Vec<NewOffer>> {
-        let waiting = self.lead.as_ref()?.queue.lonely(REPEATED)?;
-        let mut offers = Vec::new();
-        for forwarded in waiting {
-            if !OffersCommand::is_decline(&forwarded.body) {
-                return None;
-            }
-            let command = LedgerCommand::decode(forwarded.module, &forwarded.body)?;
-            let LedgerCommand::Offers(OffersCommand::Declined {
-                framework,
-                stream,
-                offers: declined,
-                filters,
-            }) = command
-            else {
-                return None;
-            };
-            let row = self.state.offers.check_stream(&framework, stream).ok()?;
-            if !filters.refuse.is_zero() || !row.wants_offers() {
-                return None;
-            }
-            for id in declined {
-                offers.push(self.as_it_went(&framework, id)?);
-            }
-        }
-        (!offers.is_empty() && self.wanting() == 1).then_some(offers)
-    }
-
-    /// A copy of an offer to make again, provided that it holds all unallocated resources of its agent.
-    pub(crate) fn as_it_went(&self, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
-        let offer = &self.state.offers.offer(id)?.offer;
-        let agent = self.state.offers.agent(offer.agent)?;
-        let whole = agent.free.is_empty() && self.state.offers.offers_on(offer.agent).count() == 1;
-        (whole && offer.framework == *framework).then(|| NewOffer {
-            framework: framework.clone(),
-            role: offer.role.clone(),
-            agent: offer.agent,
-            resources: offer.resources.clone(),
-        })
-    }
+/// A copy of an offer to make again, provided that it holds all unallocated resources of its agent.
+pub(crate) fn as_it_went(state: &State, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
+    let offer = &state.offers.offer(id)?.offer;
+    let agent = state.offers.agent(offer.agent)?;
+    let whole = agent.free.is_empty() && state.offers.offers_on(offer.agent).count() == 1;
+    (whole && offer.framework == *framework).then(|| NewOffer {
+        framework: framework.clone(),
+        role: offer.role.clone(),
+        agent: offer.agent,
+        resources: offer.resources.clone(),
+    })
 }

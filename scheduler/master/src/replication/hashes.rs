@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use shoal_api::{Index, Instant, RaftId};
 use shoal_ledger::StateHash;
 
-use crate::input::Output;
+use super::Replica;
 use crate::limits::HASHES;
-use crate::master::Master;
-use crate::peer::{LedgerMessage, PeerMessage};
+use crate::peer::LedgerMessage;
 
 /// How often a master sends its hash to the others. Ours.
 const SHARE: std::time::Duration = std::time::Duration::from_secs(1);
@@ -39,53 +38,56 @@ impl Hashes {
             .ok()?;
         Some(self.recent[at].1)
     }
-}
 
-impl Master {
     /// Sends the newest hash if the index has advanced, and rechecks the hashes of peers that were ahead.
-    pub(crate) fn share_hash(&mut self) {
-        if self.hashes.share_at > self.now {
+    pub(crate) fn share_hash(&mut self, replica: &mut Replica) {
+        if self.share_at > replica.now {
             return;
         }
-        self.hashes.share_at = self.now + SHARE;
-        let Some((index, hash)) = self.hashes.recent.back().copied() else {
+        self.share_at = replica.now + SHARE;
+        let Some((index, hash)) = self.recent.back().copied() else {
             return;
         };
-        if index != self.hashes.shared {
-            self.hashes.shared = index;
-            for to in self.status.membership.members() {
-                if to != self.config.raft {
-                    let message = PeerMessage::Ledger(LedgerMessage::Hash { index, hash });
-                    self.outputs.push_back(Output::Send { to, message });
+        if index != self.shared {
+            self.shared = index;
+            for to in replica.status.membership.members() {
+                if to != replica.config.raft {
+                    replica.send(to, LedgerMessage::Hash { index, hash });
                 }
             }
         }
-        let ahead = std::mem::take(&mut self.hashes.ahead);
+        let ahead = std::mem::take(&mut self.ahead);
         for (from, (index, hash)) in ahead {
-            self.compare_hash(from, index, hash);
+            self.compare_hash(replica, from, index, hash);
         }
     }
 
     /// Compares a peer's hash. This replica halts if a majority of voters disagrees with it, or the only other voter
     /// does.
-    pub(crate) fn compare_hash(&mut self, from: RaftId, index: Index, hash: StateHash) {
-        if !self.status.membership.contains(from) {
-            self.stats.bad_messages += 1;
+    pub(crate) fn compare_hash(
+        &mut self,
+        replica: &mut Replica,
+        from: RaftId,
+        index: Index,
+        hash: StateHash,
+    ) {
+        if !replica.status.membership.contains(from) {
+            replica.stats.bad_messages += 1;
             return;
         }
-        match self.hashes.at(index) {
+        match self.at(index) {
             Some(own) if own == hash => {
-                self.hashes.disagree.remove(&from);
+                self.disagree.remove(&from);
             }
             Some(_) => {
-                self.hashes.disagree.insert(from);
-                let voters = &self.status.membership.voters;
+                self.disagree.insert(from);
+                let voters = &replica.status.membership.voters;
                 let others = voters
                     .iter()
-                    .filter(|id| self.hashes.disagree.contains(id))
+                    .filter(|id| self.disagree.contains(id))
                     .count();
                 if others * 2 > voters.len() || (voters.len() == 2 && others == 1) {
-                    self.halt(format!(
+                    replica.halt(format!(
                         "at index {index} this replica's state differs from that of {others} of \
                          {} masters; wipe its data directory and start it again",
                         voters.len()
@@ -93,13 +95,8 @@ impl Master {
                 }
             }
             None => {
-                if self
-                    .hashes
-                    .recent
-                    .back()
-                    .is_none_or(|(newest, _)| index > *newest)
-                {
-                    self.hashes.ahead.insert(from, (index, hash));
+                if self.recent.back().is_none_or(|(newest, _)| index > *newest) {
+                    self.ahead.insert(from, (index, hash));
                 }
             }
         }

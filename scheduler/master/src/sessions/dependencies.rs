@@ -12,8 +12,9 @@ use shoal_api::task::Assignment;
 use shoal_api::{AgentId, Epoch, FormatLevel, Instant};
 use shoal_ledger::StateHash;
 
+use super::{SessionManager, commanded, current_fence};
 use crate::limits::DEPENDENCY_INTERVAL;
-use crate::master::Master;
+use crate::replication::Replica;
 
 /// Below this level an agent may return to a binary that cannot read the record.
 const LEVEL: FormatLevel = FormatLevel(4);
@@ -26,15 +27,18 @@ pub(crate) struct DependencyWatch {
     next: Instant,
 }
 
-impl Master {
+impl SessionManager {
     /// Updates all agents after a change of `depends_on`, or after an upgrade is finalized.
-    pub(crate) fn watch_dependencies(&mut self) {
-        let (services, watch) = (&self.state.services, &mut self.dependencies);
+    pub(crate) fn watch_dependencies(&mut self, replica: &mut Replica) {
+        let (services, watch) = (&replica.state.services, &mut self.dependencies);
         let definitions = Some(services.definitions_hash());
-        if self.state.level() < LEVEL || self.now < watch.next || watch.definitions == definitions {
+        if replica.state.level() < LEVEL
+            || replica.now < watch.next
+            || watch.definitions == definitions
+        {
             return;
         }
-        (watch.definitions, watch.next) = (definitions, self.now + DEPENDENCY_INTERVAL);
+        (watch.definitions, watch.next) = (definitions, replica.now + DEPENDENCY_INTERVAL);
         let edges = Vec::from_iter(
             services
                 .services()
@@ -44,36 +48,48 @@ impl Master {
             return;
         }
         watch.edges = edges;
-        for (agent, _) in Vec::from_iter(self.sessions.open()) {
-            if let Some(epoch) = self.commanded(agent) {
-                self.send_dependencies(agent, epoch);
+        for (agent, _) in Vec::from_iter(self.connections.open()) {
+            if let Some(epoch) = commanded(replica, agent) {
+                self.send_dependencies(replica, agent, epoch);
             }
         }
     }
 
     /// Sends the dependencies of a task's service before its launch.
-    pub(crate) fn send_dependencies_of(&mut self, task: &Assignment, epoch: Epoch) {
-        let Some((id, (_, session))) = task.service_id().zip(self.sessions.of(task.agent, epoch))
+    pub(super) fn send_dependencies_of(
+        &mut self,
+        replica: &mut Replica,
+        task: &Assignment,
+        epoch: Epoch,
+    ) {
+        let Some((id, (_, session))) = task
+            .service_id()
+            .zip(self.connections.of(task.agent, epoch))
         else {
             return;
         };
-        let edges = self.state.services.dependency_edges(&id);
+        let edges = replica.state.services.dependency_edges(&id);
         let sent = session
             .dependencies
             .iter()
             .flat_map(|it| it.of(id.as_str()));
         if !sent.eq(&edges) {
-            self.send_dependencies(task.agent, epoch);
+            self.send_dependencies(replica, task.agent, epoch);
         }
     }
 
     /// Sends an agent its dependencies, unless it has them.
-    pub(crate) fn send_dependencies(&mut self, agent: AgentId, epoch: Epoch) {
-        let (state, fence) = (&self.state, self.fence(epoch));
+    pub(super) fn send_dependencies(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        epoch: Epoch,
+    ) {
+        let (state, fence) = (&replica.state, current_fence(replica, epoch));
         let Some((row, (conn, session))) = state
             .offers
             .agent(agent)
-            .zip(self.sessions.of(agent, epoch))
+            .zip(self.connections.of(agent, epoch))
         else {
             return;
         };
@@ -96,6 +112,6 @@ impl Master {
         }
         let graph = wanted.encode_to_vec().into();
         session.dependencies = Some(wanted);
-        self.tell_agent(conn, MasterMessage::Dependencies { fence, graph });
+        replica.tell_agent(conn, MasterMessage::Dependencies { fence, graph });
     }
 }

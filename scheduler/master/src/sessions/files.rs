@@ -9,10 +9,11 @@ use shoal_api::session::{FileError, FilePiece, FileRead, MasterMessage};
 use shoal_api::{AgentId, Epoch, Instant, RaftId};
 use shoal_offers::{AgentRow, Presence};
 
-use crate::input::{Answer, Ask, Conn, Output};
+use super::SessionManager;
+use crate::input::{Answer, Ask, Conn};
 use crate::limits::ASKS;
-use crate::master::Master;
-use crate::peer::{LedgerMessage, PeerMessage};
+use crate::peer::LedgerMessage;
+use crate::replication::Replica;
 
 /// The timeout of a read, which includes a reconnection of the agent. Ours.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -59,44 +60,52 @@ pub(crate) struct Files {
     wanted: BTreeMap<u64, Wanted>,
 }
 
-impl Master {
+impl Files {
     /// Starts a read. The requester always gets an answer.
-    pub(crate) fn fetch_file(&mut self, asker: FileAsker, agent: AgentId, mut read: FileRead) {
-        if self.files.wanted.len() >= ASKS {
-            self.hand_over(asker, Err(FileError::NotConnected));
+    pub(crate) fn fetch_file(
+        &mut self,
+        replica: &mut Replica,
+        sessions: &SessionManager,
+        asker: FileAsker,
+        agent: AgentId,
+        mut read: FileRead,
+    ) {
+        if self.wanted.len() >= ASKS {
+            hand_over(replica, asker, Err(FileError::NotConnected));
             return;
         }
-        self.files.number += 1;
-        let number = self.files.number;
+        self.number += 1;
+        let number = self.number;
         read.request = number;
         let wanted = Wanted {
             asker,
             agent,
             read,
             asked: None,
-            by: self.now + PATIENCE,
+            by: replica.now + PATIENCE,
         };
-        self.files.wanted.insert(number, wanted);
-        self.ask_for_file(number);
+        self.wanted.insert(number, wanted);
+        debug_assert!(self.wanted.len() <= ASKS);
+        self.ask_for_file(replica, sessions, number);
     }
 
     /// Sends a read to the agent's current session, unless it was already sent there.
-    fn ask_for_file(&mut self, number: u64) {
-        let Some(wanted) = self.files.wanted.get_mut(&number) else {
+    fn ask_for_file(&mut self, replica: &mut Replica, sessions: &SessionManager, number: u64) {
+        let Some(wanted) = self.wanted.get_mut(&number) else {
             return;
         };
         let agent = wanted.agent;
-        let offers = &self.state.offers;
+        let offers = &replica.state.offers;
         let gone = |row: &&AgentRow| matches!(row.presence, Presence::Unreachable { .. });
         let row = offers.agent(agent).filter(|row| !gone(row));
-        let holder = self.state.session_holder(agent);
-        let elsewhere = holder.filter(|it| it.node != self.config.node);
-        let here = self.sessions.conn_of(agent).map(Way::Here);
+        let holder = replica.state.session_holder(agent);
+        let elsewhere = holder.filter(|it| it.node != replica.config.node);
+        let here = sessions.connections.conn_of(agent).map(Way::Here);
         let way = here.or_else(|| Some(Way::At(elsewhere?.raft, row?.epoch)));
         // A read is relayed only once. The first master finds the new route.
         let here = matches!(way, Some(Way::Here(_)));
         if row.is_none() || !here && matches!(wanted.asker, FileAsker::Peer { .. }) {
-            self.file_piece(number, Err(FileError::NotConnected));
+            self.file_piece(replica, number, Err(FileError::NotConnected));
             return;
         }
         if wanted.asked == way {
@@ -105,10 +114,9 @@ impl Master {
         wanted.asked = way;
         let read = wanted.read.clone();
         match way {
-            Some(Way::Here(conn)) => self.tell_agent(conn, MasterMessage::ReadFile(read)),
+            Some(Way::Here(conn)) => replica.tell_agent(conn, MasterMessage::ReadFile(read)),
             Some(Way::At(to, _)) => {
-                let message = PeerMessage::Ledger(LedgerMessage::ReadFile { agent, read });
-                self.outputs.push_back(Output::Send { to, message });
+                replica.send(to, LedgerMessage::ReadFile { agent, read });
             }
             // The agent may reconnect before the timeout, possibly to another master.
             None => {}
@@ -118,56 +126,65 @@ impl Master {
     /// An agent sent a piece. It counts only if the request is for that agent.
     pub(crate) fn file_piece_from(
         &mut self,
+        replica: &mut Replica,
         agent: AgentId,
         number: u64,
         piece: Result<FilePiece, FileError>,
     ) {
-        let wanted = self.files.wanted.get(&number);
+        let wanted = self.wanted.get(&number);
         if wanted.is_some_and(|wanted| wanted.agent == agent) {
-            self.file_piece(number, piece);
+            self.file_piece(replica, number, piece);
         }
     }
 
-    fn file_piece(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
-        if let Some(wanted) = self.files.wanted.remove(&number) {
-            self.hand_over(wanted.asker, piece);
+    fn file_piece(
+        &mut self,
+        replica: &mut Replica,
+        number: u64,
+        piece: Result<FilePiece, FileError>,
+    ) {
+        if let Some(wanted) = self.wanted.remove(&number) {
+            hand_over(replica, wanted.asker, piece);
         }
     }
 
     /// Handles another master's result. `NotConnected` causes a retry, because this replica will soon apply the new
     /// session.
-    pub(crate) fn file_piece_relayed(&mut self, number: u64, piece: Result<FilePiece, FileError>) {
+    pub(crate) fn file_piece_relayed(
+        &mut self,
+        replica: &mut Replica,
+        number: u64,
+        piece: Result<FilePiece, FileError>,
+    ) {
         if piece != Err(FileError::NotConnected) {
-            self.file_piece(number, piece);
-        } else if let Some(wanted) = self.files.wanted.get_mut(&number) {
+            self.file_piece(replica, number, piece);
+        } else if let Some(wanted) = self.wanted.get_mut(&number) {
             wanted.asked = None;
         }
     }
 
-    fn hand_over(&mut self, asker: FileAsker, piece: Result<FilePiece, FileError>) {
-        match asker {
-            FileAsker::Ask(ask) => self.answer(ask, Answer::File(piece)),
-            FileAsker::Peer { raft, request } => {
-                let message = PeerMessage::Ledger(LedgerMessage::FilePiece { request, piece });
-                self.outputs.push_back(Output::Send { to: raft, message });
-            }
-        }
-    }
-
     /// Times out reads, and resends those whose agent has a new session.
-    pub(crate) fn keep_files(&mut self) {
+    pub(crate) fn keep_files(&mut self, replica: &mut Replica, sessions: &SessionManager) {
         let waiting: Vec<(u64, bool)> = self
-            .files
             .wanted
             .iter()
-            .map(|(number, wanted)| (*number, wanted.by <= self.now))
+            .map(|(number, wanted)| (*number, wanted.by <= replica.now))
             .collect();
         for (number, late) in waiting {
             if late {
-                self.file_piece(number, Err(FileError::NotConnected));
+                self.file_piece(replica, number, Err(FileError::NotConnected));
             } else {
-                self.ask_for_file(number);
+                self.ask_for_file(replica, sessions, number);
             }
+        }
+    }
+}
+
+fn hand_over(replica: &mut Replica, asker: FileAsker, piece: Result<FilePiece, FileError>) {
+    match asker {
+        FileAsker::Ask(ask) => replica.answer(ask, Answer::File(piece)),
+        FileAsker::Peer { raft, request } => {
+            replica.send(raft, LedgerMessage::FilePiece { request, piece });
         }
     }
 }

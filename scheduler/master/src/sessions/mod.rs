@@ -4,36 +4,37 @@
 //! the difference is sent.
 
 pub(crate) mod connections;
-pub(crate) mod dependencies;
+mod dependencies;
 pub(crate) mod files;
 pub(crate) mod protocols;
 mod relay;
 pub(crate) mod run_starts;
 pub(crate) mod site_plans;
-mod site_reports;
-mod trash;
+pub(crate) mod site_reports;
+pub(crate) mod trash;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::trash::VolumeKey;
 use shoal_api::{
     AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey, Terms,
 };
-use shoal_offers::{Desired, Lent, OffersCommand, Presence, Refusal};
+use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
-use self::connections::{Due, Known, Phase};
+use self::connections::{Due, Known, Phase, Sessions};
+use self::dependencies::DependencyWatch;
+use self::protocols::Protocols;
+use self::run_starts::Starts;
 use crate::input::{Conn, Output};
 use crate::ledger::compat::level1;
-use crate::ledger::state::{LedgerCommand, Outcome};
+use crate::ledger::state::{LedgerCommand, Outcome, State};
 use crate::limits::{SESSIONS, UPDATE_BYTES_PER_COMMAND, UPDATES_PER_COMMAND};
-use crate::master::Master;
-use crate::peer::Via;
+use crate::replication::Replica;
 use crate::replication::proposals::Waiter;
-
-/// The longest lease extension that an agent gets for a planned restart. Ours.
-const RESTART_MOST: Duration = Duration::from_secs(60);
 
 /// How many of these updates fit in one command. The raw status of an executor counts by its length.
 fn few(updates: &[StatusUpdate]) -> usize {
@@ -57,181 +58,149 @@ fn few(updates: &[StatusUpdate]) -> usize {
     (1..=count).rfind(is_boundary).unwrap_or(count)
 }
 
-impl Master {
-    pub(crate) fn tell_agent(&mut self, conn: Conn, message: MasterMessage) {
-        self.outputs.push_back(Output::ToAgent { conn, message });
+/// The sessions of agents on this master. Commands go only to a session that the ledger assigns to it.
+#[derive(Debug, Default)]
+pub(crate) struct SessionManager {
+    pub(crate) protocols: Protocols,
+    connections: Sessions,
+    /// The status updates received since the last poll.
+    updates: BTreeMap<(AgentId, Epoch), Vec<StatusUpdate>>,
+    starts: Starts,
+    dependencies: DependencyWatch,
+}
+
+impl SessionManager {
+    pub(crate) fn session_count(&self) -> usize {
+        self.connections.len()
     }
 
-    /// The fence of a command that is sent at this moment.
-    pub(crate) fn fence(&self, epoch: Epoch) -> Fence {
-        Fence {
-            incarnation: self.state.incarnation(),
-            epoch,
-            index: self.quorum.applied(),
-        }
+    pub(crate) fn is_open(&mut self, agent: AgentId, epoch: Epoch) -> bool {
+        self.connections.of(agent, epoch).is_some()
     }
 
-    pub(crate) fn agent_says(&mut self, conn: Conn, message: AgentMessage) {
-        if let AgentMessage::Hello(hello) = message {
-            self.agent_dials(conn, hello);
-            return;
-        }
-        let Some(session) = self.sessions.heard(conn, &message, self.now) else {
-            self.outputs.push_back(Output::CloseSession(conn));
-            return;
-        };
-        let Phase::Open { agent, epoch } = session.phase else {
-            return;
-        };
-        match message {
-            AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
-            AgentMessage::Update(update) => self.queue_updates(conn, agent, epoch, [update]),
-            AgentMessage::Updates(updates) => self.queue_updates(conn, agent, epoch, updates),
-            AgentMessage::Pong => {}
-            // The agent has seen a newer session, so this one is obsolete.
-            AgentMessage::Stale { .. } => self.drop_session(conn),
-            AgentMessage::Restarting { back_within } => {
-                self.sessions.remove(conn);
-                self.submit_close(agent, epoch, Some(back_within.min(RESTART_MOST)));
-                self.outputs.push_back(Output::CloseSession(conn));
-            }
-            AgentMessage::FilePiece { request, piece } => {
-                self.file_piece_from(agent, request, piece)
-            }
-            AgentMessage::Words(words) => self.say_to_framework(Via::Here, agent, words),
-            AgentMessage::Override(bytes) => self.override_reported(agent, &bytes),
-            AgentMessage::Generations(bytes) => self.generations_reported(agent, bytes),
-            AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
-            AgentMessage::VolumeTrashed(volume) => self.volume_trashed(agent, volume),
-            // The agent repeats this report with every pong.
-            AgentMessage::Room(room) if self.knows_room(agent, room) => {}
-            AgentMessage::Room(room) => {
-                let command = OffersCommand::Room { agent, epoch, room };
-                self.submit_repeated(LedgerCommand::Offers(command));
-            }
-            // It repeats this one too.
-            AgentMessage::Lends { resources } if self.state.offers.lends(agent, &resources) => {}
-            AgentMessage::Lends { resources } => {
-                let command = OffersCommand::Lends(Lent {
-                    agent,
-                    epoch,
-                    resources,
-                });
-                self.submit_repeated(LedgerCommand::Offers(command));
-            }
-        }
-    }
-
-    fn queue_updates(
+    /// Records a message, and returns the phase of its session. Closes a connection that has sent no hello.
+    pub(crate) fn received(
         &mut self,
+        replica: &mut Replica,
+        conn: Conn,
+        message: &AgentMessage,
+    ) -> Option<Phase> {
+        let session = self.connections.heard(conn, message, replica.now);
+        if session.is_none() {
+            replica.emit(Output::CloseSession(conn));
+        }
+        session.map(|it| it.phase)
+    }
+
+    /// Closes a connection without a change of the ledger.
+    pub(crate) fn close_connection(&mut self, replica: &mut Replica, conn: Conn) {
+        self.connections.remove(conn);
+        replica.emit(Output::CloseSession(conn));
+    }
+
+    pub(crate) fn drop_sessions(&mut self, replica: &mut Replica) {
+        for conn in self.connections.conns() {
+            self.drop_session(replica, conn);
+        }
+    }
+
+    pub(crate) fn queue_updates(
+        &mut self,
+        replica: &Replica,
         conn: Conn,
         agent: AgentId,
         epoch: Epoch,
         updates: impl IntoIterator<Item = StatusUpdate> + AsRef<[StatusUpdate]>,
     ) {
-        self.note_starts(conn, agent, updates.as_ref());
+        self.note_starts(replica, conn, agent, updates.as_ref());
         let queue = self.updates.entry((agent, epoch)).or_default();
         for mut update in updates {
-            if level1::stores_no_pids(self.state.level()) {
+            if level1::stores_no_pids(replica.state.level()) {
                 update.source = update.source.without_pid();
             }
             queue.push(update);
         }
     }
 
-    fn knows_room(&self, agent: AgentId, room: Room) -> bool {
-        match self.state.offers.agent(agent).map(|row| row.presence) {
-            Some(Presence::Connected { .. }) => room == Room::Free,
-            Some(Presence::Full { .. }) => room == Room::Full,
-            Some(Presence::ReadOnly { .. }) => room == Room::ReadOnly,
-            Some(Presence::ShuttingDown { .. }) => room == Room::ShuttingDown,
-            Some(Presence::Disconnected { .. } | Presence::Unreachable { .. }) | None => false,
-        }
-    }
-
-    fn agent_dials(&mut self, conn: Conn, hello: Box<Hello>) {
-        let refusal = if self.sessions.len() >= SESSIONS
-            || !self.is_known()
-            || self.status.leader.is_none()
-            || self.stands_aside()
-            || hello.agent.is_some_and(|agent| self.has_overdue_start(agent))
+    pub(crate) fn agent_dials(&mut self, replica: &mut Replica, conn: Conn, hello: Box<Hello>) {
+        let refusal = if self.connections.len() >= SESSIONS
+            || !replica.is_known()
+            || replica.status.leader.is_none()
+            || replica.stands_aside()
+            || hello.agent.is_some_and(|agent| self.has_overdue_start(replica, agent))
             // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
-            || self.state.charter.identity().is_none()
+            || replica.state.charter.identity().is_none()
             // The agent follows a newer incarnation: this master is obsolete, or has yet to apply it.
-            || (hello.cluster == Some(self.config.cluster)
-                && hello.fence.incarnation > self.state.incarnation())
+            || (hello.cluster == Some(replica.config.cluster)
+                && hello.fence.incarnation > replica.state.incarnation())
         {
             Some(SessionRefusal::Unavailable)
         } else if let Some(theirs) = hello
             .cluster
-            .filter(|theirs| *theirs != self.config.cluster)
+            .filter(|theirs| *theirs != replica.config.cluster)
         {
             Some(SessionRefusal::OtherCluster {
                 theirs,
-                ours: self.config.cluster,
+                ours: replica.config.cluster,
             })
-        } else if hello.info.is_confined() && self.state.level() == FormatLevel::FIRST {
+        } else if hello.info.is_confined() && replica.state.level() == FormatLevel::FIRST {
             let why = "remote sites need format level 2; run `shoal upgrade finalize` first";
             Some(SessionRefusal::Invalid(why.into()))
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
-            && self.state.offers.must_wait(&hello, self.state.level())
+            && replica
+                .state
+                .offers
+                .must_wait(&hello, replica.state.level())
         {
             // The agent has no task to kill, so a refusal by a lagging replica is harmless and saves a log entry.
             Some(SessionRefusal::MachineDown)
         } else {
-            self.refusal_until_finalized(&hello)
+            refusal_until_finalized(&replica.state, &hello)
         };
         if let Some(refusal) = refusal {
-            self.tell_agent(conn, MasterMessage::Refused(refusal));
-            self.outputs.push_back(Output::CloseSession(conn));
+            replica.tell_agent(conn, MasterMessage::Refused(refusal));
+            replica.emit(Output::CloseSession(conn));
             return;
         }
         let mut known = Known::default();
         for report in &hello.tasks {
             known.insert(&report.assignment.key);
         }
-        if !self.sessions.begin(conn, &hello.info, known, self.now) {
-            self.stats.bad_messages += 1;
-            self.drop_session(conn);
+        if !self
+            .connections
+            .begin(conn, &hello.info, known, replica.now)
+        {
+            replica.stats.bad_messages += 1;
+            self.drop_session(replica, conn);
             return;
         }
         for report in &hello.tasks {
-            self.note_starts(conn, report.assignment.agent, &report.updates);
+            self.note_starts(replica, conn, report.assignment.agent, &report.updates);
         }
         let command = OffersCommand::SessionOpened {
             hello,
-            master: self.config.node,
+            master: replica.config.node,
         };
-        self.submit(LedgerCommand::Offers(command), Waiter::Session(conn));
+        let submitted = replica.try_submit(LedgerCommand::Offers(command), Waiter::Session(conn));
+        if submitted.is_err() {
+            self.refuse_session(replica, conn, SessionRefusal::Unavailable);
+        }
     }
 
-    /// A restore can lower the format level, whose rules may then refuse what an agent already runs. That agent
-    /// must retry until the upgrade is finalized: the ledger's own refusal would make it exit.
-    fn refusal_until_finalized(&self, hello: &Hello) -> Option<SessionRefusal> {
-        let state = &self.state;
-        let waits = (state.offers).needs_newest_level(
-            hello,
-            state.level(),
-            state.incarnation(),
-            state.origin(),
-        );
-        waits.then(
-            || match FormatLevel::of_agent(&hello.info.version) >= FormatLevel(3) {
-                true => SessionRefusal::NotFinalized,
-                false => SessionRefusal::Unavailable,
-            },
-        )
+    pub(crate) fn refuse_session(
+        &mut self,
+        replica: &mut Replica,
+        conn: Conn,
+        refusal: SessionRefusal,
+    ) {
+        self.connections.remove(conn);
+        replica.tell_agent(conn, MasterMessage::Refused(refusal));
+        replica.emit(Output::CloseSession(conn));
     }
 
-    pub(crate) fn refuse_session(&mut self, conn: Conn, refusal: SessionRefusal) {
-        self.sessions.remove(conn);
-        self.tell_agent(conn, MasterMessage::Refused(refusal));
-        self.outputs.push_back(Output::CloseSession(conn));
-    }
-
-    pub(crate) fn session_settled(&mut self, conn: Conn, outcome: Outcome) {
+    pub(crate) fn session_settled(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
         if let Outcome::Offers(Ok(shoal_offers::Outcome::Session { agent, epoch })) = outcome {
-            return self.session_opened(conn, agent, epoch);
+            return self.session_opened(replica, conn, agent, epoch);
         }
         let refusal = match outcome.into_offers_refusal() {
             Some(Refusal::Session(refusal)) => refusal,
@@ -239,22 +208,21 @@ impl Master {
             Some(Refusal::TooMany { .. }) | None => SessionRefusal::Unavailable,
             Some(refusal) => SessionRefusal::Invalid(Arc::from(refusal.to_string())),
         };
-        self.refuse_session(conn, refusal);
+        self.refuse_session(replica, conn, refusal);
     }
 
-    fn session_opened(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
-        if self.sessions.get(conn).is_none() {
+    fn session_opened(&mut self, replica: &mut Replica, conn: Conn, agent: AgentId, epoch: Epoch) {
+        if self.connections.get(conn).is_none() {
             // The connection closed before the session was committed.
-            self.submit_close(agent, epoch, None);
+            submit_close(replica, agent, epoch, None);
             return;
         }
-        if let Some(older) = self.sessions.opened(conn, agent, epoch) {
-            self.sessions.remove(older);
-            self.outputs.push_back(Output::CloseSession(older));
+        if let Some(older) = self.connections.opened(conn, agent, epoch) {
+            self.close_connection(replica, older);
         }
-        let fence = self.fence(epoch);
-        let cluster = self.config.cluster;
-        self.tell_agent(
+        let fence = current_fence(replica, epoch);
+        let cluster = replica.config.cluster;
+        replica.tell_agent(
             conn,
             MasterMessage::Welcome {
                 cluster,
@@ -262,56 +230,54 @@ impl Master {
                 fence,
             },
         );
-        self.send_dependencies(agent, epoch);
-        for desired in Vec::from_iter(self.state.offers.desired(agent)) {
-            self.want(agent, epoch, desired);
+        self.send_dependencies(replica, agent, epoch);
+        for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
+            self.want(replica, agent, epoch, desired);
         }
-        self.forget_unknown(conn, agent, epoch);
-        self.resend_trash_moves(conn);
+        self.forget_unknown(replica, conn, agent, epoch);
+        self.resend_trash_moves(replica, conn);
     }
 
     /// Lets the agent forget the reported tasks that the ledger has removed.
-    fn forget_unknown(&mut self, conn: Conn, agent: AgentId, epoch: Epoch) {
-        let Some(session) = self.sessions.get(conn) else {
+    fn forget_unknown(&mut self, replica: &mut Replica, conn: Conn, agent: AgentId, epoch: Epoch) {
+        let Some(session) = self.connections.get(conn) else {
             return;
         };
         let gone: Vec<Desired> = session
             .known
             .iter()
-            .filter(|key| self.state.offers.task(key).is_none())
+            .filter(|key| replica.state.offers.task(key).is_none())
             .map(|key| Desired::Forget(key.clone()))
             .collect();
         for desired in gone {
-            self.want(agent, epoch, desired);
+            self.want(replica, agent, epoch, desired);
         }
     }
 
     /// Sends the commands for tasks whose desired state has changed.
-    pub(crate) fn command_agent(&mut self, agent: AgentId, tasks: &[TaskKey]) {
+    pub(crate) fn command_agent(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        tasks: &[TaskKey],
+    ) {
         // Most agents are connected to other masters, and this check is cheaper than a lookup in the ledger.
-        if self.sessions.conn_of(agent).is_none() {
+        if self.connections.conn_of(agent).is_none() {
             return;
         }
-        let Some(epoch) = self.commanded(agent) else {
+        let Some(epoch) = commanded(replica, agent) else {
             return;
         };
         for key in tasks {
-            if let Some(desired) = self.state.offers.desired_of(agent, key) {
-                self.want(agent, epoch, desired);
+            if let Some(desired) = replica.state.offers.desired_of(agent, key) {
+                self.want(replica, agent, epoch, desired);
             }
         }
     }
 
-    /// The epoch in which this master may command the agent, if the ledger assigns it the session.
-    pub(crate) fn commanded(&self, agent: AgentId) -> Option<Epoch> {
-        let row = self.state.offers.agent(agent)?;
-        let ours = row.presence.master() == Some(self.config.node);
-        (ours || self.config.plants.has(Plant::IgnoreSessions)).then_some(row.epoch)
-    }
-
-    fn want(&mut self, agent: AgentId, epoch: Epoch, desired: Desired) {
-        let fence = self.fence(epoch);
-        let Some((conn, session)) = self.sessions.of(agent, epoch) else {
+    fn want(&mut self, replica: &mut Replica, agent: AgentId, epoch: Epoch, desired: Desired) {
+        let fence = current_fence(replica, epoch);
+        let Some((conn, session)) = self.connections.of(agent, epoch) else {
             return;
         };
         let message = match desired {
@@ -319,8 +285,8 @@ impl Master {
                 if !session.known.insert(&assignment.key) {
                     return;
                 }
-                session.ask(self.now);
-                self.send_dependencies_of(&assignment, epoch);
+                session.ask(replica.now);
+                self.send_dependencies_of(replica, &assignment, epoch);
                 MasterMessage::Launch { fence, assignment }
             }
             Desired::Kill {
@@ -331,7 +297,7 @@ impl Master {
             } => {
                 let unknown = launch.filter(|_| session.known.insert(&task));
                 if let Some(assignment) = unknown {
-                    self.tell_agent(conn, MasterMessage::Launch { fence, assignment });
+                    replica.tell_agent(conn, MasterMessage::Launch { fence, assignment });
                 }
                 match aloud {
                     false => MasterMessage::Kill { fence, task, grace },
@@ -343,48 +309,47 @@ impl Master {
                 MasterMessage::Forget { fence, task }
             }
         };
-        self.tell_agent(conn, message);
+        replica.tell_agent(conn, message);
     }
 
     /// Has the agent delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
     /// volume exposes it. The volume of a removed service moves to the trash.
-    pub(crate) fn remove_volume(&mut self, agent: AgentId, terms: Arc<Terms>) {
+    pub(crate) fn remove_volume(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        terms: Arc<Terms>,
+    ) {
         let (moves, key) = (
-            &self.state.services.volumes.trash,
+            &replica.state.services.volumes.trash,
             terms.volume().map(VolumeKey::of),
         );
         if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {
-            return self.trash_volume(agent, volume);
+            return self.trash_volume(replica, agent, volume);
         }
-        let Some(epoch) = self.commanded(agent) else {
+        let Some(epoch) = commanded(replica, agent) else {
             return;
         };
-        let fence = self.fence(epoch);
-        if let Some((conn, _)) = self.sessions.of(agent, epoch) {
-            self.tell_agent(conn, MasterMessage::RemoveVolume { fence, terms });
+        let fence = current_fence(replica, epoch);
+        if let Some((conn, _)) = self.connections.of(agent, epoch) {
+            replica.tell_agent(conn, MasterMessage::RemoveVolume { fence, terms });
         }
     }
 
-    pub(crate) fn update_durable(&mut self, agent: AgentId, task: TaskKey, sequence: u64) {
-        let Some(conn) = self.sessions.conn_of(agent) else {
-            return;
-        };
-        // A confirmation covers all earlier updates of its task.
-        if let Some(Output::ToAgent { conn: to, message }) = self.outputs.back_mut()
-            && let MasterMessage::UpdateDurable {
-                task: last,
-                sequence: highest,
-            } = message
-            && (*to, &*last) == (conn, &task)
-        {
-            *highest = sequence.max(*highest);
-            return;
+    pub(crate) fn update_durable(
+        &self,
+        replica: &mut Replica,
+        agent: AgentId,
+        task: TaskKey,
+        sequence: u64,
+    ) {
+        if let Some(conn) = self.connections.conn_of(agent) {
+            replica.confirm_update(conn, task, sequence);
         }
-        self.tell_agent(conn, MasterMessage::UpdateDurable { task, sequence });
     }
 
     /// Submits the status updates received since the last poll, batched by session.
-    pub(crate) fn flush_updates(&mut self) {
+    pub(crate) fn flush_updates(&mut self, replica: &mut Replica) {
         for ((agent, epoch), mut updates) in std::mem::take(&mut self.updates) {
             while !updates.is_empty() {
                 let rest = updates.split_off(few(&updates));
@@ -393,83 +358,156 @@ impl Master {
                     epoch,
                     updates,
                 };
-                self.submit_repeated(LedgerCommand::Offers(command));
+                replica.submit_repeated(LedgerCommand::Offers(command));
                 updates = rest;
             }
         }
     }
 
     /// Closes the agent's connection unless the ledger still has its session.
-    pub(crate) fn session_changed(&mut self, agent: AgentId) {
-        let Some(conn) = self.sessions.conn_of(agent) else {
+    pub(crate) fn session_changed(&mut self, replica: &mut Replica, agent: AgentId) {
+        let Some(conn) = self.connections.conn_of(agent) else {
             return;
         };
-        let Some(Phase::Open { epoch, .. }) = self.sessions.get(conn).map(|session| session.phase)
+        let Some(Phase::Open { epoch, .. }) =
+            self.connections.get(conn).map(|session| session.phase)
         else {
             return;
         };
-        let over = self.commanded(agent) != Some(epoch);
-        if over && !self.config.plants.has(Plant::IgnoreSessions) {
-            self.sessions.remove(conn);
-            self.outputs.push_back(Output::CloseSession(conn));
+        let over = commanded(replica, agent) != Some(epoch);
+        if over && !replica.config.plants.has(Plant::IgnoreSessions) {
+            self.close_connection(replica, conn);
         }
     }
 
     /// Reconciles all sessions with the ledger after a snapshot has replaced it.
-    pub(crate) fn check_sessions(&mut self) {
-        let open: Vec<(AgentId, Conn)> = self.sessions.open().collect();
+    pub(crate) fn check_sessions(&mut self, replica: &mut Replica) {
+        let open: Vec<(AgentId, Conn)> = self.connections.open().collect();
         for (agent, _) in open {
-            self.session_changed(agent);
-            if let Some(epoch) = self.commanded(agent) {
-                for desired in Vec::from_iter(self.state.offers.desired(agent)) {
-                    self.want(agent, epoch, desired);
+            self.session_changed(replica, agent);
+            if let Some(epoch) = commanded(replica, agent) {
+                for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
+                    self.want(replica, agent, epoch, desired);
                 }
             }
         }
     }
 
-    pub(crate) fn session_closed(&mut self, conn: Conn) {
-        if let Some((agent, epoch)) = self.sessions.close(conn, self.now) {
-            self.submit_close(agent, epoch, None);
+    pub(crate) fn session_closed(&mut self, replica: &mut Replica, conn: Conn) {
+        if let Some((agent, epoch)) = self.connections.close(conn, replica.now) {
+            submit_close(replica, agent, epoch, None);
         }
     }
 
-    pub(crate) fn submit_close(
-        &mut self,
-        agent: AgentId,
-        epoch: Epoch,
-        restarting: Option<Duration>,
-    ) {
-        let command = OffersCommand::SessionClosed {
-            agent,
-            epoch,
-            restarting,
-        };
-        self.submit(LedgerCommand::Offers(command), Waiter::Fact);
+    pub(crate) fn drop_session(&mut self, replica: &mut Replica, conn: Conn) {
+        self.session_closed(replica, conn);
+        replica.emit(Output::CloseSession(conn));
     }
 
-    pub(crate) fn drop_session(&mut self, conn: Conn) {
-        self.session_closed(conn);
-        self.outputs.push_back(Output::CloseSession(conn));
-    }
-
-    pub(crate) fn keep_sessions(&mut self) {
-        for (agent, epoch) in self.sessions.take_due_closes(self.now) {
+    pub(crate) fn keep_sessions(&mut self, replica: &mut Replica) {
+        for (agent, epoch) in self.connections.take_due_closes(replica.now) {
             // After a successful redirect, the ledger has a newer session.
-            if self.commanded(agent) == Some(epoch) {
-                self.submit_close(agent, epoch, None);
+            if commanded(replica, agent) == Some(epoch) {
+                submit_close(replica, agent, epoch, None);
             }
         }
-        let members = &self.members;
-        let due = self.sessions.due(self.now, |node| members.status(node));
+        let members = &replica.members;
+        let due = self
+            .connections
+            .due(replica.now, |node| members.status(node));
         for due in due {
             match due {
                 Due::Ping(conn) => {
-                    self.tell_agent(conn, MasterMessage::Ping);
-                    self.resend_trash_moves(conn);
+                    replica.tell_agent(conn, MasterMessage::Ping);
+                    self.resend_trash_moves(replica, conn);
                 }
-                Due::Silent(conn) => self.drop_session(conn),
+                Due::Silent(conn) => self.drop_session(replica, conn),
             }
         }
     }
+
+    /// Rebalances the sessions after a change of the hash ring.
+    pub(crate) fn ring_changed(&mut self, replica: &mut Replica) {
+        let ring = Ring::new(replica.state.charter.ring());
+        let open: Vec<_> = self.connections.open().collect();
+        for (agent, conn) in open {
+            self.point_home(replica, &ring, agent, conn);
+        }
+    }
+
+    /// Redirects an agent if the ring assigns it to another live master.
+    fn point_home(&mut self, replica: &mut Replica, ring: &Ring, agent: AgentId, conn: Conn) {
+        let Some(row) = replica.state.offers.agent(agent) else {
+            return;
+        };
+        // A move would cost an agent of a remote site a second handshake. Those agents spread out by themselves.
+        let Some(home) = ring.home(row.info.node).filter(|_| !row.info.is_confined()) else {
+            return;
+        };
+        if home == replica.config.node || !replica.members.is_alive(home) {
+            return;
+        }
+        if let Some(info) = replica.state.charter.master_on(home) {
+            let peer = info.peer.clone();
+            self.connections.redirect(conn, replica.now);
+            replica.tell_agent(conn, shoal_api::session::MasterMessage::Move { peer });
+        }
+    }
+}
+
+/// The fence of a command that is sent at this moment.
+pub(crate) fn current_fence(replica: &Replica, epoch: Epoch) -> Fence {
+    Fence {
+        incarnation: replica.state.incarnation(),
+        epoch,
+        index: replica.quorum.applied(),
+    }
+}
+
+pub(crate) fn knows_room(state: &State, agent: AgentId, room: Room) -> bool {
+    match state.offers.agent(agent).map(|row| row.presence) {
+        Some(Presence::Connected { .. }) => room == Room::Free,
+        Some(Presence::Full { .. }) => room == Room::Full,
+        Some(Presence::ReadOnly { .. }) => room == Room::ReadOnly,
+        Some(Presence::ShuttingDown { .. }) => room == Room::ShuttingDown,
+        Some(Presence::Disconnected { .. } | Presence::Unreachable { .. }) | None => false,
+    }
+}
+
+/// A restore can lower the format level, whose rules may then refuse what an agent already runs. That agent
+/// must retry until the upgrade is finalized: the ledger's own refusal would make it exit.
+fn refusal_until_finalized(state: &State, hello: &Hello) -> Option<SessionRefusal> {
+    let waits = (state.offers).needs_newest_level(
+        hello,
+        state.level(),
+        state.incarnation(),
+        state.origin(),
+    );
+    waits.then(
+        || match FormatLevel::of_agent(&hello.info.version) >= FormatLevel(3) {
+            true => SessionRefusal::NotFinalized,
+            false => SessionRefusal::Unavailable,
+        },
+    )
+}
+
+/// The epoch in which this master may command the agent, if the ledger assigns it the session.
+fn commanded(replica: &Replica, agent: AgentId) -> Option<Epoch> {
+    let row = replica.state.offers.agent(agent)?;
+    let ours = row.presence.master() == Some(replica.config.node);
+    (ours || replica.config.plants.has(Plant::IgnoreSessions)).then_some(row.epoch)
+}
+
+pub(crate) fn submit_close(
+    replica: &mut Replica,
+    agent: AgentId,
+    epoch: Epoch,
+    restarting: Option<Duration>,
+) {
+    let command = OffersCommand::SessionClosed {
+        agent,
+        epoch,
+        restarting,
+    };
+    replica.submit_fact(LedgerCommand::Offers(command));
 }

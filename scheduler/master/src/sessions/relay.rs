@@ -3,32 +3,55 @@
 //! Delivery is best effort. A requester retries a tunnel, and a message to an executor can be lost, as in Mesos.
 
 use shoal_api::AgentId;
+use shoal_api::executor::Words;
 use shoal_api::session::{MasterMessage, Tunnel};
 
-use crate::input::Output;
-use crate::master::Master;
-use crate::peer::{LedgerMessage, PeerMessage};
+use super::SessionManager;
+use crate::peer::{LedgerMessage, Via};
+use crate::replication::Replica;
 
-impl Master {
+impl SessionManager {
     /// Has an agent open a connection, if it has a session anywhere.
-    pub(crate) fn open_tunnel(&mut self, agent: AgentId, tunnel: Tunnel) {
-        if self.open_tunnel_here(agent, tunnel.clone()) {
+    pub(crate) fn open_tunnel(&self, replica: &mut Replica, agent: AgentId, tunnel: Tunnel) {
+        if self.open_tunnel_here(replica, agent, tunnel.clone()) {
             return;
         }
-        let holder = self.state.session_holder(agent);
-        if let Some(holder) = holder.filter(|it| it.node != self.config.node) {
+        let holder = replica.state.session_holder(agent);
+        if let Some(holder) = holder.filter(|it| it.node != replica.config.node) {
             let to = holder.raft;
-            let message = PeerMessage::Ledger(LedgerMessage::OpenTunnel { agent, tunnel });
-            self.outputs.push_back(Output::Send { to, message });
+            replica.send(to, LedgerMessage::OpenTunnel { agent, tunnel });
         }
     }
 
     /// The same for a session on this master. Returns false if there is none.
-    pub(crate) fn open_tunnel_here(&mut self, agent: AgentId, tunnel: Tunnel) -> bool {
-        let Some(conn) = self.sessions.conn_of(agent) else {
+    pub(crate) fn open_tunnel_here(
+        &self,
+        replica: &mut Replica,
+        agent: AgentId,
+        tunnel: Tunnel,
+    ) -> bool {
+        let Some(conn) = self.connections.conn_of(agent) else {
             return false;
         };
-        self.tell_agent(conn, MasterMessage::OpenTunnel(tunnel));
+        replica.tell_agent(conn, MasterMessage::OpenTunnel(tunnel));
         true
+    }
+
+    /// Delivers or relays a framework's message to an executor.
+    pub(crate) fn say_to_executor(
+        &self,
+        replica: &mut Replica,
+        via: Via,
+        agent: AgentId,
+        words: Words,
+    ) {
+        if let Some(conn) = self.connections.conn_of(agent) {
+            replica.tell_agent(conn, MasterMessage::Words(words));
+            return;
+        }
+        let to = replica.state.session_holder(agent);
+        if let Some(to) = to.map(|info| info.raft).filter(|_| via == Via::Here) {
+            replica.send(to, LedgerMessage::ToExecutor { agent, words });
+        }
     }
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 use shoal_api::job::{FRAMEWORK_ID, JobRunId};
 use shoal_api::{AgentId, Instant, StatusUpdate};
 
+use super::SessionManager;
 use crate::input::Conn;
-use crate::master::Master;
+use crate::replication::Replica;
 
 /// How long a report may stay uncommitted. It leaves the agent time to reconnect within [`REDIALS_WITHIN`].
 const COMMIT_WITHIN: Duration = Duration::from_millis(1_500);
@@ -29,13 +30,19 @@ pub(crate) struct Start {
 /// The uncommitted reports, by run.
 pub(crate) type Starts = BTreeMap<JobRunId, Start>;
 
-impl Master {
+impl SessionManager {
     /// Records the updates that report the start of a job run, in a session or in its hello.
-    pub(crate) fn note_starts(&mut self, conn: Conn, agent: AgentId, updates: &[StatusUpdate]) {
+    pub(super) fn note_starts(
+        &mut self,
+        replica: &Replica,
+        conn: Conn,
+        agent: AgentId,
+        updates: &[StatusUpdate],
+    ) {
         let of_jobs = (updates.iter()).filter(|it| it.task.framework.as_str() == FRAMEWORK_ID);
         let runs = of_jobs.filter_map(|it| JobRunId::parse(it.task.task.as_str()));
-        for run in runs.filter(|run| self.state.jobs.is_sent(*run)) {
-            let reported = self.starts.get(&run).map_or(self.now, |it| it.reported);
+        for run in runs.filter(|run| replica.state.jobs.is_sent(*run)) {
+            let reported = self.starts.get(&run).map_or(replica.now, |it| it.reported);
             let start = Start {
                 agent,
                 conn,
@@ -45,27 +52,31 @@ impl Master {
         }
     }
 
-    fn overdue_starts(&self) -> impl Iterator<Item = &Start> {
-        let has_alternative = self.lead.is_none() && self.status.membership.voters.len() > 1;
+    fn overdue_starts(&self, replica: &Replica) -> impl Iterator<Item = &Start> {
+        let has_alternative = !replica.status.leading && replica.status.membership.voters.len() > 1;
         let starts = self.starts.values();
-        starts.filter(move |it| has_alternative && self.now.since(it.reported) >= COMMIT_WITHIN)
+        starts.filter(move |it| has_alternative && replica.now.since(it.reported) >= COMMIT_WITHIN)
     }
 
     /// Whether an agent must report to another master. This master refuses its sessions meanwhile.
-    pub(crate) fn has_overdue_start(&self, agent: AgentId) -> bool {
-        self.overdue_starts().any(|start| start.agent == agent)
+    pub(super) fn has_overdue_start(&self, replica: &Replica, agent: AgentId) -> bool {
+        self.overdue_starts(replica)
+            .any(|start| start.agent == agent)
     }
 
     /// Closes the connections whose reports are overdue.
-    pub(crate) fn check_starts(&mut self) {
-        let (jobs, now) = (&self.state.jobs, self.now);
+    pub(crate) fn check_starts(&mut self, replica: &mut Replica) {
+        let (jobs, now) = (&replica.state.jobs, replica.now);
         self.starts.retain(|run, start| {
             jobs.is_sent(*run) && now.since(start.reported) < COMMIT_WITHIN + REDIALS_WITHIN
         });
-        let conns: Vec<Conn> = self.overdue_starts().map(|start| start.conn).collect();
+        let conns: Vec<Conn> = self
+            .overdue_starts(replica)
+            .map(|start| start.conn)
+            .collect();
         for conn in conns {
-            if self.sessions.get(conn).is_some() {
-                self.drop_session(conn);
+            if self.connections.get(conn).is_some() {
+                self.drop_session(replica, conn);
             }
         }
     }

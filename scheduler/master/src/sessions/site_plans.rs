@@ -11,11 +11,12 @@ use shoal_feed::{Publisher, Table, Version};
 use shoal_ledger::StateHash;
 use shoal_site::plan::{FEED_LEVEL, Plan};
 
+use super::{SessionManager, commanded, current_fence};
 use crate::input::Conn;
 use crate::ledger::sites::plan::supports_sites;
 use crate::ledger::volumes::transfers;
 use crate::limits::{SITE_PLAN_DEFERRAL, SITE_PLAN_INTERVAL};
-use crate::master::Master;
+use crate::replication::Replica;
 
 /// The plans that this master has sent.
 #[derive(Debug, Default)]
@@ -92,65 +93,71 @@ impl SentPlans {
             MasterMessage::SitePlan { fence, plan }
         })
     }
-}
 
-impl Master {
     /// Sends each connected member of a site what it lacks of its plan.
-    pub(crate) fn send_site_plans(&mut self) {
-        let transfers = transfers::progress(&self.state.records);
-        let (index, plans) = (self.quorum.applied(), &mut self.plans);
+    pub(crate) fn send_site_plans(&mut self, replica: &mut Replica, sessions: &SessionManager) {
+        let transfers = transfers::progress(&replica.state.records);
+        let index = replica.quorum.applied();
         // The source of a move must know of it before the final pass, and the target of its end before the launch.
-        let is_urgent = std::mem::replace(&mut plans.transfers, transfers) != transfers;
-        let is_due = (is_urgent || plans.next <= self.now)
-            && (plans.index != index || !plans.asked.is_empty());
-        let flushes = plans.flush_at.take_if(|at| *at <= self.now).is_some();
+        let is_urgent = std::mem::replace(&mut self.transfers, transfers) != transfers;
+        let is_due = (is_urgent || self.next <= replica.now)
+            && (self.index != index || !self.asked.is_empty());
+        let flushes = self.flush_at.take_if(|at| *at <= replica.now).is_some();
         if flushes {
-            plans.sites.values_mut().for_each(SiteFeed::flush);
+            self.sites.values_mut().for_each(SiteFeed::flush);
         }
-        if !(is_due || flushes) || self.state.level() == FormatLevel::FIRST {
+        if !(is_due || flushes) || replica.state.level() == FormatLevel::FIRST {
             return;
         }
-        (plans.next, plans.index) = (self.now + SITE_PLAN_INTERVAL, index);
-        for versions in [&mut plans.sent, &mut plans.asked] {
-            versions.retain(|conn, _| self.sessions.get(*conn).is_some());
+        (self.next, self.index) = (replica.now + SITE_PLAN_INTERVAL, index);
+        for versions in [&mut self.sent, &mut self.asked] {
+            versions.retain(|conn, _| sessions.connections.get(*conn).is_some());
         }
-        let members = Vec::from_iter(self.sessions.open().filter_map(|(agent, conn)| {
-            let row = self.state.offers.agent(agent)?;
+        let members = Vec::from_iter(sessions.connections.open().filter_map(|(agent, conn)| {
+            let row = replica.state.offers.agent(agent)?;
             let site = row.info.site().filter(|_| supports_sites(row))?;
             let subscribes = FormatLevel::of_agent(&row.info.version) >= FEED_LEVEL
-                && self.protocols.allows(conn, FEED_LEVEL.protocol());
-            Some((site, conn, self.fence(self.commanded(agent)?), subscribes))
+                && sessions.protocols.allows(conn, FEED_LEVEL.protocol());
+            Some((
+                site,
+                conn,
+                current_fence(replica, commanded(replica, agent)?),
+                subscribes,
+            ))
         }));
-        self.derive_site_plans(members.iter().map(|(site, ..)| site));
+        self.derive_site_plans(replica, members.iter().map(|(site, ..)| site));
         for (site, conn, fence, subscribes) in members {
             let message = match subscribes {
-                true => self.plans.difference(&site, conn, fence),
-                false => self.plans.whole(&site, conn, fence),
+                true => self.difference(&site, conn, fence),
+                false => self.whole(&site, conn, fence),
             };
             if let Some(message) = message {
-                self.tell_agent(conn, message);
+                replica.tell_agent(conn, message);
             }
         }
     }
 
     /// Derives those of these plans whose inputs have changed, and then drops the plans of removed sites.
-    fn derive_site_plans<'a>(&mut self, names: impl Iterator<Item = &'a Arc<str>>) {
-        let (state, before) = (&self.state, self.stats.scans);
+    fn derive_site_plans<'a>(
+        &mut self,
+        replica: &mut Replica,
+        names: impl Iterator<Item = &'a Arc<str>>,
+    ) {
+        let (state, before) = (&replica.state, replica.stats.scans);
         let (inputs, sites) = (state.scheduling_hash(), LazyCell::new(|| state.sites()));
         for name in names {
-            let feed = self.plans.sites.entry(Arc::clone(name)).or_default();
+            let feed = self.sites.entry(Arc::clone(name)).or_default();
             if feed.inputs.replace(inputs) != Some(inputs) {
-                self.stats.scans += 1;
+                replica.stats.scans += 1;
                 feed.publish(&state.site_plan(name, &sites[name]));
                 if feed.deferred.is_some() {
-                    self.plans
-                        .flush_at
-                        .get_or_insert(self.now + SITE_PLAN_DEFERRAL);
+                    self.flush_at
+                        .get_or_insert(replica.now + SITE_PLAN_DEFERRAL);
                 }
             }
         }
-        if self.stats.scans != before {
-            self.plans.sites.retain(|name, _| sites.contains_key(name));
+        if replica.stats.scans != before {
+            self.sites.retain(|name, _| sites.contains_key(name));
         }
     }
 }

@@ -10,50 +10,46 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_ledger::Proto;
 
 use crate::ledger::state::LedgerCommand;
-use crate::master::Master;
+use crate::replication::Replica;
 
-impl Master {
-    /// Proposes an override that the ledger lacks. An agent may report only the services of its own site.
-    pub(crate) fn override_reported(&mut self, agent: AgentId, bytes: &[u8]) {
-        let news = Override::parse(bytes).and_then(|heard| {
-            let services = &self.state.services;
-            let row = services.service(&ServiceId::new(&heard.service).ok()?)?;
-            let is_own = self.state.offers.agent(agent)?.info.site()? == row.goal.spec.site()?.site;
-            heard
-                .merged(services.known_override(row.number))
-                .filter(|_| is_own)
-        });
-        let command = news.map(|it| LedgerCommand::Services(ServicesCommand::Override(Proto(it))));
-        if let Some(command) = command.filter(|it| it.required_level() <= self.state.level()) {
-            self.submit_repeated(command);
-        }
+/// Proposes an override that the ledger lacks. An agent may report only the services of its own site.
+pub(crate) fn override_reported(replica: &mut Replica, agent: AgentId, bytes: &[u8]) {
+    let news = Override::parse(bytes).and_then(|heard| {
+        let services = &replica.state.services;
+        let row = services.service(&ServiceId::new(&heard.service).ok()?)?;
+        let is_own = replica.state.offers.agent(agent)?.info.site()? == row.goal.spec.site()?.site;
+        heard
+            .merged(services.known_override(row.number))
+            .filter(|_| is_own)
+    });
+    let command = news.map(|it| LedgerCommand::Services(ServicesCommand::Override(Proto(it))));
+    if let Some(command) = command.filter(|it| it.required_level() <= replica.state.level()) {
+        replica.submit_repeated(command);
     }
 }
 
-impl Master {
-    /// Proposes the generations that the ledger lacks. An agent may only move its own site's volumes within that site.
-    pub(crate) fn generations_reported(&mut self, agent: AgentId, bytes: Bytes) {
-        let state = &self.state;
-        let site_of = |agent| state.offers.agent(agent)?.info.site();
-        let Some(site) = site_of(agent).filter(|_| state.level() >= LEVEL) else {
-            return;
-        };
-        let mut report = GenerationReport::decode(bytes).unwrap_or_default();
-        report
-            .generations
-            .truncate(shoal_builtin::limits::NAMED_VOLUMES);
-        report.generations.retain(|new| {
-            let owner = state.services.adopter(new, &state.fleet());
-            // Restored masters learn the sized volumes of an agent when it connects.
-            let owner = owner.filter(|it| new.is_named() || state.has_session(*it));
-            owner.and_then(site_of).as_ref() == Some(&site)
-                && new.encoded_len() <= shoal_site::limits::PART_BYTES
-                && state.is_of_site(&Subject::parse(&new.subject), &site)
-        });
-        if !report.generations.is_empty() {
-            self.submit_repeated(LedgerCommand::Services(ServicesCommand::AdoptGenerations(
-                Proto(report),
-            )));
-        }
+/// Proposes the generations that the ledger lacks. An agent may only move its own site's volumes within that site.
+pub(crate) fn generations_reported(replica: &mut Replica, agent: AgentId, bytes: Bytes) {
+    let state = &replica.state;
+    let site_of = |agent| state.offers.agent(agent)?.info.site();
+    let Some(site) = site_of(agent).filter(|_| state.level() >= LEVEL) else {
+        return;
+    };
+    let mut report = GenerationReport::decode(bytes).unwrap_or_default();
+    report
+        .generations
+        .truncate(shoal_builtin::limits::NAMED_VOLUMES);
+    report.generations.retain(|new| {
+        let owner = state.services.adopter(new, &state.fleet());
+        // Restored masters learn the sized volumes of an agent when it connects.
+        let owner = owner.filter(|it| new.is_named() || state.has_session(*it));
+        owner.and_then(site_of).as_ref() == Some(&site)
+            && new.encoded_len() <= shoal_site::limits::PART_BYTES
+            && state.is_of_site(&Subject::parse(&new.subject), &site)
+    });
+    if !report.generations.is_empty() {
+        replica.submit_repeated(LedgerCommand::Services(ServicesCommand::AdoptGenerations(
+            Proto(report),
+        )));
     }
 }

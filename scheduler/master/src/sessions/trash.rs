@@ -9,46 +9,58 @@ use shoal_api::trash::{OwnedVolume, VolumeKey};
 use shoal_builtin::ServicesCommand;
 
 use super::connections::Phase;
+use super::{SessionManager, commanded, current_fence};
 use crate::input::Conn;
 use crate::ledger::state::LedgerCommand;
-use crate::master::Master;
+use crate::replication::Replica;
 
-impl Master {
+impl SessionManager {
     /// Sends one move, if this master commands the agent and the agent has a trash.
-    pub(crate) fn trash_volume(&mut self, agent: AgentId, volume: OwnedVolume) {
-        let Some(epoch) = self.commanded(agent) else {
+    pub(super) fn trash_volume(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        volume: OwnedVolume,
+    ) {
+        let Some(epoch) = commanded(replica, agent) else {
             return;
         };
-        let (fence, volume) = (self.fence(epoch), Box::new(volume));
-        let moves = &self.state.services.volumes.trash;
+        let (fence, volume) = (current_fence(replica, epoch), Box::new(volume));
+        let moves = &replica.state.services.volumes.trash;
         let message = match moves.is_diverged(agent, &volume.terms) {
             true => MasterMessage::TrashDiverged { fence, volume },
             false => MasterMessage::TrashVolume { fence, volume },
         };
-        if let Some((conn, _)) = self.sessions.of(agent, epoch)
+        if let Some((conn, _)) = self.connections.of(agent, epoch)
             && self.protocols.allows(conn, message.protocol())
         {
-            self.tell_agent(conn, message);
+            replica.tell_agent(conn, message);
         }
     }
 
     /// Sends every move that the agent on this connection has not confirmed.
-    pub(crate) fn resend_trash_moves(&mut self, conn: Conn) {
-        let phase = self.sessions.get(conn).map(|session| session.phase);
+    pub(super) fn resend_trash_moves(&mut self, replica: &mut Replica, conn: Conn) {
+        let phase = self.connections.get(conn).map(|session| session.phase);
         let Some(Phase::Open { agent, .. }) = phase else {
             return;
         };
-        let pending: Vec<OwnedVolume> = self.state.services.volumes.trash.pending(agent).collect();
+        let pending: Vec<OwnedVolume> = replica
+            .state
+            .services
+            .volumes
+            .trash
+            .pending(agent)
+            .collect();
         for volume in pending {
-            self.trash_volume(agent, volume);
+            self.trash_volume(replica, agent, volume);
         }
     }
+}
 
-    pub(crate) fn volume_trashed(&mut self, agent: AgentId, volume: VolumeKey) {
-        let moves = &self.state.services.volumes.trash;
-        if moves.pending_for(agent, volume.clone()).is_some() {
-            let command = ServicesCommand::VolumeTrashed { agent, volume };
-            self.submit_repeated(LedgerCommand::Services(command));
-        }
+pub(crate) fn volume_trashed(replica: &mut Replica, agent: AgentId, volume: VolumeKey) {
+    let moves = &replica.state.services.volumes.trash;
+    if moves.pending_for(agent, volume.clone()).is_some() {
+        let command = ServicesCommand::VolumeTrashed { agent, volume };
+        replica.submit_repeated(LedgerCommand::Services(command));
     }
 }

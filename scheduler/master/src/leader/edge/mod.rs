@@ -15,11 +15,12 @@ use std::sync::Arc;
 use shoal_api::{AgentId, FormatLevel, Instant};
 
 use super::scans::Deadlines;
-use crate::master::Master;
+use super::scheduling::Round;
+use crate::replication::Replica;
 
 /// The leader's timers. A new leader restarts them.
 #[derive(Debug, Default)]
-pub(crate) struct Supervisor {
+pub(crate) struct EdgeSupervisor {
     /// Since when each site with paused services has had at least half of its agents connected.
     recovering: BTreeMap<Arc<str>, Instant>,
     /// Since when each member of a site with jobs has been disconnected while its site was not dark.
@@ -29,16 +30,21 @@ pub(crate) struct Supervisor {
     surviving: BTreeMap<Arc<str>, Instant>,
 }
 
-impl Master {
+impl EdgeSupervisor {
     /// Pauses the services of dark sites, and launches and kills pins.
-    pub(crate) fn supervise_edge(&mut self, deadlines: &mut Deadlines) {
-        if self.state.level() == FormatLevel::FIRST {
+    pub(super) fn supervise_edge(
+        &mut self,
+        replica: &mut Replica,
+        scheduler: &mut Round,
+        deadlines: &mut Deadlines,
+    ) {
+        if replica.state.level() == FormatLevel::FIRST {
             return;
         }
-        let state = self.state.clone();
+        let state = replica.state.clone();
         let sites = state.sites_with_work();
-        self.mark_dark_sites(&sites, deadlines);
-        self.track_absent_members(&sites);
-        self.keep_pins(&state, &sites, deadlines);
+        self.mark_dark_sites(replica, &sites, deadlines);
+        self.track_absent_members(replica, &sites);
+        self.keep_pins(replica, scheduler, &state, &sites, deadlines);
     }
 }

@@ -11,15 +11,16 @@ use shoal_builtin::placement::FixedPorts;
 use shoal_builtin::services::{Move, Standby};
 use shoal_offers::OffersCommand;
 
-use super::{lanes, ports, standbys};
+use super::{EdgeSupervisor, lanes, ports, standbys};
 use crate::leader::scans::Deadlines;
+use crate::leader::scheduling::Round;
 use crate::ledger::built_in::is_built_in_at;
 use crate::ledger::built_in::pins::{PINS_STREAM, pins_framework};
 use crate::ledger::drains::DrainCommand;
 use crate::ledger::sites::Site;
 use crate::ledger::state::{LedgerCommand, State};
 use crate::limits::{PIN_KILLS, PIN_RETRY_MAX, PIN_RETRY_MIN, SITE_RESCUE_AFTER};
-use crate::master::Master;
+use crate::replication::Replica;
 use crate::replication::proposals::Decision;
 
 /// A pin that should be launched.
@@ -121,25 +122,26 @@ impl Missing {
     }
 }
 
-impl Master {
+impl EdgeSupervisor {
     /// Works out which pins are missing or surplus. Nothing changes while services are on hold after a restore.
     pub(super) fn keep_pins(
         &mut self,
+        replica: &mut Replica,
+        scheduler: &mut Round,
         state: &State,
         sites: &BTreeMap<Arc<str>, Site<'_>>,
         deadlines: &mut Deadlines,
     ) {
-        let Some(lead) = &mut self.lead else { return };
         // An accept in flight is not in `state`, so its pins would look missing.
-        if state.services.hold().is_some() || lead.round.is_active() {
+        if state.services.hold().is_some() || scheduler.is_active() {
             return deadlines.repeat();
         }
         let mut changes = Changes::default();
-        let earlier = std::mem::take(&mut lead.edge.surviving);
+        let earlier = std::mem::take(&mut self.surviving);
         for (name, site) in sites {
             if site.is_dark() && site.connected() > 0 {
-                let since = earlier.get(name).copied().unwrap_or(self.now);
-                lead.edge.surviving.insert(Arc::clone(name), since);
+                let since = earlier.get(name).copied().unwrap_or(replica.now);
+                self.surviving.insert(Arc::clone(name), since);
                 if deadlines.has_passed(since + SITE_RESCUE_AFTER) {
                     standbys::rescue(state, site, &mut changes);
                 }
@@ -147,8 +149,8 @@ impl Master {
             standbys::compare(state, site, deadlines, &mut changes);
         }
         lanes::compare(state, &mut changes);
-        ports::reclaim_for_instances(state, self.wall, &mut changes);
-        let (pins, now) = (&mut lead.edge.pins, self.now);
+        ports::reclaim_for_instances(state, replica.wall, &mut changes);
+        let (pins, now) = (&mut self.pins, replica.now);
         pins.missing.clear();
         (pins.launched).retain(|_, (_, until)| now < *until + PIN_RETRY_MAX);
         for (agent, role, pin) in changes.launch {
@@ -160,12 +162,12 @@ impl Master {
         }
         let roles = pins.missing.keys().map(|(_, role)| role.clone());
         let roles: BTreeSet<Role> = roles.collect();
-        lead.round.is_due = true;
-        self.ask_for_pin_offers(roles, !changes.kill.is_empty());
+        scheduler.request_round();
+        ask_for_pin_offers(replica, roles, !changes.kill.is_empty());
         if !changes.moves.is_empty() {
             changes.moves.truncate(crate::limits::REBALANCE_MOVES);
             let moves = DrainCommand::Rebalance(changes.moves);
-            self.decide(LedgerCommand::Drains(moves), Decision::Other);
+            replica.decide(LedgerCommand::Drains(moves), Decision::Other);
         }
         for key in changes.kill.into_iter().take(PIN_KILLS) {
             let kill = OffersCommand::Kill {
@@ -175,46 +177,33 @@ impl Master {
                 agent: None,
                 grace: None,
             };
-            self.decide(LedgerCommand::Offers(kill), Decision::Other);
-        }
-    }
-
-    /// After a restore, pins may exist without the framework. Killing them needs it.
-    fn ask_for_pin_offers(&mut self, roles: BTreeSet<Role>, kills: bool) {
-        let roles = roles.into_iter();
-        let roles: BTreeSet<Role> = roles.take(shoal_api::limits::ROLES_PER_FRAMEWORK).collect();
-        let is_current = match self.state.offers.framework(&pins_framework()) {
-            Some(row) => row.info.roles.difference(&row.suppressed).eq(&roles),
-            None => roles.is_empty() && !kills,
-        };
-        if !is_current {
-            self.decide(LedgerCommand::PinsWanted(roles), Decision::Other);
+            replica.decide(LedgerCommand::Offers(kill), Decision::Other);
         }
     }
 
     /// Answers the framework's offers.
-    pub(crate) fn place_pins(&mut self) {
+    pub(crate) fn place_pins(&mut self, replica: &Replica) -> Vec<OffersCommand> {
         let (framework, stream) = (pins_framework(), PINS_STREAM);
-        let is_ours = is_built_in_at(self.state.level(), &framework);
-        let Some(lead) = self.lead.as_mut().filter(|_| is_ours) else {
-            return;
-        };
-        let (pins, mut commands, mut declined) = (&mut lead.edge.pins, Vec::new(), Vec::new());
-        let fixed = FixedPorts::new(&self.state.services);
-        for row in self.state.offers.offers_of(&framework) {
+        if !is_built_in_at(replica.state.level(), &framework) {
+            return Vec::new();
+        }
+        let (pins, mut commands, mut declined) = (&mut self.pins, Vec::new(), Vec::new());
+        let fixed = FixedPorts::new(&replica.state.services);
+        for row in replica.state.offers.offers_of(&framework) {
             let mut offer = row.offer.clone();
             let missing = pins.missing.remove(&(offer.agent, offer.role.clone()));
             let mut launches = Vec::new();
             for pin in missing.unwrap_or_default() {
                 let serial = offer.id.number;
-                let Some(launch) = pin.launch(&self.state, &mut offer, (serial, self.wall), &fixed)
+                let Some(launch) =
+                    pin.launch(&replica.state, &mut offer, (serial, replica.wall), &fixed)
                 else {
                     continue;
                 };
                 launches.push(launch);
                 let (wait, until) = pins.launched.entry((offer.agent, pin.owner())).or_default();
                 *wait = (*wait * 2).clamp(PIN_RETRY_MIN, PIN_RETRY_MAX);
-                *until = self.now + *wait;
+                *until = replica.now + *wait;
             }
             if launches.is_empty() {
                 declined.push(offer.id);
@@ -239,8 +228,19 @@ impl Master {
                 filters: Filters::default(),
             });
         }
-        for command in commands {
-            self.decide_placement(command);
-        }
+        commands
+    }
+}
+
+/// After a restore, pins may exist without the framework. Killing them needs it.
+fn ask_for_pin_offers(replica: &mut Replica, roles: BTreeSet<Role>, kills: bool) {
+    let roles = roles.into_iter();
+    let roles: BTreeSet<Role> = roles.take(shoal_api::limits::ROLES_PER_FRAMEWORK).collect();
+    let is_current = match replica.state.offers.framework(&pins_framework()) {
+        Some(row) => row.info.roles.difference(&row.suppressed).eq(&roles),
+        None => roles.is_empty() && !kills,
+    };
+    if !is_current {
+        replica.decide(LedgerCommand::PinsWanted(roles), Decision::Other);
     }
 }

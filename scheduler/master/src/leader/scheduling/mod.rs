@@ -9,6 +9,8 @@
 //! A large plan takes several steps of the master, which all read one image of the ledger. Each slice is checked against
 //! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
 
+pub(crate) mod allocation;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -21,16 +23,20 @@ use shoal_builtin::limits::PLACEMENTS_PER_PLAN;
 use shoal_builtin::services::{self, Backlog, Claim, Moment, Planner};
 use shoal_builtin::{Fleet as _, Placement, Plan};
 use shoal_offers::allocator::NewOffer;
-use shoal_offers::{OffersCommand, RescindCause};
+use shoal_offers::{Effect, OffersCommand, RescindCause};
 
+use self::allocation::Allocation;
+use super::jobs::JobDispatcher;
 use crate::ledger::built_in::placed::{Accept, PLACED_MODULE, Placed};
-use crate::ledger::built_in::{jobs_framework, runs_framework, services_framework, stream_of};
+use crate::ledger::built_in::{
+    is_built_in, jobs_framework, runs_framework, services_framework, stream_of,
+};
 use crate::ledger::compat::level2;
 use crate::ledger::state::{LedgerCommand, State, claim_of};
 use crate::limits::{
     COMMAND_BYTES, PLANNING_INTERVAL, PLANNING_WORK, SLICES_GUARANTEED, SLICES_IN_FLIGHT,
 };
-use crate::master::Master;
+use crate::replication::Replica;
 use crate::replication::proposals::Decision;
 
 /// The leader's state of placement.
@@ -40,6 +46,8 @@ use crate::replication::proposals::Decision;
 /// - a round starts only when the ledger has applied all commands of the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
+    pub(crate) allocation: Allocation,
+
     /// Offers that wait for the next round.
     held: Vec<NewOffer>,
     planning: Option<Planning>,
@@ -55,9 +63,7 @@ pub(crate) struct Round {
     /// Whether this round answers committed offers, as all rounds do below format level 3.
     is_replicated: bool,
     /// Whether a built-in framework may have offers to answer.
-    pub(crate) is_due: bool,
-    /// Whether agents have returned to the allocator without a commit, which would otherwise start its next pass.
-    pub(crate) has_released: bool,
+    is_due: bool,
 }
 
 /// An unfinished plan of services.
@@ -86,8 +92,36 @@ impl Round {
         self.in_flight > 0 || self.planning.is_some() || !self.planned.is_empty()
     }
 
+    /// Makes a round due, because pins are missing.
+    pub(super) fn request_round(&mut self) {
+        self.is_due = true;
+    }
+
+    /// Observes an effect of apply.
+    pub(super) fn follow(&mut self, effect: &Effect, now: Instant) {
+        self.allocation.follow(effect, now);
+        if let Effect::FrameworkChanged { framework } | Effect::Notice { framework, .. } = effect {
+            self.is_due |= is_built_in(framework);
+        } else if let Effect::Revived { framework, .. } = effect {
+            self.is_due |= is_built_in(framework);
+            self.revived(framework);
+        }
+    }
+
+    /// Runs the allocator, and holds the offers that need no commit.
+    pub(super) fn allocate(&mut self, replica: &mut Replica) {
+        let level = replica.state.level();
+        self.allocation.make_offers(replica, |offers| {
+            if !level2::replicates_built_in_offers(level) {
+                let own = planned_frameworks();
+                (self.held).extend(offers.extract_if(.., |it| own.contains(&it.framework)));
+                self.is_due |= !self.held.is_empty();
+            }
+        });
+    }
+
     /// A framework has new work.
-    pub(crate) fn revived(&mut self, framework: &FrameworkId) {
+    fn revived(&mut self, framework: &FrameworkId) {
         if *framework != services_framework() {
             self.is_contested |= self.is_active();
         } else if let Some(planning) = &mut self.planning {
@@ -108,75 +142,74 @@ impl Round {
         }
     }
 
-    /// Takes the offers that need no commit out of the allocator's plan.
-    pub(crate) fn hold(&mut self, state: &State, offers: &mut Vec<NewOffer>) {
-        if !level2::replicates_built_in_offers(state.level()) {
-            let own = planned_frameworks();
-            (self.held).extend(offers.extract_if(.., |it| own.contains(&it.framework)));
-            self.is_due |= !self.held.is_empty();
-        }
-    }
-
     /// The ledger has applied a command of this round.
     pub(crate) fn applied(&mut self) {
         self.in_flight = self.in_flight.saturating_sub(1);
         self.is_due = true;
     }
-}
 
-/// The framework of pins is not among them: it numbers its tasks by the ids of committed offers.
-fn planned_frameworks() -> [FrameworkId; 3] {
-    [runs_framework(), services_framework(), jobs_framework()]
-}
-
-impl Master {
-    /// Continues the current round, or starts the next one.
-    pub(crate) fn place_built_in(&mut self) {
-        let Some(lead) = self.lead.as_mut().filter(|_| self.proposals.has_room()) else {
+    /// Continues the current round, or starts the next one. `answer_pins` returns the calls of the framework of pins.
+    pub(super) fn place_built_in(
+        &mut self,
+        replica: &mut Replica,
+        jobs: &JobDispatcher,
+        time: Instant,
+        answer_pins: impl FnOnce(&Replica) -> Vec<OffersCommand>,
+    ) {
+        if !replica.proposals.has_room() {
             return;
-        };
-        if lead.round.is_due && !lead.round.is_active() {
-            lead.round.is_due = false;
-            lead.round.is_replicated = level2::replicates_built_in_offers(self.state.level());
-            let offers = self.take_offers(&runs_framework());
-            if !offers.is_empty() {
-                let plan = shoal_builtin::plan(&self.state.runs, &self.state.fleet(), &offers);
-                let placements = self.decline_rest(offers, plan);
-                self.accept(placements);
-            }
-            self.plan_services();
-            let offers = self.take_offers(&jobs_framework());
-            if !offers.is_empty() {
-                let plan = self.plan_jobs(&offers);
-                let placements = self.decline_rest(offers, plan);
-                self.accept(placements);
-            }
-            self.place_pins();
         }
-        self.continue_planning();
-        while let Some(slice) = self.next_slice() {
-            self.accept(slice);
+        let now = Moment {
+            level: replica.state.level(),
+            ..Moment::new(time, replica.wall)
+        };
+        if self.is_due && !self.is_active() {
+            self.is_due = false;
+            self.is_replicated = level2::replicates_built_in_offers(replica.state.level());
+            let offers = self.take_offers(replica, &runs_framework());
+            if !offers.is_empty() {
+                let plan =
+                    shoal_builtin::plan(&replica.state.runs, &replica.state.fleet(), &offers);
+                let placements = self.decline_rest(replica, offers, plan);
+                self.accept(replica, placements);
+            }
+            self.plan_services(replica, now);
+            let offers = self.take_offers(replica, &jobs_framework());
+            if !offers.is_empty() {
+                let plan = jobs.plan_jobs(replica, &offers);
+                let placements = self.decline_rest(replica, offers, plan);
+                self.accept(replica, placements);
+            }
+            for call in answer_pins(replica) {
+                self.decide_placement(replica, call);
+            }
+        }
+        self.continue_planning(replica);
+        while let Some(slice) = self.next_slice(replica, now) {
+            self.accept(replica, slice);
         }
     }
 
     /// The offers that a framework may plan with.
-    fn take_offers(&mut self, framework: &FrameworkId) -> Vec<Offer> {
-        let committed = self.state.offers.offers_of(framework).map(|row| &row.offer);
-        if self.is_round_replicated() {
+    fn take_offers(&mut self, replica: &mut Replica, framework: &FrameworkId) -> Vec<Offer> {
+        let committed = replica
+            .state
+            .offers
+            .offers_of(framework)
+            .map(|row| &row.offer);
+        if self.is_replicated {
             return committed.cloned().collect();
         }
         // They date from before the upgrade.
         let offers: Vec<OfferId> = committed.map(|offer| offer.id).collect();
         if !offers.is_empty() {
             let cause = RescindCause::Wanted;
-            self.decide_placement(OffersCommand::Rescinded { offers, cause });
+            self.decide_placement(replica, OffersCommand::Rescinded { offers, cause });
         }
-        let Some(lead) = &mut self.lead else {
-            return Vec::new();
-        };
-        let own = (lead.round.held).extract_if(.., |it| it.framework == *framework);
-        let (fresh, stale): (Vec<_>, Vec<_>) = own.partition(|it| is_fresh(&self.state, it));
-        lead.release(stale.iter().map(|offer| offer.agent));
+        let own = (self.held).extract_if(.., |it| it.framework == *framework);
+        let (fresh, stale): (Vec<_>, Vec<_>) = own.partition(|it| is_fresh(&replica.state, it));
+        self.allocation
+            .release(stale.iter().map(|offer| offer.agent));
         let offers = fresh.into_iter().zip(0..).map(|(new, number)| Offer {
             id: OfferId {
                 origin: Origin::default(),
@@ -190,59 +223,50 @@ impl Master {
         offers.collect()
     }
 
-    fn moment(&self) -> Option<Moment> {
-        let time = self.lead.as_ref()?.ledger_time(self.now);
-        Some(Moment {
-            level: self.state.level(),
-            ..Moment::new(time, self.wall)
-        })
-    }
-
-    fn plan_services(&mut self) {
-        let offers = self.take_offers(&services_framework());
-        let Some(now) = self.moment().filter(|_| !offers.is_empty()) else {
+    fn plan_services(&mut self, replica: &mut Replica, now: Moment) {
+        debug_assert!(self.planning.is_none() && self.planned.is_empty());
+        let offers = self.take_offers(replica, &services_framework());
+        if offers.is_empty() {
             return;
-        };
-        let Some(lead) = &mut self.lead else { return };
-        let limit = match std::mem::take(&mut lead.round.is_contested) {
-            true => SLICES_GUARANTEED * self.config.tuning.slice_tasks,
+        }
+        let limit = match std::mem::take(&mut self.is_contested) {
+            true => SLICES_GUARANTEED * replica.config.tuning.slice_tasks,
             false => usize::MAX,
         };
-        lead.round.planning = Some(Planning {
-            planner: Planner::new(&self.state.services, now.time, limit),
+        self.planning = Some(Planning {
+            planner: Planner::new(&replica.state.services, now.time, limit),
             offers,
             moment: now,
             image: None,
-            resume_at: self.now,
+            resume_at: replica.now,
             is_revived: false,
         });
-        self.continue_planning();
+        self.continue_planning(replica);
     }
 
     /// When the next step of planning is due.
-    pub(crate) fn next_planning(&self) -> Option<Instant> {
-        let planning = self.lead.as_ref()?.round.planning.as_ref()?;
-        self.proposals.has_room().then_some(planning.resume_at)
+    pub(super) fn next_planning(&self, replica: &Replica) -> Option<Instant> {
+        let planning = self.planning.as_ref()?;
+        replica.proposals.has_room().then_some(planning.resume_at)
     }
 
     /// Takes one step of planning, if one is due.
-    fn continue_planning(&mut self) {
-        let Some(lead) = &mut self.lead else { return };
-        let Some(mut own) = lead.round.planning.take_if(|it| it.resume_at <= self.now) else {
+    fn continue_planning(&mut self, replica: &mut Replica) {
+        let Some(mut own) = self.planning.take_if(|it| it.resume_at <= replica.now) else {
             return;
         };
-        let state = own.image.as_deref().unwrap_or(&self.state);
+        let state = own.image.as_deref().unwrap_or(&replica.state);
         let (fleet, budget) = (
             state.fleet(),
-            PLANNING_WORK * self.config.tuning.slice_tasks,
+            PLANNING_WORK * replica.config.tuning.slice_tasks,
         );
         let now = own.moment.with(&fleet);
         let Some((plan, backlog)) = own.planner.step(&state.services, now, &own.offers, budget)
         else {
             own.image
-                .get_or_insert_with(|| Box::new(self.state.clone()));
-            own.resume_at = self.now + PLANNING_INTERVAL;
-            lead.round.planning = Some(own);
+                .get_or_insert_with(|| Box::new(replica.state.clone()));
+            own.resume_at = replica.now + PLANNING_INTERVAL;
+            self.planning = Some(own);
             return;
         };
         if own.is_revived {
@@ -251,8 +275,8 @@ impl Master {
             let unused = Vec::from_iter(own.offers.extract_if(.., |it| !used.contains(&it.id)));
             self.postpone(unused);
         }
-        let placements = self.decline_rest(own.offers, plan);
-        let state = own.image.as_deref().unwrap_or(&self.state);
+        let placements = self.decline_rest(replica, own.offers, plan);
+        let state = own.image.as_deref().unwrap_or(&replica.state);
         let planned = placements.into_iter().map(|(offer, placement)| {
             let row = state
                 .offers
@@ -260,27 +284,24 @@ impl Master {
                 .expect("the planner knows the agent");
             (offer, placement, Arc::clone(row.info.content()))
         });
-        if let Some(lead) = &mut self.lead {
-            lead.round.planned = planned.collect();
-            (lead.round.backlog, lead.round.slices) = (backlog, 0);
-        }
+        self.planned = planned.collect();
+        (self.backlog, self.slices) = (backlog, 0);
     }
 
     /// Builds the tasks of the next agents, if the ledger has applied enough of the earlier slices.
-    fn next_slice(&mut self) -> Option<Vec<(Offer, Placement<Claim>)>> {
-        let (now, fleet) = (self.moment()?, self.state.fleet());
-        let round = &mut self.lead.as_mut()?.round;
-        if round.planned.is_empty() || round.in_flight >= SLICES_IN_FLIGHT {
+    fn next_slice(&mut self, replica: &mut Replica, now: Moment) -> Option<Placements<Claim>> {
+        let fleet = replica.state.fleet();
+        if self.planned.is_empty() || self.in_flight >= SLICES_IN_FLIGHT {
             return None;
         }
         let (mut slice, mut tasks) = (Vec::new(), 0);
-        let (mut unusable, mut outdated) = (Vec::new(), round.give_way(&self.state, now.time));
-        round.slices += 1;
-        while tasks < self.config.tuning.slice_tasks
-            && let Some((offer, mut placement, info)) = round.planned.pop_front()
+        let (mut unusable, mut outdated) = (Vec::new(), self.give_way(&replica.state, now.time));
+        self.slices += 1;
+        while tasks < replica.config.tuning.slice_tasks
+            && let Some((offer, mut placement, info)) = self.planned.pop_front()
         {
             // An agent may have registered again with other attributes.
-            let row = self.state.offers.agent(offer.agent);
+            let row = replica.state.offers.agent(offer.agent);
             if row.is_none_or(|it| *it.info.content() != info) {
                 outdated.push(offer);
                 continue;
@@ -288,7 +309,7 @@ impl Master {
             placement.unbuilt.truncate(PLACEMENTS_PER_PLAN);
             tasks += placement.launches.len() + placement.unbuilt.len();
             let is_current = services::build_tasks(
-                &self.state.services,
+                &replica.state.services,
                 now.with(&fleet),
                 offer.agent,
                 &mut placement,
@@ -299,20 +320,25 @@ impl Master {
                 false => slice.push((offer, placement)),
             }
         }
-        self.decline_unused(unusable);
+        self.decline_unused(replica, unusable);
         self.postpone(outdated);
         Some(slice)
     }
 
     /// Returns the placements of a plan with their offers, and gives up the other offers.
-    fn decline_rest<C>(&mut self, offers: Vec<Offer>, plan: Plan<C>) -> Vec<(Offer, Placement<C>)> {
+    fn decline_rest<C>(
+        &mut self,
+        replica: &mut Replica,
+        offers: Vec<Offer>,
+        plan: Plan<C>,
+    ) -> Placements<C> {
         let mut offers = BTreeMap::from_iter(offers.into_iter().map(|it| (it.id, it)));
         let placements = plan.placements.into_iter();
         let placements: Vec<_> =
             (placements.filter_map(|it| Some((offers.remove(&it.offer)?, it)))).collect();
         // A full plan is followed by another, which may use the other offers. A decline would filter them for 5 s.
         if plan.deferred == 0 || placements.is_empty() {
-            self.decline_unused(offers.into_values().collect());
+            self.decline_unused(replica, offers.into_values().collect());
         } else {
             self.postpone(offers.into_values());
         }
@@ -321,35 +347,34 @@ impl Master {
 
     /// Leaves offers to a later round. The allocator decides again about held ones.
     fn postpone(&mut self, offers: impl IntoIterator<Item = Offer>) {
-        if let Some(lead) = self.lead.as_mut().filter(|it| !it.round.is_replicated) {
-            lead.release(offers.into_iter().map(|offer| offer.agent));
+        if !self.is_replicated {
+            self.allocation
+                .release(offers.into_iter().map(|offer| offer.agent));
         }
     }
 
-    fn is_round_replicated(&self) -> bool {
-        self.lead.as_ref().is_some_and(|it| it.round.is_replicated)
-    }
-
     /// Declines offers of one framework with the default filter.
-    fn decline_unused(&mut self, offers: Vec<Offer>) {
+    fn decline_unused(&mut self, replica: &mut Replica, offers: Vec<Offer>) {
         let filters = Filters::default();
-        if !self.is_round_replicated() {
-            if let Some(lead) = &mut self.lead {
-                lead.decline(&offers, filters.refuse, self.now);
-            }
+        if !self.is_replicated {
+            self.allocation
+                .decline(&offers, filters.refuse, replica.now);
         } else if let Some(first) = offers.first() {
-            self.decide_placement(OffersCommand::Declined {
-                framework: first.framework.clone(),
-                stream: stream_of(&first.framework),
-                offers: offers.iter().map(|offer| offer.id).collect(),
-                filters,
-            });
+            self.decide_placement(
+                replica,
+                OffersCommand::Declined {
+                    framework: first.framework.clone(),
+                    stream: stream_of(&first.framework),
+                    offers: offers.iter().map(|offer| offer.id).collect(),
+                    filters,
+                },
+            );
         }
     }
 
     /// Submits placements. Tasks beyond the limits of one command wait for the next round.
-    fn accept<C: Serialize>(&mut self, placements: Vec<(Offer, Placement<C>)>) {
-        if self.is_round_replicated() {
+    fn accept<C: Serialize>(&mut self, replica: &mut Replica, placements: Placements<C>) {
+        if self.is_replicated {
             for one in placements {
                 let command = encode_within_limits(vec![one], |all| {
                     let (offer, placement) = &all[0];
@@ -357,7 +382,7 @@ impl Master {
                     let call = accept_of(placement).call(offer.framework.clone(), stream, offer.id);
                     LedgerCommand::Offers(call).encode()
                 });
-                self.submit_placement(command, Vec::new());
+                self.submit_placement(replica, command, Vec::new());
             }
         } else if !placements.is_empty() {
             let agents = placements.iter().map(|(offer, _)| offer.agent).collect();
@@ -373,29 +398,34 @@ impl Master {
                 });
                 (PLACED_MODULE, Placed(accepts.collect()).encode())
             });
-            self.submit_placement(command, agents);
+            self.submit_placement(replica, command, agents);
         }
     }
 
     /// Submits a call of a built-in framework. No offer is answered until it has been applied.
-    pub(crate) fn decide_placement(&mut self, call: OffersCommand) {
-        self.submit_placement(LedgerCommand::Offers(call).encode(), Vec::new());
+    fn decide_placement(&mut self, replica: &mut Replica, call: OffersCommand) {
+        self.submit_placement(replica, LedgerCommand::Offers(call).encode(), Vec::new());
     }
 
     /// The agents of the command's held offers return to the allocator when it has been applied.
-    fn submit_placement(&mut self, command: Encoded, agents: Vec<AgentId>) {
-        let request = self.decide_encoded(command, Decision::BuiltIn);
-        let Some(lead) = &mut self.lead else { return };
+    fn submit_placement(&mut self, replica: &mut Replica, command: Encoded, agents: Vec<AgentId>) {
+        let request = replica.decide_encoded(command, Decision::BuiltIn);
         match request {
             Some(request) => {
-                lead.round.in_flight += 1;
-                lead.promised.insert(request, agents);
+                self.in_flight += 1;
+                self.allocation.promise(request, agents);
             }
-            None => lead.release(agents),
+            None => self.allocation.release(agents),
         }
     }
 }
 
+/// The framework of pins is not among them: it numbers its tasks by the ids of committed offers.
+fn planned_frameworks() -> [FrameworkId; 3] {
+    [runs_framework(), services_framework(), jobs_framework()]
+}
+
+type Placements<C> = Vec<(Offer, Placement<C>)>;
 type Encoded = (shoal_ledger::ModuleNumber, bytes::Bytes);
 
 /// Whether apply would still make an offer that was held during a round.
@@ -420,7 +450,7 @@ fn accept_of<C: Serialize>(placement: &Placement<C>) -> Accept {
 
 /// Encodes placements, and halves them until a ledger entry holds them.
 fn encode_within_limits<C>(
-    mut all: Vec<(Offer, Placement<C>)>,
+    mut all: Placements<C>,
     encode: impl Fn(&[(Offer, Placement<C>)]) -> Encoded,
 ) -> Encoded {
     let halve = |placement: &mut Placement<C>| {
