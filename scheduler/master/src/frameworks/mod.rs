@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::call::{FrameworkUpdate, ReconcileTask, Subscribe};
-use shoal_api::notice::{Notice, TaskStatus};
-use shoal_api::operation::OperationStatus;
+use shoal_api::notice::Notice;
 use shoal_api::{Dice, FrameworkId, StreamId, TaskId};
+use shoal_offers::DisconnectCause::{HolderDied, StreamClosed};
 use shoal_offers::{DisconnectCause, OffersCommand};
 
 use self::streams::{Streams, Unacknowledged};
@@ -66,28 +66,23 @@ impl Frameworks {
         conn: Conn,
         framework: FrameworkUpdate,
     ) {
-        if let Some(refused) = replica.disk_refusal() {
-            self.refuse_stream(replica, conn, &refused);
-            return;
-        }
-        if !replica.is_known() || replica.status.leader.is_none() {
-            self.refuse_stream(replica, conn, &Refused::Unavailable);
-            return;
-        }
-        if self.streams.len() + self.pending_streams.len() >= STREAMS {
-            self.refuse_stream(replica, conn, &Refused::Busy);
-            return;
+        let is_ready = replica.is_known() && replica.status.leader.is_some();
+        let is_full = self.streams.len() + self.pending_streams.len() >= STREAMS;
+        let refused = replica
+            .disk_refusal()
+            .or((!is_ready).then_some(Refused::Unavailable))
+            .or(is_full.then_some(Refused::Busy));
+        if let Some(refused) = refused {
+            return self.refuse_stream(replica, conn, refused);
         }
         // The version and variant bits of a random UUID.
         let bits = dice.next_u128();
         let stream = StreamId(bits & !(0xf << 76) & !(0xc << 60) | (0x4 << 76) | (0x8 << 60));
-        self.pending_streams.insert(
-            conn,
-            Pending {
-                stream,
-                closed: false,
-            },
-        );
+        let pending = Pending {
+            stream,
+            closed: false,
+        };
+        self.pending_streams.insert(conn, pending);
         let FrameworkUpdate { info, constraints } = framework;
         let subscribe = Box::new(Subscribe { info, stream });
         let holder = replica.config.node;
@@ -102,17 +97,14 @@ impl Frameworks {
         };
         let command = LedgerCommand::Offers(command);
         if let Err(refused) = replica.try_submit(command, Waiter::Stream(conn)) {
-            self.refuse_stream(replica, conn, &refused);
+            self.refuse_stream(replica, conn, refused);
         }
     }
 
     /// Refuses a pending subscription. Only its connection is notified.
-    pub(crate) fn refuse_stream(&mut self, replica: &mut Replica, conn: Conn, refused: &Refused) {
+    pub(crate) fn refuse_stream(&mut self, replica: &mut Replica, conn: Conn, refused: Refused) {
         self.pending_streams.remove(&conn);
-        replica.emit(Output::StreamRefused {
-            conn,
-            refused: refused.clone(),
-        });
+        replica.emit(Output::StreamRefused { conn, refused });
     }
 
     pub(crate) fn stream_settled(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
@@ -120,7 +112,7 @@ impl Frameworks {
             return self.stream_opened(replica, conn, framework);
         }
         let refused = outcome.into_offers_refusal().map(Refused::Offers);
-        self.refuse_stream(replica, conn, &refused.unwrap_or(Refused::Unavailable));
+        self.refuse_stream(replica, conn, refused.unwrap_or(Refused::Unavailable));
     }
 
     fn stream_opened(&mut self, replica: &mut Replica, conn: Conn, framework: FrameworkId) {
@@ -128,7 +120,7 @@ impl Frameworks {
             return;
         };
         if closed {
-            disconnect(replica, framework, stream, DisconnectCause::StreamClosed);
+            disconnect(replica, framework, stream, StreamClosed);
             return;
         }
         let heartbeat = replica.now + replica.config.tuning.heartbeat;
@@ -140,31 +132,6 @@ impl Frameworks {
             framework: framework.clone(),
             stream,
         });
-    }
-
-    /// Follows SUBSCRIBED with a heartbeat, as Mesos does, and then with all unacknowledged updates.
-    fn greet(
-        &mut self,
-        replica: &mut Replica,
-        conn: Conn,
-        framework: &FrameworkId,
-        stream: StreamId,
-    ) {
-        replica.tell(conn, Notice::Heartbeat);
-        let pending: Vec<TaskStatus> = replica
-            .state
-            .offers
-            .pending_updates(framework)
-            .map(|(_, status)| status)
-            .collect();
-        for status in pending {
-            self.notify(replica, framework, stream, Notice::Update(status));
-        }
-        let operations: Vec<OperationStatus> =
-            replica.state.offers.pending_operations(framework).collect();
-        for status in operations {
-            self.notify(replica, framework, stream, Notice::Operation(status));
-        }
     }
 
     /// Sends a notice, if this master holds the stream.
@@ -199,7 +166,15 @@ impl Frameworks {
         let greeted = matches!(notice, Notice::Subscribed { .. });
         replica.tell(conn, notice);
         if greeted {
-            self.greet(replica, conn, framework, stream);
+            // As in Mesos, a heartbeat follows SUBSCRIBED at once. Then come all unacknowledged updates.
+            replica.tell(conn, Notice::Heartbeat);
+            let offers = &replica.state.offers;
+            let updates = offers.pending_updates(framework);
+            let updates = updates.map(|(_, status)| Notice::Update(status));
+            let operations = offers.pending_operations(framework).map(Notice::Operation);
+            for notice in Vec::from_iter(updates.chain(operations)) {
+                self.notify(replica, framework, stream, notice);
+            }
         }
     }
 
@@ -217,12 +192,7 @@ impl Frameworks {
         let Some(held) = self.streams.remove(conn) else {
             return;
         };
-        disconnect(
-            replica,
-            held.framework,
-            held.stream,
-            DisconnectCause::StreamClosed,
-        );
+        disconnect(replica, held.framework, held.stream, StreamClosed);
     }
 
     pub(crate) fn keep_streams(&mut self, replica: &mut Replica) {
@@ -255,14 +225,8 @@ impl Frameworks {
     /// Closes the streams that the ledger lacks after a snapshot has replaced it.
     pub(crate) fn check_streams(&mut self, replica: &mut Replica) {
         for conn in self.streams.conns() {
-            let named = self.streams.get(conn).is_some_and(|held| {
-                replica
-                    .state
-                    .offers
-                    .check_stream(&held.framework, held.stream)
-                    .is_ok()
-            });
-            if !named {
+            let (offers, held) = (&replica.state.offers, self.streams.get(conn));
+            if held.is_none_or(|it| offers.check_stream(&it.framework, it.stream).is_err()) {
                 self.close_stream(replica, conn);
             }
         }
@@ -279,11 +243,8 @@ impl Frameworks {
         let Some(conn) = self.streams.conn_of(framework, stream) else {
             return;
         };
-        for status in replica
-            .state
-            .offers
-            .reconcile(framework, tasks, replica.wall)
-        {
+        let offers = &replica.state.offers;
+        for status in offers.reconcile(framework, tasks, replica.wall) {
             replica.tell(conn, Notice::Update(status));
         }
     }
@@ -295,12 +256,7 @@ impl Frameworks {
             && holder == replica.config.node
             && self.streams.conn_of(framework, stream).is_none()
         {
-            disconnect(
-                replica,
-                framework.clone(),
-                stream,
-                DisconnectCause::StreamClosed,
-            );
+            disconnect(replica, framework.clone(), stream, StreamClosed);
         }
     }
 
@@ -311,12 +267,7 @@ impl Frameworks {
                 continue;
             };
             replica.emit(Output::CloseStream(conn));
-            disconnect(
-                replica,
-                held.framework,
-                held.stream,
-                DisconnectCause::HolderDied,
-            );
+            disconnect(replica, held.framework, held.stream, HolderDied);
         }
     }
 }

@@ -27,12 +27,8 @@ impl Frameworks {
             self.notify(replica, &framework, stream, Notice::Words { agent, words });
             return;
         }
-        let to = replica
-            .state
-            .charter
-            .master_on(holder)
-            .map(|info| info.raft);
-        if let Some(to) = to.filter(|_| via == Via::Here) {
+        let holder = replica.state.charter.master_on(holder);
+        if let Some(to) = holder.map(|info| info.raft).filter(|_| via == Via::Here) {
             replica.send(to, LedgerMessage::ToFramework { agent, words });
         }
     }

@@ -102,17 +102,14 @@ impl JobDispatcher {
         let new: Vec<_> = new.take(FIRED_AT_ONCE).collect();
         let mut times: u32 = 0;
         for (from, job) in new {
-            let Some((_, row)) = replica.state.jobs.numbered(job) else {
+            let jobs = &replica.state.jobs;
+            let Some((_, row)) = jobs.numbered(job) else {
                 continue;
             };
             if self.may_be_free(replica, job, &row.spec) {
                 continue;
             }
-            let Some(found) = replica
-                .state
-                .jobs
-                .find_due(job, wall, replica.state.level())
-            else {
+            let Some(found) = jobs.find_due(job, wall, replica.state.level()) else {
                 continue;
             };
             times = times.saturating_add(found.times());
@@ -143,14 +140,11 @@ impl JobDispatcher {
 
     /// The runs of a job on unresponsive agents.
     fn unheard(&self, replica: &Replica, job: u64) -> Vec<JobRunId> {
-        let placed = replica
-            .state
-            .jobs
-            .runs_of(job)
-            .filter(|(_, run)| match run.stage {
-                Stage::Placed { agent, .. } => !self.hears(replica, agent),
-                Stage::Paused | Stage::Behind | Stage::Waiting => false,
-            });
+        let runs = replica.state.jobs.runs_of(job);
+        let placed = runs.filter(|(_, run)| match run.stage {
+            Stage::Placed { agent, .. } => !self.hears(replica, agent),
+            Stage::Paused | Stage::Behind | Stage::Waiting => false,
+        });
         placed.map(|(id, _)| id).collect()
     }
 
@@ -159,11 +153,8 @@ impl JobDispatcher {
         let wall = replica.wall;
         let is_old = |staged: Timestamp| shoal_builtin::has_elapsed(staged, SAYS_WITHIN, wall);
         let sent: Vec<_> = replica.state.jobs.sent().collect();
-        let agents: BTreeSet<AgentId> = sent.iter().map(|(_, _, agent)| *agent).collect();
-        let unheard = agents
-            .into_iter()
-            .filter(|agent| !self.hears(replica, *agent));
-        let unheard: BTreeSet<AgentId> = unheard.collect();
+        let mut unheard = BTreeSet::from_iter(sent.iter().map(|(_, _, agent)| *agent));
+        unheard.retain(|agent| !self.hears(replica, *agent));
         let now = replica.now;
         self.silent.retain(|agent, _| unheard.contains(agent));
         for agent in unheard {
@@ -218,12 +209,8 @@ impl JobDispatcher {
 
 /// Resumes the schedules that a clock which was ahead has moved into the future.
 pub(super) fn rewind_jobs(replica: &mut Replica) {
-    let rewinds = replica
-        .state
-        .jobs
-        .find_rewinds(replica.wall)
-        .take(FIRED_AT_ONCE);
-    for rewind in rewinds.collect::<Vec<_>>() {
+    let rewinds = replica.state.jobs.find_rewinds(replica.wall);
+    for rewind in Vec::from_iter(rewinds.take(FIRED_AT_ONCE)) {
         let command = JobsCommand::Rewind(shoal_ledger::Proto(rewind));
         replica.decide(LedgerCommand::Jobs(command), Decision::Other);
     }

@@ -56,19 +56,14 @@ impl Leases {
             | Presence::Full { .. }
             | Presence::ReadOnly { .. }
             | Presence::ShuttingDown { .. }
-            | Presence::Unreachable { .. } => {
-                self.watches.remove(&agent);
-            }
+            | Presence::Unreachable { .. } => self.forget(agent),
             Presence::Disconnected { restarting, .. } => {
-                let restarting = restarting.unwrap_or_default();
-                self.watches.insert(
-                    agent,
-                    Watch {
-                        since: now,
-                        restarting,
-                        ending: false,
-                    },
-                );
+                let watch = Watch {
+                    since: now,
+                    restarting: restarting.unwrap_or_default(),
+                    ending: false,
+                };
+                self.watches.insert(agent, watch);
             }
         }
     }
@@ -88,13 +83,10 @@ impl Leases {
         let many =
             away >= VANISH_LEAST && away * VANISH_PART > replica.state.offers.agents().count();
         self.paused_since = many.then(|| self.paused_since.unwrap_or(replica.now));
-        if self
-            .paused_since
-            .is_some_and(|since| replica.now.since(since) < PAUSE_MOST)
+        let pause = self.paused_since.map(|since| replica.now.since(since));
+        if pause.is_some_and(|it| it < PAUSE_MOST)
+            || replica.config.plants.has(Plant::LeasesForever)
         {
-            return;
-        }
-        if replica.config.plants.has(Plant::LeasesForever) {
             return;
         }
         let tuning = &replica.config.tuning;
@@ -133,13 +125,7 @@ impl Leases {
 
     /// Closes the streams of a master that gossip reports as failed at once, and its sessions after `redial`.
     fn watch_masters(&mut self, replica: &mut Replica) {
-        let nodes: Vec<NodeId> = replica
-            .state
-            .charter
-            .masters()
-            .map(|info| info.node)
-            .collect();
-        for node in nodes {
+        for node in Vec::from_iter(replica.state.charter.masters().map(|info| info.node)) {
             let gone = node != replica.config.node
                 && node != RUNS_HOLDER
                 && replica.members.has_failed(node);

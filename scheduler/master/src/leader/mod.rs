@@ -5,7 +5,7 @@
 pub(crate) mod admission;
 mod clients;
 mod cluster;
-pub(crate) mod drains;
+mod drains;
 mod edge;
 mod job_pins;
 mod jobs;
@@ -227,24 +227,19 @@ impl Lead {
                 self.going.clear();
             }
             Decision::Tick => self.ticking = false,
-            Decision::Offers | Decision::Removal | Decision::Other => {}
+            Decision::Removal | Decision::Other => {}
         }
     }
 
     /// Proposes a tick when a timer of services or jobs is due.
     fn keep_built_in(&mut self, replica: &mut Replica, time: Instant) {
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= time);
+        let (jobs, wall) = (&replica.state.jobs, replica.wall);
         let command = if self.ticking {
             return;
         } else if is_due(replica.state.services.next_due()) {
             LedgerCommand::Services(ServicesCommand::Tick)
-        } else if is_due(replica.state.jobs.next_due())
-            || replica
-                .state
-                .jobs
-                .next_late()
-                .is_some_and(|at| at <= replica.wall)
-        {
+        } else if is_due(jobs.next_due()) || jobs.next_late().is_some_and(|at| at <= wall) {
             LedgerCommand::Jobs(JobsCommand::Tick)
         } else {
             return;
@@ -254,10 +249,8 @@ impl Lead {
 
     /// Expires silent sessions, empty containers and TTL nodes.
     fn expire_kv(&mut self, replica: &mut Replica) {
-        if let Some(expire) = self
-            .kv_expiry
-            .due(&replica.state.kv, replica.now, replica.wall)
-        {
+        let kv = &replica.state.kv;
+        if let Some(expire) = self.kv_expiry.due(kv, replica.now, replica.wall) {
             replica.submit_decision(LedgerCommand::Kv(Action::Expire(expire)), Decision::Other);
         }
     }

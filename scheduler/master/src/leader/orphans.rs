@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::operation::Change;
-use shoal_api::{FormatLevel, Incarnation, InstanceId, Timestamp};
+use shoal_api::{FormatLevel, Incarnation, InstanceId, StreamId, TaskKey, Timestamp};
 use shoal_builtin::jobs::local::PinOrder;
 use shoal_builtin::services::{Fate, Moment};
 use shoal_offers::{OffersCommand, Standing, TaskRef};
 
 use super::scans::Deadlines;
 use crate::ledger::built_in::usage::{crowds, is_within_quota};
-use crate::ledger::built_in::{JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework};
+use crate::ledger::built_in::{jobs_framework, services_framework, stream_of};
 use crate::ledger::state::{LedgerCommand, State};
 use crate::limits::PIN_KILLS;
 use crate::replication::Replica;
@@ -128,22 +128,24 @@ pub(super) fn kill_duplicate_orphans(replica: &mut Replica, deadlines: &mut Dead
     {
         deadlines.repeat();
     }
-    for (tasks, stream) in [
-        (state.orphaned_pins(), JOBS_STREAM),
-        (state.replaced_instances(now), SERVICES_STREAM),
-    ] {
+    for tasks in [state.orphaned_pins(), state.replaced_instances(now)] {
         let alive = tasks
             .iter()
             .filter(|task| task.row.holds() && task.row.kill.is_none());
         for task in alive.take(PIN_KILLS) {
-            let kill = OffersCommand::Kill {
-                framework: task.key.framework.clone(),
-                stream: Some(stream),
-                task: Arc::from(task.key.task.as_str()),
-                agent: None,
-                grace: None,
-            };
-            replica.decide(LedgerCommand::Offers(kill), Decision::Other);
+            propose_kill(replica, task.key, stream_of(&task.key.framework));
         }
     }
+}
+
+/// Kills a task of a built-in framework, as that framework.
+pub(super) fn propose_kill(replica: &mut Replica, key: &TaskKey, stream: StreamId) {
+    let kill = OffersCommand::Kill {
+        framework: key.framework.clone(),
+        stream: Some(stream),
+        task: Arc::from(key.task.as_str()),
+        agent: None,
+        grace: None,
+    };
+    replica.decide(LedgerCommand::Offers(kill), Decision::Other);
 }

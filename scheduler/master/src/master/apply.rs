@@ -15,7 +15,7 @@ use crate::ledger::metadata::CharterChange;
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::{AppliedCommand, Outcome, State};
 use crate::peer::PeerMessage;
-use crate::replication::proposals::{Outstanding, Waiter};
+use crate::replication::proposals::Waiter;
 use crate::sessions::submit_close;
 
 impl Master {
@@ -42,18 +42,15 @@ impl Master {
     }
 
     fn quorum_says(&mut self, output: Raft) {
+        let replica = &mut self.replica;
         match output {
-            Raft::Send { to, message } => {
-                self.replica.emit(Output::Send {
-                    to,
-                    message: PeerMessage::Raft(message),
-                });
-            }
-            Raft::Persist { ticket, batch } => {
-                self.replica.emit(Output::Persist { ticket, batch });
-            }
-            Raft::SaveSnapshot(snapshot) => self.replica.emit(Output::SaveSnapshot(snapshot)),
-            Raft::Compact { through } => self.replica.emit(Output::Compact(through)),
+            Raft::Send { to, message } => replica.emit(Output::Send {
+                to,
+                message: PeerMessage::Raft(message),
+            }),
+            Raft::Persist { ticket, batch } => replica.emit(Output::Persist { ticket, batch }),
+            Raft::SaveSnapshot(snapshot) => replica.emit(Output::SaveSnapshot(snapshot)),
+            Raft::Compact { through } => replica.emit(Output::Compact(through)),
             Raft::Apply { index, kind, term } => self.entry(index, term, kind),
             Raft::Restore { index, chunks, .. } => self.restore(index, &chunks),
             Raft::Status(status) => self.status_changed(status),
@@ -61,11 +58,10 @@ impl Master {
             Raft::ReadFailed { context } => self.read_failed(context),
             Raft::ProposalDropped { data, .. } => self.entry_dropped(&data),
             Raft::ChangeRefused { change, reason } => {
-                self.autopilot
-                    .change_refused(&mut self.replica, change, &reason)
+                self.autopilot.change_refused(replica, change, &reason)
             }
             Raft::TransferEnded(_) => self.transfer_ended(),
-            Raft::WantSnapshot { .. } => self.compaction.take_image(&mut self.replica),
+            Raft::WantSnapshot { .. } => self.compaction.take_image(replica),
         }
     }
 
@@ -100,10 +96,7 @@ impl Master {
     fn apply(&mut self, index: Index, data: &Bytes) {
         let entry = match Entry::decode(data) {
             Ok(entry) => entry,
-            Err(error) => {
-                self.reject_entry(index, &error);
-                return;
-            }
+            Err(error) => return self.reject_entry(index, &error),
         };
         self.replica.stats.entries += 1;
         self.replica.stats.commands += entry.commands.len() as u64;
@@ -117,10 +110,8 @@ impl Master {
             // The effects of each command are handled at once, while its rows are still in the cache.
             let (level, module) = (self.replica.state.level(), command.module);
             let following = commands.peek().map(|(_, command)| command);
-            let applied =
-                self.replica
-                    .state
-                    .apply_next((index, position), command, following, &mut events);
+            let state = &mut self.replica.state;
+            let applied = state.apply_next((index, position), command, following, &mut events);
             if applied.undecodable {
                 self.undecodable_committed(index, position, module);
                 if self.replica.halted().is_some() {
@@ -173,20 +164,12 @@ impl Master {
     }
 
     fn command_applied(&mut self, command: AppliedCommand) {
-        let AppliedCommand {
-            request,
-            outcome,
-            encoded,
-            effects,
-            charter,
-            mut kv,
-            undecodable: _,
-        } = command;
-        self.kv.changes.append(&mut kv);
+        let (request, outcome) = (command.request, command.outcome);
+        self.kv.changes.extend(command.kv);
         // The waiter first: SUBSCRIBED and the welcome precede what follows from them.
         if let Some(outcome) = &outcome {
             match self.replica.proposals.settle(request) {
-                Some(outstanding) => self.settle(request, outstanding, outcome.clone()),
+                Some(outstanding) => self.settle(request, outstanding.waiter, outcome.clone()),
                 None if self.replica.proposals.is_ours(request) => self.end_unawaited(outcome),
                 None => {}
             }
@@ -194,10 +177,10 @@ impl Master {
         if let Some(lead) = &mut self.lead {
             lead.queue.applied(request);
             if outcome.is_some() {
-                lead.guests.applied(request, &encoded);
+                lead.guests.applied(request, &command.encoded);
             }
         }
-        match charter {
+        match command.charter {
             CharterChange::Nothing => {}
             CharterChange::Founded
             | CharterChange::Masters
@@ -205,37 +188,25 @@ impl Master {
             | CharterChange::LifeBegan(_) => self.replica.share_book(),
             CharterChange::Ring => self.sessions.ring_changed(&mut self.replica),
         }
-        for effect in effects {
+        for effect in command.effects {
             self.effect(effect);
         }
     }
 
-    pub(super) fn settle(
-        &mut self,
-        request: RequestId,
-        outstanding: Outstanding,
-        outcome: Outcome,
-    ) {
-        match outstanding.waiter {
+    pub(super) fn settle(&mut self, request: RequestId, waiter: Waiter, outcome: Outcome) {
+        let replica = &mut self.replica;
+        match waiter {
             Waiter::Ask(ask) => {
-                if !self.replica.config.plants.has(Plant::AcknowledgeEarly) {
-                    self.replica.answer(ask, answer_of(outcome));
+                if !replica.config.plants.has(Plant::AcknowledgeEarly) {
+                    replica.answer(ask, answer_of(outcome));
                 }
             }
             Waiter::Kv(ask) => match outcome {
-                Outcome::Kv(outcome) => self.replica.kv_answer(ask, Ok(outcome.0)),
-                _ => self
-                    .replica
-                    .kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
+                Outcome::Kv(outcome) => replica.kv_answer(ask, Ok(outcome.0)),
+                _ => replica.kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
             },
-            Waiter::Session(conn) => {
-                self.sessions
-                    .session_settled(&mut self.replica, conn, outcome)
-            }
-            Waiter::Stream(conn) => {
-                self.frameworks
-                    .stream_settled(&mut self.replica, conn, outcome)
-            }
+            Waiter::Session(conn) => self.sessions.session_settled(replica, conn, outcome),
+            Waiter::Stream(conn) => self.frameworks.stream_settled(replica, conn, outcome),
             Waiter::Fact => {}
             Waiter::Decision(decision) => {
                 if let Some(lead) = &mut self.lead {
@@ -247,39 +218,38 @@ impl Master {
 
     /// Closes a session or stream that was committed after its request had timed out, and so has no connection.
     fn end_unawaited(&mut self, outcome: &Outcome) {
+        let replica = &mut self.replica;
         let Outcome::Offers(Ok(opened)) = outcome else {
             return;
         };
         if let shoal_offers::Outcome::Session { agent, epoch } = opened
             && !self.sessions.is_open(*agent, *epoch)
         {
-            submit_close(&mut self.replica, *agent, *epoch, None);
+            submit_close(replica, *agent, *epoch, None);
         }
         if let shoal_offers::Outcome::Subscribed { framework } = opened {
-            self.frameworks
-                .close_unconnected(&mut self.replica, framework);
+            self.frameworks.close_unconnected(replica, framework);
         }
     }
 
     fn effect(&mut self, effect: Effect) {
+        let (replica, sessions) = (&mut self.replica, &mut self.sessions);
         if let Some(lead) = &mut self.lead {
-            lead.follow(&effect, &self.replica.state, self.replica.now);
+            lead.follow(&effect, &replica.state, replica.now);
         }
         match effect {
-            Effect::SessionChanged { agent } => {
-                self.sessions.session_changed(&mut self.replica, agent)
-            }
+            Effect::SessionChanged { agent } => sessions.session_changed(replica, agent),
             Effect::AgentRunsChanged { agent, tasks } => {
-                self.sessions
-                    .command_agent(&mut self.replica, agent, &tasks)
+                sessions.command_agent(replica, agent, &tasks)
             }
             Effect::UpdateDurable {
                 agent,
                 task,
                 sequence,
             } => {
-                self.sessions
-                    .update_durable(&mut self.replica, agent, task, sequence);
+                if let Some(conn) = sessions.conn_of(agent) {
+                    replica.confirm_update(conn, task, sequence);
+                }
             }
             Effect::Notice {
                 framework,
@@ -287,9 +257,8 @@ impl Master {
                 holder,
                 notice,
             } => {
-                if holder == self.replica.config.node {
-                    self.frameworks
-                        .notify(&mut self.replica, &framework, stream, *notice);
+                if holder == replica.config.node {
+                    self.frameworks.notify(replica, &framework, stream, *notice);
                 }
             }
             Effect::StreamEnded {
@@ -297,13 +266,12 @@ impl Master {
                 stream,
                 holder,
             } => {
-                if holder == self.replica.config.node {
-                    self.frameworks
-                        .stream_ended(&mut self.replica, &framework, stream);
+                if holder == replica.config.node {
+                    self.frameworks.stream_ended(replica, &framework, stream);
                 }
             }
             Effect::VolumeDestroyed { agent, terms } => {
-                self.sessions.remove_volume(&mut self.replica, agent, terms)
+                sessions.remove_volume(replica, agent, terms)
             }
             // Only the leader needs these.
             Effect::FrameworkChanged { .. }
@@ -364,7 +332,7 @@ impl Master {
                         refused: Refused::Unavailable,
                     });
                 }
-                self.settle(request, outstanding, outcome);
+                self.settle(request, outstanding.waiter, outcome);
             }
         }
         self.replica.share_book();

@@ -79,7 +79,7 @@ impl Master {
             Verdict::Defer => {}
             Verdict::Undecodable if from == self.replica.config.raft => {
                 if let Some(outstanding) = self.replica.proposals.settle(request) {
-                    self.settle(request, outstanding, Outcome::Malformed);
+                    self.settle(request, outstanding.waiter, Outcome::Malformed);
                 }
             }
             Verdict::Undecodable => {

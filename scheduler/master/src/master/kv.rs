@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{Generation, Instant, RaftId};
+use shoal_kv::limits::{SESSION_RATE, TOUCH_WAIT};
 use shoal_kv::{Action, Applied, Change, Error, Outcome, Rate};
 
 use super::Master;
@@ -35,6 +36,16 @@ pub(crate) enum Toucher {
 }
 
 impl KvRequests {
+    /// Applies this master's rate limits.
+    fn admit(&mut self, replica: &Replica, action: &Action) -> bool {
+        let (now, rate) = (replica.now, replica.config.tuning.kv_write_rate);
+        match action {
+            Action::Write(write) => self.writes.admit(now, write.cost(), rate),
+            Action::Open(_) | Action::Attach(_) => self.sessions.admit(now, 1, SESSION_RATE),
+            Action::Close(_) | Action::Expire(_) => true,
+        }
+    }
+
     /// Reports the store and its changes since the last call.
     pub(super) fn publish_kv(&mut self, replica: &mut Replica) {
         let (kv, changes) = (replica.state.kv.clone(), std::mem::take(&mut self.changes));
@@ -53,9 +64,7 @@ impl KvRequests {
     }
 
     pub(super) fn expire_touches(&mut self, replica: &mut Replica) {
-        let late = self
-            .touches
-            .extract_if(.., |_, deadline| *deadline <= replica.now);
+        let late = self.touches.extract_if(.., |_, at| *at <= replica.now);
         for (ask, _) in Vec::from_iter(late) {
             replica.kv_answer(ask, Err(Refused::Unavailable));
         }
@@ -76,19 +85,7 @@ impl Master {
             KvRequest::Internal(action) => return self.submit_kv(Waiter::Kv(ask), action, true),
             KvRequest::Change(action) => action,
         };
-        let (kv, tuning) = (&mut self.kv, &self.replica.config.tuning);
-        let is_admitted = match &action {
-            Action::Write(write) => {
-                kv.writes
-                    .admit(self.replica.now, write.cost(), tuning.kv_write_rate)
-            }
-            Action::Open(_) | Action::Attach(_) => {
-                kv.sessions
-                    .admit(self.replica.now, 1, shoal_kv::limits::SESSION_RATE)
-            }
-            Action::Close(_) | Action::Expire(_) => true,
-        };
-        if is_admitted {
+        if self.kv.admit(&self.replica, &action) {
             return self.submit_kv(Waiter::Kv(ask), action, false);
         }
         let outcome = Outcome {
@@ -98,12 +95,8 @@ impl Master {
         self.replica.kv_answer(ask, Ok(outcome));
     }
 
-    pub(super) fn write_kv(&mut self, ask: Ask, write: shoal_kv::Write) {
-        self.submit_kv(Waiter::Ask(ask), Action::Write(write), true);
-    }
-
     /// Puts the limits into a command, because apply reads no configuration.
-    fn submit_kv(&mut self, waiter: Waiter, mut action: Action, is_internal: bool) {
+    pub(super) fn submit_kv(&mut self, waiter: Waiter, mut action: Action, is_internal: bool) {
         // A master of level 2 would ignore the newer fields, and its state would diverge.
         let level = Some(u32::from(self.replica.state.level().0)).filter(|level| *level >= 3);
         match &mut action {
@@ -127,23 +120,17 @@ impl Master {
     }
 
     fn send_touch(&mut self, ask: Ask, sessions: Vec<i64>) {
-        match self
-            .replica
-            .status
-            .leader
-            .filter(|_| self.kv.touches.len() < ASKS)
-        {
-            None => self.replica.kv_answer(ask, Err(Refused::Unavailable)),
-            Some(leader) if leader == self.replica.config.raft => {
+        let replica = &mut self.replica;
+        let has_room = self.kv.touches.len() < ASKS;
+        match replica.status.leader.filter(|_| has_room) {
+            None => replica.kv_answer(ask, Err(Refused::Unavailable)),
+            Some(leader) if leader == replica.config.raft => {
                 self.when_certain(Then::KvTouch(Toucher::Here(ask), sessions))
             }
             Some(to) => {
-                self.kv
-                    .touches
-                    .insert(ask, self.replica.now + shoal_kv::limits::TOUCH_WAIT);
-                let request = (self.replica.config.generation, ask.0);
-                self.replica
-                    .send(to, LedgerMessage::KvTouch { request, sessions });
+                self.kv.touches.insert(ask, replica.now + TOUCH_WAIT);
+                let request = (replica.config.generation, ask.0);
+                replica.send(to, LedgerMessage::KvTouch { request, sessions });
             }
         }
     }
@@ -151,22 +138,16 @@ impl Master {
     /// Renews sessions. The quorum has confirmed a leader since the request, so every later leader starts its
     /// timeouts after it.
     pub(super) fn touch(&mut self, toucher: Toucher, mut sessions: Vec<i64>) {
-        let Some(lead) = self
-            .lead
-            .as_mut()
-            .filter(|_| self.replica.quorum.is_settled_leader())
-        else {
-            return refuse_touch(&mut self.replica, toucher, Refused::Unavailable);
+        let replica = &mut self.replica;
+        let is_settled = replica.quorum.is_settled_leader();
+        let Some(lead) = self.lead.as_mut().filter(|_| is_settled) else {
+            return refuse_touch(replica, toucher, Refused::Unavailable);
         };
-        sessions.retain(|id| {
-            lead.kv_expiry
-                .touch(&self.replica.state.kv, *id, self.replica.now)
-        });
+        sessions.retain(|id| lead.kv_expiry.touch(&replica.state.kv, *id, replica.now));
         match toucher {
-            Toucher::Here(ask) => self.replica.kv_answer(ask, Ok(renewed(sessions))),
+            Toucher::Here(ask) => replica.kv_answer(ask, Ok(renewed(sessions))),
             Toucher::Peer(to, request) => {
-                self.replica
-                    .send(to, LedgerMessage::KvTouched { request, sessions });
+                replica.send(to, LedgerMessage::KvTouched { request, sessions })
             }
         }
     }

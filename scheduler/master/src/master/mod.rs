@@ -1,6 +1,6 @@
 //! [`Master`] routes inputs and the effects of apply to its parts.
 
-pub(crate) mod apply;
+mod apply;
 mod disk_full;
 mod forwarding;
 mod kv;
@@ -20,7 +20,7 @@ use self::kv::{KvRequests, Toucher};
 use self::reads::{Reads, Then};
 use crate::config::Config;
 use crate::frameworks::Frameworks;
-use crate::input::{Answer, Conn, Input, Leadership, Output, View};
+use crate::input::{Conn, Input, Leadership, Output, View};
 use crate::leader::Lead;
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::{LedgerCommand, State};
@@ -40,6 +40,9 @@ use crate::stats::Stats;
 
 /// The shortest interval between two checks of timeouts. They share the wakeup of every second Raft tick. Ours.
 const HOUSEKEEPING: Duration = Duration::from_millis(75);
+
+/// The longest lease extension that an agent gets for a planned restart. Ours.
+const RESTART_MOST: Duration = Duration::from_secs(60);
 
 /// The state machine of one master.
 ///
@@ -104,45 +107,39 @@ impl Master {
 
     /// Handles one input, without applying entries. Any number of steps may precede the next poll.
     pub fn step(&mut self, now: Instant, input: Input) {
-        assert!(now >= self.replica.now, "the monotonic clock went back");
-        self.replica.now = now;
-        if self.replica.halted().is_some() {
+        let replica = &mut self.replica;
+        assert!(now >= replica.now, "the monotonic clock went back");
+        replica.now = now;
+        if replica.halted().is_some() {
             return;
         }
         match input {
             Input::Wake => {
-                self.replica.step_raft(RaftInput::Wake);
+                replica.step_raft(RaftInput::Wake);
                 if self.housekeeping <= now {
                     self.housekeeping = now + HOUSEKEEPING;
                     self.keep_house();
                 }
             }
-            Input::Calendar(wall) => self.replica.wall = wall,
+            Input::Calendar(wall) => replica.wall = wall,
             Input::Peer {
                 from,
                 node,
                 message,
             } => self.peer_says(from, node, message),
-            Input::PeerBroken(peer) => {
-                self.replica.step_raft(RaftInput::StreamBroken { peer });
-            }
-            Input::Persisted(ticket) => {
-                self.replica.step_raft(RaftInput::Persisted { ticket });
-            }
-            Input::SnapshotSaved(index) => {
-                self.replica.step_raft(RaftInput::SnapshotSaved { index });
-            }
+            Input::PeerBroken(peer) => replica.step_raft(RaftInput::StreamBroken { peer }),
+            Input::Persisted(ticket) => replica.step_raft(RaftInput::Persisted { ticket }),
+            Input::SnapshotSaved(index) => replica.step_raft(RaftInput::SnapshotSaved { index }),
             Input::DiskFull => {
-                self.replica.step_raft(RaftInput::DiskFull);
+                replica.step_raft(RaftInput::DiskFull);
                 self.step_aside();
             }
             Input::DiskHasRoom => {
-                self.replica.disk_full = false;
-                self.replica.step_raft(RaftInput::DiskHasRoom);
+                replica.disk_full = false;
+                replica.step_raft(RaftInput::DiskHasRoom);
             }
             Input::SnapshotReady { index, chunks } => {
-                self.compaction
-                    .image_ready(&mut self.replica, index, chunks)
+                self.compaction.image_ready(replica, index, chunks)
             }
             Input::Session { conn, message } => self.agent_says(conn, message),
             Input::SessionConnected { conn, protocol } => {
@@ -150,16 +147,16 @@ impl Master {
             }
             Input::SessionClosed(conn) => {
                 self.sessions.protocols.closed(conn);
-                self.sessions.session_closed(&mut self.replica, conn);
+                self.sessions.session_closed(replica, conn);
             }
             Input::Subscribe { conn, framework } => {
                 self.frameworks
-                    .subscribe(&mut self.replica, &mut self.dice, conn, *framework)
+                    .subscribe(replica, &mut self.dice, conn, *framework)
             }
-            Input::StreamClosed(conn) => self.frameworks.stream_closed(&mut self.replica, conn),
+            Input::StreamClosed(conn) => self.frameworks.stream_closed(replica, conn),
             Input::Request { ask, request } => self.request(ask, request),
             Input::Kv { ask, request } => self.kv_request(ask, request),
-            Input::Member(event) => self.replica.members.member_changed(event),
+            Input::Member(event) => replica.members.member_changed(event),
             Input::Shutdown => self.shut_down(),
         }
         self.hear_quorum();
@@ -288,22 +285,20 @@ impl Master {
 
     /// Reports the failure of a command to its waiter.
     fn refuse(&mut self, waiter: Waiter, refused: Refused) {
+        let replica = &mut self.replica;
         match waiter {
             Waiter::Ask(ask) => {
                 if matches!(refused, Refused::Unavailable | Refused::Unanswered) {
-                    self.replica.stats.unavailable += 1;
+                    replica.stats.unavailable += 1;
                 }
-                self.replica.answer(ask, Answer::Refused(refused));
+                replica.refuse(ask, refused);
             }
-            Waiter::Kv(ask) => self.replica.kv_answer(ask, Err(refused)),
+            Waiter::Kv(ask) => replica.kv_answer(ask, Err(refused)),
             Waiter::Session(conn) => {
                 self.sessions
-                    .refuse_session(&mut self.replica, conn, SessionRefusal::Unavailable)
+                    .refuse_session(replica, conn, SessionRefusal::Unavailable)
             }
-            Waiter::Stream(conn) => {
-                self.frameworks
-                    .refuse_stream(&mut self.replica, conn, &refused)
-            }
+            Waiter::Stream(conn) => self.frameworks.refuse_stream(replica, conn, refused),
             Waiter::Fact | Waiter::Decision(_) => {}
         }
     }
@@ -318,17 +313,18 @@ impl Master {
     }
 
     fn ledger_says(&mut self, from: RaftId, node: NodeId, message: LedgerMessage) {
+        let replica = &mut self.replica;
         match message {
             LedgerMessage::Forward { lowest, commands } => {
                 self.take_forward(from, node, lowest, commands)
             }
             LedgerMessage::Refused { request, refused } => {
-                if let Some(Outstanding { waiter, .. }) = self.replica.proposals.settle(request) {
+                if let Some(Outstanding { waiter, .. }) = replica.proposals.settle(request) {
                     self.refuse(waiter, refused);
                 }
             }
             // Only clients without a replica receive this message.
-            LedgerMessage::Applied { .. } => self.replica.stats.bad_messages += 1,
+            LedgerMessage::Applied { .. } => replica.stats.bad_messages += 1,
             LedgerMessage::Reconcile {
                 framework,
                 stream,
@@ -344,44 +340,41 @@ impl Master {
                     request,
                 };
                 self.files
-                    .fetch_file(&mut self.replica, &self.sessions, asker, agent, read);
+                    .fetch_file(replica, &self.sessions, asker, agent, read);
             }
             LedgerMessage::FilePiece { request, piece } => {
-                self.files
-                    .file_piece_relayed(&mut self.replica, request, piece)
+                self.files.file_piece_relayed(replica, request, piece)
             }
             LedgerMessage::Explain { request, framework } => {
                 self.explain_to(from, request, &framework);
             }
             LedgerMessage::Explained { request, explained } => {
-                self.reads.explained(&mut self.replica, request, explained);
+                self.reads.explained(replica, request, explained);
             }
             LedgerMessage::ToExecutor { agent, words } => {
                 self.sessions
-                    .say_to_executor(&mut self.replica, Via::Relayed, agent, words);
+                    .say_to_executor(replica, Via::Relayed, agent, words);
             }
             LedgerMessage::ToFramework { agent, words } => {
                 self.frameworks
-                    .say_to_framework(&mut self.replica, Via::Relayed, agent, words);
+                    .say_to_framework(replica, Via::Relayed, agent, words);
             }
             LedgerMessage::OpenTunnel { agent, tunnel } => {
                 // The requester retries if the session is not here.
-                let _here = self
-                    .sessions
-                    .open_tunnel_here(&mut self.replica, agent, tunnel);
+                self.sessions
+                    .open_tunnel(replica, Via::Relayed, agent, tunnel);
             }
             LedgerMessage::KvTouch { request, sessions } => {
                 self.when_certain(Then::KvTouch(Toucher::Peer(from, request), sessions));
             }
             LedgerMessage::KvTouched { request, sessions } => {
-                self.kv.touched(&mut self.replica, request, sessions)
+                self.kv.touched(replica, request, sessions)
             }
             LedgerMessage::Hash { index, hash } => {
-                self.hashes
-                    .compare_hash(&mut self.replica, from, index, hash)
+                self.hashes.compare_hash(replica, from, index, hash)
             }
             LedgerMessage::Removed { raft, incarnation } => {
-                self.replica.told_removed(from, raft, incarnation);
+                replica.told_removed(from, raft, incarnation)
             }
         }
     }
@@ -418,15 +411,16 @@ impl Master {
     }
 
     fn shut_down(&mut self) {
-        if self.replica.quorum.status().role != RaftRole::Leader
-            || self.replica.status.membership.voters.len() < 2
+        let replica = &mut self.replica;
+        if replica.quorum.status().role != RaftRole::Leader
+            || replica.status.membership.voters.len() < 2
         {
-            self.replica.emit(Output::Stopped);
+            replica.emit(Output::Stopped);
             return;
         }
         // A transfer succeeds or fails within an election timeout.
-        self.stopping = Some(self.replica.now + Duration::from_secs(2));
-        self.replica.step_raft(RaftInput::Transfer { to: None });
+        self.stopping = Some(replica.now + Duration::from_secs(2));
+        replica.step_raft(RaftInput::Transfer { to: None });
     }
 
     fn transfer_ended(&mut self) {
@@ -459,73 +453,61 @@ impl Master {
     }
 
     fn agent_says(&mut self, conn: Conn, message: AgentMessage) {
+        let (replica, sessions) = (&mut self.replica, &mut self.sessions);
         if let AgentMessage::Hello(hello) = message {
-            self.sessions.agent_dials(&mut self.replica, conn, hello);
+            sessions.agent_dials(replica, conn, hello);
             return;
         }
-        let phase = self.sessions.received(&mut self.replica, conn, &message);
+        let phase = sessions.received(replica, conn, &message);
         let Some(Phase::Open { agent, epoch }) = phase else {
             return;
         };
         match message {
             AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
             AgentMessage::Update(update) => {
-                self.sessions
-                    .queue_updates(&self.replica, conn, agent, epoch, [update])
+                sessions.queue_updates(replica, conn, agent, epoch, [update])
             }
             AgentMessage::Updates(updates) => {
-                self.sessions
-                    .queue_updates(&self.replica, conn, agent, epoch, updates)
+                sessions.queue_updates(replica, conn, agent, epoch, updates)
             }
             AgentMessage::Pong => {}
             // The agent has seen a newer session, so this one is obsolete.
-            AgentMessage::Stale { .. } => self.sessions.drop_session(&mut self.replica, conn),
+            AgentMessage::Stale { .. } => sessions.drop_session(replica, conn),
             AgentMessage::Restarting { back_within } => {
-                submit_close(
-                    &mut self.replica,
-                    agent,
-                    epoch,
-                    Some(back_within.min(RESTART_MOST)),
-                );
-                self.sessions.close_connection(&mut self.replica, conn);
+                let extension = back_within.min(RESTART_MOST);
+                submit_close(replica, agent, epoch, Some(extension));
+                sessions.close_connection(replica, conn);
             }
             AgentMessage::FilePiece { request, piece } => {
-                self.files
-                    .file_piece_from(&mut self.replica, agent, request, piece)
+                self.files.file_piece_from(replica, agent, request, piece)
             }
             AgentMessage::Words(words) => {
                 self.frameworks
-                    .say_to_framework(&mut self.replica, Via::Here, agent, words)
+                    .say_to_framework(replica, Via::Here, agent, words)
             }
-            AgentMessage::Override(bytes) => override_reported(&mut self.replica, agent, &bytes),
-            AgentMessage::Generations(bytes) => {
-                generations_reported(&mut self.replica, agent, bytes)
-            }
+            AgentMessage::Override(bytes) => override_reported(replica, agent, &bytes),
+            AgentMessage::Generations(bytes) => generations_reported(replica, agent, bytes),
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
-            AgentMessage::VolumeTrashed(volume) => volume_trashed(&mut self.replica, agent, volume),
+            AgentMessage::VolumeTrashed(volume) => volume_trashed(replica, agent, volume),
             // The agent repeats this report with every pong.
-            AgentMessage::Room(room) if knows_room(&self.replica.state, agent, room) => {}
+            AgentMessage::Room(room) if knows_room(&replica.state, agent, room) => {}
             AgentMessage::Room(room) => {
                 let command = OffersCommand::Room { agent, epoch, room };
-                self.replica.submit_repeated(LedgerCommand::Offers(command));
+                replica.submit_repeated(LedgerCommand::Offers(command));
             }
             // It repeats this one too.
-            AgentMessage::Lends { resources }
-                if self.replica.state.offers.lends(agent, &resources) => {}
+            AgentMessage::Lends { resources } if replica.state.offers.lends(agent, &resources) => {}
             AgentMessage::Lends { resources } => {
                 let command = OffersCommand::Lends(Lent {
                     agent,
                     epoch,
                     resources,
                 });
-                self.replica.submit_repeated(LedgerCommand::Offers(command));
+                replica.submit_repeated(LedgerCommand::Offers(command));
             }
         }
     }
 }
-
-/// The longest lease extension that an agent gets for a planned restart. Ours.
-const RESTART_MOST: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests;

@@ -115,7 +115,7 @@ impl Master {
         }
     }
 
-    fn certain(&mut self, then: Then) {
+    pub(super) fn certain(&mut self, then: Then) {
         match then {
             Then::Show(ask) => {
                 let view = self.replica.view();
@@ -169,8 +169,7 @@ impl Master {
         let own = self.replica.config.raft;
         let leader = self.replica.status.leader.filter(|leader| *leader != own);
         let Some(to) = leader.filter(|_| self.reads.explanations.len() < ASKS) else {
-            self.replica
-                .answer(ask, Answer::Refused(Refused::Unavailable));
+            self.replica.refuse(ask, Refused::Unavailable);
             return;
         };
         self.reads.number += 1;

@@ -30,12 +30,10 @@ impl Master {
         match request {
             Request::Call(call) => self.call(ask, call),
             Request::Read => self.when_certain(Then::Show(ask)),
-            Request::ReadStale => self.replica.answer(ask, Answer::State(self.replica.view())),
+            Request::ReadStale => self.certain(Then::Show(ask)),
             Request::CreateRun(spec) => match spec.check() {
                 Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
-                Err(refusal) => self
-                    .replica
-                    .answer(ask, Answer::Refused(Refused::Run(refusal))),
+                Err(refusal) => self.replica.refuse(ask, Refused::Run(refusal)),
             },
             Request::CreateRunWith(spec, secrets, demands) => {
                 let command = RunsCommand::create_with(spec, secrets, demands);
@@ -86,24 +84,23 @@ impl Master {
                 length,
             } => self.read_file(ask, framework, task, file, offset, length),
             Request::OpenTunnel { agent, tunnel } => {
-                self.sessions.open_tunnel(&mut self.replica, agent, tunnel);
+                self.sessions
+                    .open_tunnel(&mut self.replica, Via::Here, agent, tunnel);
                 self.replica.answer(ask, Answer::Done);
             }
             Request::TransferLeadership(to) => transfer(&mut self.replica, ask, to),
-            Request::RemoveMaster(id) => self.autopilot.change_quorum(
-                &mut self.replica,
-                ask,
-                MembershipChange::Remove { id },
-            ),
-            Request::PromoteMaster(id) => self.autopilot.change_quorum(
-                &mut self.replica,
-                ask,
-                MembershipChange::Promote { id },
-            ),
+            Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
+            Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
             Request::FinalizeUpgrade => self.finalize_upgrade(ask),
-            Request::WriteKv(write) => self.write_kv(ask, *write),
+            Request::WriteKv(write) => {
+                self.submit_kv(Waiter::Ask(ask), shoal_kv::Action::Write(*write), true)
+            }
             Request::Fenced(term, request) => self.fenced(ask, term, *request),
         }
+    }
+
+    fn change_quorum(&mut self, ask: Ask, change: MembershipChange) {
+        self.autopilot.change_quorum(&mut self.replica, ask, change);
     }
 
     fn fenced(&mut self, ask: Ask, term: Term, request: Request) {
@@ -111,9 +108,7 @@ impl Master {
             || self.replica.status.term != term
             || self.replica.proposals.has_overdue()
         {
-            return self
-                .replica
-                .answer(ask, Answer::Refused(Refused::Unavailable));
+            return self.replica.refuse(ask, Refused::Unavailable);
         }
         // A kill normally waits for a read, and its command would then escape the fence.
         if let Request::KillTask {
@@ -133,9 +128,7 @@ impl Master {
     fn founded(&mut self, ask: Ask, command: LedgerCommand) {
         match self.replica.state.charter.identity() {
             Some(_) => self.submit(command, Waiter::Ask(ask)),
-            None => self
-                .replica
-                .answer(ask, Answer::Refused(Refused::Unavailable)),
+            None => self.replica.refuse(ask, Refused::Unavailable),
         }
     }
 
@@ -148,7 +141,7 @@ impl Master {
         // The stream ids of built-in frameworks are predictable, so they authorize no caller.
         if is_built_in_at(self.replica.state.level(), &call.framework) {
             let refusal = Refused::Offers(Refusal::UnknownFramework);
-            self.replica.answer(ask, Answer::Refused(refusal));
+            self.replica.refuse(ask, refusal);
             return;
         }
         match check_call(&self.replica.state, &call) {
@@ -162,9 +155,7 @@ impl Master {
     pub(super) fn call_again(&mut self, ask: Ask, call: FrameworkCall) {
         match check_call(&self.replica.state, &call) {
             Ok(()) => self.submit_call(ask, call),
-            Err(refusal) => self
-                .replica
-                .answer(ask, Answer::Refused(Refused::Offers(refusal))),
+            Err(refusal) => self.replica.refuse(ask, Refused::Offers(refusal)),
         }
     }
 
@@ -273,28 +264,22 @@ impl Master {
         stream: StreamId,
         tasks: Vec<ReconcileTask>,
     ) {
-        let holder = match self.replica.state.offers.check_stream(&framework, stream) {
+        let replica = &mut self.replica;
+        let holder = match replica.state.offers.check_stream(&framework, stream) {
             Ok(row) => row.stream().map(|(_, holder)| holder),
             Err(refusal) => {
-                self.replica
-                    .answer(ask, Answer::Refused(Refused::Offers(refusal)));
+                replica.refuse(ask, Refused::Offers(refusal));
                 return;
             }
         };
-        self.replica.answer(ask, Answer::Done);
+        replica.answer(ask, Answer::Done);
         match holder {
-            Some(node) if node == self.replica.config.node => {
+            Some(node) if node == replica.config.node => {
                 self.frameworks
-                    .reconcile_here(&mut self.replica, &framework, stream, &tasks);
+                    .reconcile_here(replica, &framework, stream, &tasks);
             }
             Some(node) => {
-                let Some(to) = self
-                    .replica
-                    .state
-                    .charter
-                    .master_on(node)
-                    .map(|info| info.raft)
-                else {
+                let Some(holder) = replica.state.charter.master_on(node) else {
                     return;
                 };
                 let message = LedgerMessage::Reconcile {
@@ -302,7 +287,7 @@ impl Master {
                     stream,
                     tasks,
                 };
-                self.replica.send(to, message);
+                replica.send(holder.raft, message);
             }
             None => {}
         }
@@ -326,7 +311,7 @@ impl Master {
                 Some(_) => Refused::TaskEnded(task.clone()),
                 None => Refused::NoSuchTask(task.clone()),
             };
-            self.replica.answer(ask, Answer::Refused(refused));
+            self.replica.refuse(ask, refused);
             return;
         }
         let command = OffersCommand::Kill {
@@ -343,8 +328,7 @@ impl Master {
         if is_built_in_at(self.replica.state.level(), &framework) {
             let why = "the built-in framework cannot be removed";
             let refusal = Refusal::InvalidFramework(Arc::from(why));
-            self.replica
-                .answer(ask, Answer::Refused(Refused::Offers(refusal)));
+            self.replica.refuse(ask, Refused::Offers(refusal));
             return;
         }
         let cause = RemovalCause::Operator;
@@ -394,9 +378,7 @@ impl Master {
                     read,
                 );
             }
-            None => self
-                .replica
-                .answer(ask, Answer::Refused(Refused::NoSuchTask(task.clone()))),
+            None => self.replica.refuse(ask, Refused::NoSuchTask(task.clone())),
         }
     }
 
@@ -407,7 +389,7 @@ impl Master {
         } else if self.lead.is_none() {
             self.replica.refuse_follower(ask);
         } else if let Err(refused) = may_raise(&self.replica) {
-            self.replica.answer(ask, Answer::Refused(refused));
+            self.replica.refuse(ask, refused);
         } else {
             let command = LedgerCommand::LevelRaised(FormatLevel::NEWEST);
             if let Err(refused) = self.replica.submit_at_any_level(command, Waiter::Ask(ask)) {

@@ -33,7 +33,7 @@ impl Autopilot {
     /// Fails the operator's request, whose outcome this master cannot know.
     pub(crate) fn leadership_lost(&mut self, replica: &mut Replica) {
         if let Some((_, ask)) = self.asked.take() {
-            replica.answer(ask, Answer::Refused(Refused::Unanswered));
+            replica.refuse(ask, Refused::Unanswered);
         }
     }
 
@@ -49,7 +49,7 @@ impl Autopilot {
         }
         if let Some((_, earlier)) = self.asked.replace((change, ask)) {
             let why = Arc::from("another change was requested before this one was confirmed");
-            replica.answer(earlier, Answer::Refused(Refused::Quorum(why)));
+            replica.refuse(earlier, Refused::Quorum(why));
         }
         replica.step_raft(RaftInput::Change(change));
     }
@@ -84,7 +84,7 @@ impl Autopilot {
         {
             self.asked = None;
             let why = std::sync::Arc::from(reason.to_string());
-            replica.answer(ask, Answer::Refused(Refused::Quorum(why)));
+            replica.refuse(ask, Refused::Quorum(why));
         }
     }
 
@@ -117,7 +117,7 @@ pub(crate) fn transfer(replica: &mut Replica, ask: Ask, to: Option<RaftId>) {
     }
     if let Some(to) = to.filter(|to| !replica.status.membership.votes(*to)) {
         let why = Arc::from(format!("{to} is not a voter of this quorum"));
-        replica.answer(ask, Answer::Refused(Refused::Quorum(why)));
+        replica.refuse(ask, Refused::Quorum(why));
         return;
     }
     replica.step_raft(RaftInput::Transfer { to });
@@ -126,14 +126,9 @@ pub(crate) fn transfer(replica: &mut Replica, ask: Ask, to: Option<RaftId>) {
 
 /// Deletes the ledger's rows of masters that were removed from the quorum.
 fn forget_removed(replica: &mut Replica) {
-    let removed: Vec<RaftId> = replica
-        .state
-        .charter
-        .masters()
-        .map(|info| info.raft)
-        .filter(|raft| replica.status.membership.removed.contains(raft))
-        .collect();
-    for raft in removed {
+    let known = replica.state.charter.masters().map(|info| info.raft);
+    let removed = known.filter(|raft| replica.status.membership.removed.contains(raft));
+    for raft in Vec::from_iter(removed) {
         let command = LedgerCommand::Charter(CharterCommand::MasterRemoved(raft));
         replica.submit_decision(command, Decision::Other);
     }
@@ -177,13 +172,8 @@ fn replacement(replica: &Replica, progress: &[PeerProgress]) -> Option<Membershi
             .iter()
             .any(|peer| peer.id == *id && peer.active && peer.matched.0 + CAUGHT_UP >= commit.0)
     };
-    for new in replica
-        .status
-        .membership
-        .learners
-        .iter()
-        .filter(|id| caught_up(id))
-    {
+    let learners = &replica.status.membership.learners;
+    for new in learners.iter().filter(|id| caught_up(id)) {
         let name = replica.members.name_of(*new);
         let voters = &replica.status.membership.voters;
         let older_self = voters.iter().find(|old| {
@@ -201,7 +191,7 @@ fn replacement(replica: &Replica, progress: &[PeerProgress]) -> Option<Membershi
 }
 
 /// A voter's name from the ledger, or from gossip if it failed before it registered.
-pub(super) fn name_of(replica: &Replica, voter: RaftId) -> Option<&Name> {
+fn name_of(replica: &Replica, voter: RaftId) -> Option<&Name> {
     let row = replica.state.charter.master(voter);
     row.map(|row| &row.name)
         .or_else(|| replica.members.name_of(voter))

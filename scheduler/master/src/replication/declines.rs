@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use shoal_api::call::Filters;
+use shoal_api::offer::Offer;
 use shoal_api::{FrameworkId, Instant, OfferId, StreamId};
 use shoal_ledger::{Command, Module};
 use shoal_offers::allocator::NewOffer;
@@ -189,10 +190,14 @@ pub(crate) fn as_it_went(state: &State, framework: &FrameworkId, id: OfferId) ->
     let offer = &state.offers.offer(id)?.offer;
     let agent = state.offers.agent(offer.agent)?;
     let whole = agent.free.is_empty() && state.offers.offers_on(offer.agent).count() == 1;
-    (whole && offer.framework == *framework).then(|| NewOffer {
-        framework: framework.clone(),
+    (whole && offer.framework == *framework).then(|| without_id(offer))
+}
+
+pub(crate) fn without_id(offer: &Offer) -> NewOffer {
+    NewOffer {
+        framework: offer.framework.clone(),
         role: offer.role.clone(),
         agent: offer.agent,
         resources: offer.resources.clone(),
-    })
+    }
 }

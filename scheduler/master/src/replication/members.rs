@@ -67,7 +67,8 @@ impl Members {
 
     /// Whether a live node advertises this voter id.
     pub(super) fn carries(&self, raft: RaftId) -> bool {
-        self.alive().any(|seen| seen.raft == Some(raft))
+        let mut all = self.by_node.iter();
+        all.any(|(node, seen)| seen.raft == Some(raft) && self.is_alive(*node))
     }
 
     pub(super) fn alive(&self) -> impl Iterator<Item = &Seen> {

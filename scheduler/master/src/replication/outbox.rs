@@ -38,6 +38,10 @@ impl Replica {
         self.emit(Output::KvAnswer { ask, answer });
     }
 
+    pub(crate) fn refuse(&mut self, ask: Ask, refused: Refused) {
+        self.answer(ask, Answer::Refused(refused));
+    }
+
     pub(crate) fn answer(&mut self, ask: Ask, answer: Answer) {
         self.emit(Output::Answer { ask, answer });
     }
@@ -57,7 +61,7 @@ impl Replica {
             }
             None => Refused::Unavailable,
         };
-        self.answer(ask, Answer::Refused(refused));
+        self.refuse(ask, refused);
     }
 
     pub(crate) fn tell_agent(&mut self, conn: Conn, message: MasterMessage) {

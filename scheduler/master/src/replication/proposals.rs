@@ -36,8 +36,6 @@ pub enum Waiter {
 /// The kind of a leader's decision, which determines what follows its commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// New offers.
-    Offers,
     /// A call of a built-in framework.
     BuiltIn,
     /// The removal of a timed-out framework or of a drained agent.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::member::MemberStatus;
-use shoal_api::session::AgentMessage;
+use shoal_api::session::{AgentMessage, Hello};
 use shoal_api::site::{REMOTE_PING, REMOTE_SILENCE};
 use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
 
@@ -34,6 +34,11 @@ const REDIRECT_GRACE: Duration = Duration::from_secs(2);
 pub struct Known(BTreeSet<(LaunchIndex, TaskKey)>);
 
 impl Known {
+    pub fn reported(hello: &Hello) -> Known {
+        let keys = hello.tasks.iter().map(|it| &it.assignment.key);
+        Known(keys.map(|key| (key.launch, key.clone())).collect())
+    }
+
     /// Whether it is new.
     pub fn insert(&mut self, task: &TaskKey) -> bool {
         self.0.insert((task.launch, task.clone()))

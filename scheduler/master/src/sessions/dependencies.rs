@@ -62,10 +62,8 @@ impl SessionManager {
         task: &Assignment,
         epoch: Epoch,
     ) {
-        let Some((id, (_, session))) = task
-            .service_id()
-            .zip(self.connections.of(task.agent, epoch))
-        else {
+        let session = self.connections.of(task.agent, epoch);
+        let Some((id, (_, session))) = task.service_id().zip(session) else {
             return;
         };
         let edges = replica.state.services.dependency_edges(&id);
@@ -86,11 +84,8 @@ impl SessionManager {
         epoch: Epoch,
     ) {
         let (state, fence) = (&replica.state, current_fence(replica, epoch));
-        let Some((row, (conn, session))) = state
-            .offers
-            .agent(agent)
-            .zip(self.connections.of(agent, epoch))
-        else {
+        let session = self.connections.of(agent, epoch);
+        let Some((row, (conn, session))) = state.offers.agent(agent).zip(session) else {
             return;
         };
         if state.level() < LEVEL

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use shoal_api::session::{FileError, FilePiece, FileRead, MasterMessage};
 use shoal_api::{AgentId, Epoch, Instant, RaftId};
-use shoal_offers::{AgentRow, Presence};
 
 use super::SessionManager;
 use crate::input::{Answer, Ask, Conn};
@@ -17,6 +16,8 @@ use crate::replication::Replica;
 
 /// The timeout of a read, which includes a reconnection of the agent. Ours.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+type Chunk = Result<FilePiece, FileError>;
 
 /// The receiver of a read's result.
 #[derive(Clone, Copy, Debug)]
@@ -96,8 +97,7 @@ impl Files {
         };
         let agent = wanted.agent;
         let offers = &replica.state.offers;
-        let gone = |row: &&AgentRow| matches!(row.presence, Presence::Unreachable { .. });
-        let row = offers.agent(agent).filter(|row| !gone(row));
+        let row = offers.agent(agent).filter(|row| !row.is_unreachable());
         let holder = replica.state.session_holder(agent);
         let elsewhere = holder.filter(|it| it.node != replica.config.node);
         let here = sessions.connections.conn_of(agent).map(Way::Here);
@@ -115,9 +115,7 @@ impl Files {
         let read = wanted.read.clone();
         match way {
             Some(Way::Here(conn)) => replica.tell_agent(conn, MasterMessage::ReadFile(read)),
-            Some(Way::At(to, _)) => {
-                replica.send(to, LedgerMessage::ReadFile { agent, read });
-            }
+            Some(Way::At(to, _)) => replica.send(to, LedgerMessage::ReadFile { agent, read }),
             // The agent may reconnect before the timeout, possibly to another master.
             None => {}
         }
@@ -129,7 +127,7 @@ impl Files {
         replica: &mut Replica,
         agent: AgentId,
         number: u64,
-        piece: Result<FilePiece, FileError>,
+        piece: Chunk,
     ) {
         let wanted = self.wanted.get(&number);
         if wanted.is_some_and(|wanted| wanted.agent == agent) {
@@ -137,12 +135,7 @@ impl Files {
         }
     }
 
-    fn file_piece(
-        &mut self,
-        replica: &mut Replica,
-        number: u64,
-        piece: Result<FilePiece, FileError>,
-    ) {
+    fn file_piece(&mut self, replica: &mut Replica, number: u64, piece: Chunk) {
         if let Some(wanted) = self.wanted.remove(&number) {
             hand_over(replica, wanted.asker, piece);
         }
@@ -150,12 +143,7 @@ impl Files {
 
     /// Handles another master's result. `NotConnected` causes a retry, because this replica will soon apply the new
     /// session.
-    pub(crate) fn file_piece_relayed(
-        &mut self,
-        replica: &mut Replica,
-        number: u64,
-        piece: Result<FilePiece, FileError>,
-    ) {
+    pub(crate) fn file_piece_relayed(&mut self, replica: &mut Replica, number: u64, piece: Chunk) {
         if piece != Err(FileError::NotConnected) {
             self.file_piece(replica, number, piece);
         } else if let Some(wanted) = self.wanted.get_mut(&number) {
@@ -165,13 +153,8 @@ impl Files {
 
     /// Times out reads, and resends those whose agent has a new session.
     pub(crate) fn keep_files(&mut self, replica: &mut Replica, sessions: &SessionManager) {
-        let waiting: Vec<(u64, bool)> = self
-            .wanted
-            .iter()
-            .map(|(number, wanted)| (*number, wanted.by <= replica.now))
-            .collect();
-        for (number, late) in waiting {
-            if late {
+        for number in Vec::from_iter(self.wanted.keys().copied()) {
+            if self.wanted[&number].by <= replica.now {
                 self.file_piece(replica, number, Err(FileError::NotConnected));
             } else {
                 self.ask_for_file(replica, sessions, number);
@@ -180,11 +163,11 @@ impl Files {
     }
 }
 
-fn hand_over(replica: &mut Replica, asker: FileAsker, piece: Result<FilePiece, FileError>) {
+fn hand_over(replica: &mut Replica, asker: FileAsker, piece: Chunk) {
     match asker {
         FileAsker::Ask(ask) => replica.answer(ask, Answer::File(piece)),
         FileAsker::Peer { raft, request } => {
-            replica.send(raft, LedgerMessage::FilePiece { request, piece });
+            replica.send(raft, LedgerMessage::FilePiece { request, piece })
         }
     }
 }

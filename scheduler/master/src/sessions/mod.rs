@@ -19,10 +19,7 @@ use std::time::Duration;
 
 use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
-use shoal_api::trash::VolumeKey;
-use shoal_api::{
-    AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey, Terms,
-};
+use shoal_api::{AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey};
 use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
 use self::connections::{Due, Known, Phase, Sessions};
@@ -35,28 +32,6 @@ use crate::ledger::state::{LedgerCommand, Outcome, State};
 use crate::limits::{SESSIONS, UPDATE_BYTES_PER_COMMAND, UPDATES_PER_COMMAND};
 use crate::replication::Replica;
 use crate::replication::proposals::Waiter;
-
-/// How many of these updates fit in one command. The raw status of an executor counts by its length.
-fn few(updates: &[StatusUpdate]) -> usize {
-    let mut room = UPDATE_BYTES_PER_COMMAND;
-    let fits = |update: &&StatusUpdate| {
-        let Source::Told(told) = update.source.without_pid() else {
-            return true;
-        };
-        let fits = room > 0;
-        room = room.saturating_sub(told.raw.len());
-        fits
-    };
-    let fitting = updates.iter().take(UPDATES_PER_COMMAND).take_while(fits);
-    let count = fitting.count();
-    // Commands can overtake each other, and the ledger ignores an update that is older than one that it has.
-    let is_boundary = |at: &usize| {
-        updates
-            .get(*at)
-            .is_none_or(|it| it.task != updates[at - 1].task)
-    };
-    (1..=count).rfind(is_boundary).unwrap_or(count)
-}
 
 /// The sessions of agents on this master. Commands go only to a session that the ledger assigns to it.
 #[derive(Debug, Default)]
@@ -72,6 +47,10 @@ pub(crate) struct SessionManager {
 impl SessionManager {
     pub(crate) fn session_count(&self) -> usize {
         self.connections.len()
+    }
+
+    pub(crate) fn conn_of(&self, agent: AgentId) -> Option<Conn> {
+        self.connections.conn_of(agent)
     }
 
     pub(crate) fn is_open(&mut self, agent: AgentId, epoch: Epoch) -> bool {
@@ -123,6 +102,7 @@ impl SessionManager {
     }
 
     pub(crate) fn agent_dials(&mut self, replica: &mut Replica, conn: Conn, hello: Box<Hello>) {
+        let (state, ours) = (&replica.state, replica.config.cluster);
         let refusal = if self.connections.len() >= SESSIONS
             || !replica.is_known()
             || replica.status.leader.is_none()
@@ -131,26 +111,16 @@ impl SessionManager {
             // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
             || replica.state.charter.identity().is_none()
             // The agent follows a newer incarnation: this master is obsolete, or has yet to apply it.
-            || (hello.cluster == Some(replica.config.cluster)
-                && hello.fence.incarnation > replica.state.incarnation())
+            || (hello.cluster == Some(ours) && hello.fence.incarnation > state.incarnation())
         {
             Some(SessionRefusal::Unavailable)
-        } else if let Some(theirs) = hello
-            .cluster
-            .filter(|theirs| *theirs != replica.config.cluster)
-        {
-            Some(SessionRefusal::OtherCluster {
-                theirs,
-                ours: replica.config.cluster,
-            })
+        } else if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != ours) {
+            Some(SessionRefusal::OtherCluster { theirs, ours })
         } else if hello.info.is_confined() && replica.state.level() == FormatLevel::FIRST {
             let why = "remote sites need format level 2; run `shoal upgrade finalize` first";
             Some(SessionRefusal::Invalid(why.into()))
         } else if hello.tasks.iter().all(|report| report.state.is_terminal())
-            && replica
-                .state
-                .offers
-                .must_wait(&hello, replica.state.level())
+            && state.offers.must_wait(&hello, state.level())
         {
             // The agent has no task to kill, so a refusal by a lagging replica is harmless and saves a log entry.
             Some(SessionRefusal::MachineDown)
@@ -162,14 +132,9 @@ impl SessionManager {
             replica.emit(Output::CloseSession(conn));
             return;
         }
-        let mut known = Known::default();
-        for report in &hello.tasks {
-            known.insert(&report.assignment.key);
-        }
-        if !self
-            .connections
-            .begin(conn, &hello.info, known, replica.now)
-        {
+        let known = Known::reported(&hello);
+        let now = replica.now;
+        if !self.connections.begin(conn, &hello.info, known, now) {
             replica.stats.bad_messages += 1;
             self.drop_session(replica, conn);
             return;
@@ -222,14 +187,12 @@ impl SessionManager {
         }
         let fence = current_fence(replica, epoch);
         let cluster = replica.config.cluster;
-        replica.tell_agent(
-            conn,
-            MasterMessage::Welcome {
-                cluster,
-                agent,
-                fence,
-            },
-        );
+        let welcome = MasterMessage::Welcome {
+            cluster,
+            agent,
+            fence,
+        };
+        replica.tell_agent(conn, welcome);
         self.send_dependencies(replica, agent, epoch);
         for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
             self.want(replica, agent, epoch, desired);
@@ -312,42 +275,6 @@ impl SessionManager {
         replica.tell_agent(conn, message);
     }
 
-    /// Has the agent delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
-    /// volume exposes it. The volume of a removed service moves to the trash.
-    pub(crate) fn remove_volume(
-        &mut self,
-        replica: &mut Replica,
-        agent: AgentId,
-        terms: Arc<Terms>,
-    ) {
-        let (moves, key) = (
-            &replica.state.services.volumes.trash,
-            terms.volume().map(VolumeKey::of),
-        );
-        if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {
-            return self.trash_volume(replica, agent, volume);
-        }
-        let Some(epoch) = commanded(replica, agent) else {
-            return;
-        };
-        let fence = current_fence(replica, epoch);
-        if let Some((conn, _)) = self.connections.of(agent, epoch) {
-            replica.tell_agent(conn, MasterMessage::RemoveVolume { fence, terms });
-        }
-    }
-
-    pub(crate) fn update_durable(
-        &self,
-        replica: &mut Replica,
-        agent: AgentId,
-        task: TaskKey,
-        sequence: u64,
-    ) {
-        if let Some(conn) = self.connections.conn_of(agent) {
-            replica.confirm_update(conn, task, sequence);
-        }
-    }
-
     /// Submits the status updates received since the last poll, batched by session.
     pub(crate) fn flush_updates(&mut self, replica: &mut Replica) {
         for ((agent, epoch), mut updates) in std::mem::take(&mut self.updates) {
@@ -369,9 +296,7 @@ impl SessionManager {
         let Some(conn) = self.connections.conn_of(agent) else {
             return;
         };
-        let Some(Phase::Open { epoch, .. }) =
-            self.connections.get(conn).map(|session| session.phase)
-        else {
+        let Some(Phase::Open { epoch, .. }) = self.connections.get(conn).map(|it| it.phase) else {
             return;
         };
         let over = commanded(replica, agent) != Some(epoch);
@@ -411,11 +336,8 @@ impl SessionManager {
                 submit_close(replica, agent, epoch, None);
             }
         }
-        let members = &replica.members;
-        let due = self
-            .connections
-            .due(replica.now, |node| members.status(node));
-        for due in due {
+        let status = |node| replica.members.status(node);
+        for due in self.connections.due(replica.now, status) {
             match due {
                 Due::Ping(conn) => {
                     replica.tell_agent(conn, MasterMessage::Ping);
@@ -450,13 +372,13 @@ impl SessionManager {
         if let Some(info) = replica.state.charter.master_on(home) {
             let peer = info.peer.clone();
             self.connections.redirect(conn, replica.now);
-            replica.tell_agent(conn, shoal_api::session::MasterMessage::Move { peer });
+            replica.tell_agent(conn, MasterMessage::Move { peer });
         }
     }
 }
 
 /// The fence of a command that is sent at this moment.
-pub(crate) fn current_fence(replica: &Replica, epoch: Epoch) -> Fence {
+fn current_fence(replica: &Replica, epoch: Epoch) -> Fence {
     Fence {
         incarnation: replica.state.incarnation(),
         epoch,
@@ -483,12 +405,11 @@ fn refusal_until_finalized(state: &State, hello: &Hello) -> Option<SessionRefusa
         state.incarnation(),
         state.origin(),
     );
-    waits.then(
-        || match FormatLevel::of_agent(&hello.info.version) >= FormatLevel(3) {
-            true => SessionRefusal::NotFinalized,
-            false => SessionRefusal::Unavailable,
-        },
-    )
+    let level = FormatLevel::of_agent(&hello.info.version);
+    waits.then_some(match level >= FormatLevel(3) {
+        true => SessionRefusal::NotFinalized,
+        false => SessionRefusal::Unavailable,
+    })
 }
 
 /// The epoch in which this master may command the agent, if the ledger assigns it the session.
@@ -510,4 +431,26 @@ pub(crate) fn submit_close(
         restarting,
     };
     replica.submit_fact(LedgerCommand::Offers(command));
+}
+
+/// How many of these updates fit in one command. The raw status of an executor counts by its length.
+fn few(updates: &[StatusUpdate]) -> usize {
+    let mut room = UPDATE_BYTES_PER_COMMAND;
+    let fits = |update: &&StatusUpdate| {
+        let Source::Told(told) = update.source.without_pid() else {
+            return true;
+        };
+        let fits = room > 0;
+        room = room.saturating_sub(told.raw.len());
+        fits
+    };
+    let fitting = updates.iter().take(UPDATES_PER_COMMAND).take_while(fits);
+    let count = fitting.count();
+    // Commands can overtake each other, and the ledger ignores an update that is older than one that it has.
+    let is_boundary = |at: &usize| {
+        updates
+            .get(*at)
+            .is_none_or(|it| it.task != updates[at - 1].task)
+    };
+    (1..=count).rfind(is_boundary).unwrap_or(count)
 }

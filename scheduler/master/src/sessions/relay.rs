@@ -11,30 +11,22 @@ use crate::peer::{LedgerMessage, Via};
 use crate::replication::Replica;
 
 impl SessionManager {
-    /// Has an agent open a connection, if it has a session anywhere.
-    pub(crate) fn open_tunnel(&self, replica: &mut Replica, agent: AgentId, tunnel: Tunnel) {
-        if self.open_tunnel_here(replica, agent, tunnel.clone()) {
-            return;
-        }
-        let holder = replica.state.session_holder(agent);
-        if let Some(holder) = holder.filter(|it| it.node != replica.config.node) {
-            let to = holder.raft;
-            replica.send(to, LedgerMessage::OpenTunnel { agent, tunnel });
-        }
-    }
-
-    /// The same for a session on this master. Returns false if there is none.
-    pub(crate) fn open_tunnel_here(
+    /// Has an agent open a connection, if it has a session on any master.
+    pub(crate) fn open_tunnel(
         &self,
         replica: &mut Replica,
+        via: Via,
         agent: AgentId,
         tunnel: Tunnel,
-    ) -> bool {
-        let Some(conn) = self.connections.conn_of(agent) else {
-            return false;
-        };
-        replica.tell_agent(conn, MasterMessage::OpenTunnel(tunnel));
-        true
+    ) {
+        if let Some(conn) = self.connections.conn_of(agent) {
+            return replica.tell_agent(conn, MasterMessage::OpenTunnel(tunnel));
+        }
+        let holder = replica.state.session_holder(agent);
+        if let Some(holder) = holder.filter(|it| via == Via::Here && it.node != replica.config.node)
+        {
+            replica.send(holder.raft, LedgerMessage::OpenTunnel { agent, tunnel });
+        }
     }
 
     /// Delivers or relays a framework's message to an executor.

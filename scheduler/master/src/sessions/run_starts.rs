@@ -14,6 +14,10 @@ use super::SessionManager;
 use crate::input::Conn;
 use crate::replication::Replica;
 
+/// How long an agent must be unresponsive before its runs start elsewhere. Ours: enough to report them to another
+/// master.
+pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
+
 /// How long a report may stay uncommitted. It leaves the agent time to reconnect within [`REDIALS_WITHIN`].
 const COMMIT_WITHIN: Duration = Duration::from_millis(1_500);
 
@@ -70,18 +74,10 @@ impl SessionManager {
         self.starts.retain(|run, start| {
             jobs.is_sent(*run) && now.since(start.reported) < COMMIT_WITHIN + REDIALS_WITHIN
         });
-        let conns: Vec<Conn> = self
-            .overdue_starts(replica)
-            .map(|start| start.conn)
-            .collect();
-        for conn in conns {
+        for conn in Vec::from_iter(self.overdue_starts(replica).map(|start| start.conn)) {
             if self.connections.get(conn).is_some() {
                 self.drop_session(replica, conn);
             }
         }
     }
 }
-
-/// How long an agent must be unresponsive before its runs start elsewhere. Ours: enough to report them to another
-/// master.
-pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);

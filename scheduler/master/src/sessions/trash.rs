@@ -3,9 +3,11 @@
 //! An agent of release 0.1 has no trash. Its moves stay pending, and its data stays in place, until it is upgraded.
 //! The same holds for diverged data on an agent before 0.4, whose trash would let it expire.
 
-use shoal_api::AgentId;
+use std::sync::Arc;
+
 use shoal_api::session::MasterMessage;
 use shoal_api::trash::{OwnedVolume, VolumeKey};
+use shoal_api::{AgentId, Terms};
 use shoal_builtin::ServicesCommand;
 
 use super::connections::Phase;
@@ -16,12 +18,7 @@ use crate::replication::Replica;
 
 impl SessionManager {
     /// Sends one move, if this master commands the agent and the agent has a trash.
-    pub(super) fn trash_volume(
-        &mut self,
-        replica: &mut Replica,
-        agent: AgentId,
-        volume: OwnedVolume,
-    ) {
+    fn trash_volume(&mut self, replica: &mut Replica, agent: AgentId, volume: OwnedVolume) {
         let Some(epoch) = commanded(replica, agent) else {
             return;
         };
@@ -44,15 +41,31 @@ impl SessionManager {
         let Some(Phase::Open { agent, .. }) = phase else {
             return;
         };
-        let pending: Vec<OwnedVolume> = replica
-            .state
-            .services
-            .volumes
-            .trash
-            .pending(agent)
-            .collect();
-        for volume in pending {
+        let trash = &replica.state.services.volumes.trash;
+        for volume in Vec::from_iter(trash.pending(agent)) {
             self.trash_volume(replica, agent, volume);
+        }
+    }
+
+    /// Has the agent delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
+    /// volume exposes it. The volume of a removed service moves to the trash.
+    pub(crate) fn remove_volume(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        terms: Arc<Terms>,
+    ) {
+        let moves = &replica.state.services.volumes.trash;
+        let key = terms.volume().map(VolumeKey::of);
+        if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {
+            return self.trash_volume(replica, agent, volume);
+        }
+        let Some(epoch) = commanded(replica, agent) else {
+            return;
+        };
+        let fence = current_fence(replica, epoch);
+        if let Some((conn, _)) = self.connections.of(agent, epoch) {
+            replica.tell_agent(conn, MasterMessage::RemoveVolume { fence, terms });
         }
     }
 }

@@ -12,6 +12,7 @@ use shoal_builtin::services::{Move, Standby};
 use shoal_offers::OffersCommand;
 
 use super::{EdgeSupervisor, lanes, ports, standbys};
+use crate::leader::orphans::propose_kill;
 use crate::leader::scans::Deadlines;
 use crate::leader::scheduling::Round;
 use crate::ledger::built_in::is_built_in_at;
@@ -170,14 +171,7 @@ impl EdgeSupervisor {
             replica.decide(LedgerCommand::Drains(moves), Decision::Other);
         }
         for key in changes.kill.into_iter().take(PIN_KILLS) {
-            let kill = OffersCommand::Kill {
-                framework: key.framework,
-                stream: Some(PINS_STREAM),
-                task: Arc::from(key.task.as_str()),
-                agent: None,
-                grace: None,
-            };
-            replica.decide(LedgerCommand::Offers(kill), Decision::Other);
+            propose_kill(replica, &key, PINS_STREAM);
         }
     }
 

@@ -178,7 +178,7 @@ impl Allocation {
         let command = LedgerCommand::Offers(OffersCommand::OffersMade {
             offers: plan.offers,
         });
-        if let Some(request) = replica.decide(command, Decision::Offers) {
+        if let Some(request) = replica.decide(command, Decision::Other) {
             self.promise(request, agents);
         }
     }

@@ -37,6 +37,7 @@ use crate::limits::{
     COMMAND_BYTES, PLANNING_INTERVAL, PLANNING_WORK, SLICES_GUARANTEED, SLICES_IN_FLIGHT,
 };
 use crate::replication::Replica;
+use crate::replication::declines::without_id;
 use crate::replication::proposals::Decision;
 
 /// The leader's state of placement.
@@ -192,16 +193,12 @@ impl Round {
 
     /// The offers that a framework may plan with.
     fn take_offers(&mut self, replica: &mut Replica, framework: &FrameworkId) -> Vec<Offer> {
-        let committed = replica
-            .state
-            .offers
-            .offers_of(framework)
-            .map(|row| &row.offer);
+        let committed = replica.state.offers.offers_of(framework);
         if self.is_replicated {
-            return committed.cloned().collect();
+            return committed.map(|row| row.offer.clone()).collect();
         }
         // They date from before the upgrade.
-        let offers: Vec<OfferId> = committed.map(|offer| offer.id).collect();
+        let offers: Vec<OfferId> = committed.map(|row| row.offer.id).collect();
         if !offers.is_empty() {
             let cause = RescindCause::Wanted;
             self.decide_placement(replica, OffersCommand::Rescinded { offers, cause });
@@ -256,10 +253,8 @@ impl Round {
             return;
         };
         let state = own.image.as_deref().unwrap_or(&replica.state);
-        let (fleet, budget) = (
-            state.fleet(),
-            PLANNING_WORK * replica.config.tuning.slice_tasks,
-        );
+        let fleet = state.fleet();
+        let budget = PLANNING_WORK * replica.config.tuning.slice_tasks;
         let now = own.moment.with(&fleet);
         let Some((plan, backlog)) = own.planner.step(&state.services, now, &own.offers, budget)
         else {
@@ -360,15 +355,13 @@ impl Round {
             self.allocation
                 .decline(&offers, filters.refuse, replica.now);
         } else if let Some(first) = offers.first() {
-            self.decide_placement(
-                replica,
-                OffersCommand::Declined {
-                    framework: first.framework.clone(),
-                    stream: stream_of(&first.framework),
-                    offers: offers.iter().map(|offer| offer.id).collect(),
-                    filters,
-                },
-            );
+            let call = OffersCommand::Declined {
+                framework: first.framework.clone(),
+                stream: stream_of(&first.framework),
+                offers: offers.iter().map(|offer| offer.id).collect(),
+                filters,
+            };
+            self.decide_placement(replica, call);
         }
     }
 
@@ -387,15 +380,7 @@ impl Round {
         } else if !placements.is_empty() {
             let agents = placements.iter().map(|(offer, _)| offer.agent).collect();
             let command = encode_within_limits(placements, |all| {
-                let accepts = all.iter().map(|(offer, placement)| {
-                    let offer = NewOffer {
-                        framework: offer.framework.clone(),
-                        role: offer.role.clone(),
-                        agent: offer.agent,
-                        resources: offer.resources.clone(),
-                    };
-                    (offer, accept_of(placement))
-                });
+                let accepts = all.iter().map(|it| (without_id(&it.0), accept_of(&it.1)));
                 (PLACED_MODULE, Placed(accepts.collect()).encode())
             });
             self.submit_placement(replica, command, agents);

@@ -175,21 +175,15 @@ impl Join<'_> {
 
     pub(crate) fn end_runs(&mut self, ends: Vec<jobs::Consequence>) {
         for jobs::Consequence::Kill(task, grace) in ends {
-            self.kill(jobs_framework(), JOBS_STREAM, task, grace);
+            self.kill(jobs_framework(), task, grace);
         }
     }
 
-    fn kill(
-        &mut self,
-        framework: FrameworkId,
-        stream: StreamId,
-        task: Arc<str>,
-        grace: Option<Duration>,
-    ) {
+    fn kill(&mut self, framework: FrameworkId, task: Arc<str>, grace: Option<Duration>) {
         // A task that ended meanwhile needs no kill.
         let _ = self.offers(OffersCommand::Kill {
+            stream: Some(stream_of(&framework)),
             framework,
-            stream: Some(stream),
             task,
             agent: None,
             grace,
@@ -207,9 +201,7 @@ impl Join<'_> {
                 Consequence::Heard(news) => self.tell(What::Instance(Box::new(news))),
                 Consequence::Wipe(home, agent) => self.wipe(home, agent),
                 Consequence::EndSlot(slot) => self.end_slot(slot),
-                Consequence::Kill(task, grace) => {
-                    self.kill(services_framework(), SERVICES_STREAM, task, grace);
-                }
+                Consequence::Kill(task, grace) => self.kill(services_framework(), task, grace),
             }
         }
     }
@@ -219,7 +211,7 @@ impl Join<'_> {
         let task = row.and_then(|row| slot.task_id(&row.spec.name).ok());
         if let Some(task) = task {
             let task = Arc::from(task.as_str());
-            self.kill(runs_framework(), RUNS_STREAM, task, None);
+            self.kill(runs_framework(), task, None);
         }
     }
 
@@ -272,21 +264,18 @@ impl Join<'_> {
                 } else if let Effect::Notice {
                     framework, notice, ..
                 } = effect
-                    && let Notice::Update(status) = &**notice
                     && is_built_in_at(self.header.level(), framework)
                 {
-                    let (framework, status) = (framework.clone(), status.clone());
-                    self.answer_update(framework, status, &mut touched);
-                } else if let Effect::Notice {
-                    framework, notice, ..
-                } = effect
-                    && let Notice::ExecutorEnded {
+                    if let Notice::Update(status) = &**notice {
+                        let (framework, status) = (framework.clone(), status.clone());
+                        self.answer_update(framework, status, &mut touched);
+                    } else if let Notice::ExecutorEnded {
                         agent, executor, ..
                     } = &**notice
-                    && is_built_in_at(self.header.level(), framework)
-                {
-                    let (executor, agent) = (executor.clone(), *agent);
-                    self.clear_homes_of(&executor, agent);
+                    {
+                        let (executor, agent) = (executor.clone(), *agent);
+                        self.clear_homes_of(&executor, agent);
+                    }
                 }
             }
             self.finish_reports(std::mem::take(&mut quiet), &mut touched);

@@ -481,39 +481,12 @@ impl What {
 
     /// The details of a deployment or instance event.
     pub fn of_services(&self) -> Option<OfServices<'_>> {
-        match self {
-            What::Deployment(story) => Some(OfServices::Deployment(story)),
-            What::Instance(news) => Some(OfServices::Instance(news)),
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::AgentConnected { .. }
-            | What::AgentDisconnected { .. }
-            | What::AgentUnreachable { .. }
-            | What::AgentRoom { .. }
-            | What::AgentRemoved { .. }
-            | What::AgentGone { .. }
-            | What::AgentOrdered { .. }
-            | What::FrameworkSubscribed { .. }
-            | What::FrameworkDisconnected { .. }
-            | What::FrameworkRemoved { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::FrameworkRevived { .. }
-            | What::FrameworkUpdated { .. }
-            | What::OfferMade(_)
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
-            | What::OfferRescinded { .. }
-            | What::TaskLaunched { .. }
-            | What::TaskRefused { .. }
-            | What::TaskStatus { .. }
-            | What::TaskAcknowledged { .. }
-            | What::TaskKillOrdered { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Operation(_) => None,
+        if let What::Deployment(story) = self {
+            Some(OfServices::Deployment(story))
+        } else if let What::Instance(news) = self {
+            Some(OfServices::Instance(news))
+        } else {
+            None
         }
     }
 }
