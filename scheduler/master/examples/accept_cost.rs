@@ -1,7 +1,7 @@
 //! What one accept costs the masters, without sockets and disks: to be run under a profiler.
 //!
 //! `cargo run --release -p shoal-master --example accept_cost [ACCEPTS [IN_FLIGHT]]`: three masters
-//! are stepped in one thread as their nodes would, a guest has IN_FLIGHT accepts of one task each
+//! are stepped in one thread as their nodes would, a client has IN_FLIGHT accepts of one task each
 //! under way at the leader, and 100 agents have sessions. Under `valgrind --tool=callgrind
 //! --toggle-collect='*accept_cost::round*'` only the rounds of accepts count; divide by ACCEPTS.
 
@@ -24,7 +24,7 @@ use shoal_offers::{OffersCommand, sample};
 const AGENTS: u64 = 100;
 const OFFERS: usize = 4_096;
 const STREAM: StreamId = StreamId(7);
-const GUEST: RaftId = RaftId(99);
+const CLIENT: RaftId = RaftId(99);
 
 /// The CPU time of this thread, which excludes other load on the machine.
 fn cpu_time() -> Duration {
@@ -39,7 +39,7 @@ struct Cluster {
     outcomes: Vec<(u64, Outcome)>,
     welcomed: BTreeSet<AgentId>,
     counter: u64,
-    told: u64,
+    sent: u64,
 }
 
 fn config(id: u64) -> Config {
@@ -77,7 +77,7 @@ impl Cluster {
             outcomes: Vec::new(),
             welcomed: BTreeSet::new(),
             counter: 0,
-            told: 0,
+            sent: 0,
         }
     }
 
@@ -95,13 +95,16 @@ impl Cluster {
                 masters,
                 outcomes,
                 welcomed,
-                told,
+                sent,
                 ..
             } = self;
             for (id, master) in masters {
                 while let Some(output) = master.poll_output() {
                     match output {
-                        Output::Send { to: GUEST, message } => hear(message, outcomes),
+                        Output::Send {
+                            to: CLIENT,
+                            message,
+                        } => collect(message, outcomes),
                         Output::Send { to, message } => {
                             let node = NodeId(id.0.into());
                             let from = *id;
@@ -116,7 +119,7 @@ impl Cluster {
                             inputs.push((*id, Input::Persisted(ticket)));
                         }
                         Output::ToAgent { message, .. } => {
-                            *told += 1;
+                            *sent += 1;
                             if let MasterMessage::Welcome { agent, .. } = message {
                                 welcomed.insert(agent);
                             }
@@ -204,18 +207,18 @@ impl Cluster {
 fn round(cluster: &mut Cluster, leader: RaftId, bytes: &[u8]) {
     let message = postcard::from_bytes(bytes).expect("it was encoded");
     let input = Input::Peer {
-        from: GUEST,
+        from: CLIENT,
         node: NodeId(99),
         message: PeerMessage::Ledger(message),
     };
     cluster.step(leader, input);
 }
 
-fn hear(message: PeerMessage, heard: &mut Vec<(u64, Outcome)>) {
+fn collect(message: PeerMessage, all: &mut Vec<(u64, Outcome)>) {
     let PeerMessage::Ledger(LedgerMessage::Applied { outcomes }) = message else {
         return;
     };
-    heard.extend(outcomes.into_iter().map(|(request, outcome)| {
+    all.extend(outcomes.into_iter().map(|(request, outcome)| {
         let outcome = postcard::from_bytes(&outcome).expect("an outcome");
         (request.counter, outcome)
     }));
@@ -237,7 +240,7 @@ fn offer(
     let commands = vec![command];
     let message = PeerMessage::Ledger(LedgerMessage::Forward { lowest, commands });
     let input = Input::Peer {
-        from: GUEST,
+        from: CLIENT,
         node: NodeId(99),
         message,
     };
@@ -296,6 +299,6 @@ fn main() {
     println!(
         "{done} accepts, {in_flight} in flight: {each:.2} us of one core each, three masters; \
          {} messages to agents",
-        cluster.told
+        cluster.sent
     );
 }

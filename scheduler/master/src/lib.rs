@@ -1,11 +1,20 @@
-//! The machine that a master runs: quorum, ledger, sessions, streams and, while it leads, decisions.
+//! The state machine of a master. One [`Master`] takes every [`Input`] and produces every [`Output`].
 //!
-//! What lives here is the composition: one [`Master`] takes every [`Input`] and says every [`Output`].
-//! What deliberately does not: sockets, files, clocks, entropy and foreign dialects (the shell), what
-//! applying a command means (the modules), and Raft itself (`shoal-quorum`).
+//! Each group of modules depends only on those below it:
 //!
-//! A driver steps every input that waits, then polls outputs until there is none: what was submitted
-//! between two polls travels in one entry and one sync.
+//! | Group | Main type | Job |
+//! | --- | --- | --- |
+//! | `master` | [`Master`] | Routes inputs, requests and the effects of apply; serves linearizable reads |
+//! | `leader` | `Leader` | Group commit, offers, placement, leases, job schedules, drains and standbys |
+//! | `frameworks` | `Frameworks` | The streams of external frameworks |
+//! | `sessions` | `SessionManager` | The sessions of agents, their commands and their status updates |
+//! | `replication` | `Replica` | The Raft node, pending commands, membership, compaction and hash checks |
+//! | `ledger` | [`State`] | The replicated state, and the rules of apply that span its modules |
+//!
+//! Sockets, files, clocks, entropy and foreign formats belong to the shell, and Raft itself to `shoal-quorum`.
+//!
+//! A shell steps all pending inputs, and then polls until no output is left. The commands submitted between two polls
+//! share one entry and one sync.
 
 pub mod config;
 mod frameworks;
@@ -30,7 +39,7 @@ pub use ledger::events::{
     EntryEvents, Event, KilledBy, OfServices, Ordered, Position, Reported, What,
 };
 pub use ledger::incarnation as life;
-pub use ledger::metadata::{Charter, CharterCommand, Identity};
+pub use ledger::metadata::{Charter, CharterChange, CharterCommand, Identity};
 pub use ledger::networking::{hostnames, listeners, networks};
 pub use ledger::refusal::Refused;
 pub use ledger::sites::Site;

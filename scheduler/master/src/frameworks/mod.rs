@@ -62,11 +62,11 @@ impl Frameworks {
     pub(crate) fn subscribe(
         &mut self,
         replica: &mut Replica,
-        dice: &mut Dice,
+        rng: &mut Dice,
         conn: Conn,
         framework: FrameworkUpdate,
     ) {
-        let is_ready = replica.is_known() && replica.status.leader.is_some();
+        let is_ready = replica.is_registered() && replica.status.leader.is_some();
         let is_full = self.streams.len() + self.pending_streams.len() >= STREAMS;
         let refused = replica
             .disk_refusal()
@@ -76,7 +76,7 @@ impl Frameworks {
             return self.refuse_stream(replica, conn, refused);
         }
         // The version and variant bits of a random UUID.
-        let bits = dice.next_u128();
+        let bits = rng.next_u128();
         let stream = StreamId(bits & !(0xf << 76) & !(0xc << 60) | (0x4 << 76) | (0x8 << 60));
         let pending = Pending {
             stream,
@@ -107,7 +107,12 @@ impl Frameworks {
         replica.emit(Output::StreamRefused { conn, refused });
     }
 
-    pub(crate) fn stream_settled(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
+    pub(crate) fn subscribe_applied(
+        &mut self,
+        replica: &mut Replica,
+        conn: Conn,
+        outcome: Outcome,
+    ) {
         if let Outcome::Offers(Ok(shoal_offers::Outcome::Subscribed { framework })) = outcome {
             return self.stream_opened(replica, conn, framework);
         }
@@ -164,10 +169,10 @@ impl Frameworks {
             *offer = held.aliases.outward(*offer);
         }
         let greeted = matches!(notice, Notice::Subscribed { .. });
-        replica.tell(conn, notice);
+        replica.send_notice(conn, notice);
         if greeted {
             // As in Mesos, a heartbeat follows SUBSCRIBED at once. Then come all unacknowledged updates.
-            replica.tell(conn, Notice::Heartbeat);
+            replica.send_notice(conn, Notice::Heartbeat);
             let offers = &replica.state.offers;
             let updates = offers.pending_updates(framework);
             let updates = updates.map(|(_, status)| Notice::Update(status));
@@ -195,10 +200,10 @@ impl Frameworks {
         disconnect(replica, held.framework, held.stream, StreamClosed);
     }
 
-    pub(crate) fn keep_streams(&mut self, replica: &mut Replica) {
+    pub(crate) fn tick(&mut self, replica: &mut Replica) {
         let every = replica.config.tuning.heartbeat;
         for conn in self.streams.heartbeats(replica.now, every) {
-            replica.tell(conn, Notice::Heartbeat);
+            replica.send_notice(conn, Notice::Heartbeat);
         }
         for (conn, framework, update) in self.streams.resends(replica.now) {
             let offers = &replica.state.offers;
@@ -212,7 +217,7 @@ impl Frameworks {
                     .map(Notice::Operation),
             };
             match notice {
-                Some(notice) => replica.tell(conn, notice),
+                Some(notice) => replica.send_notice(conn, notice),
                 None => self.streams.settled(conn, &update),
             }
         }
@@ -245,7 +250,7 @@ impl Frameworks {
         };
         let offers = &replica.state.offers;
         for status in offers.reconcile(framework, tasks, replica.wall) {
-            replica.tell(conn, Notice::Update(status));
+            replica.send_notice(conn, Notice::Update(status));
         }
     }
 

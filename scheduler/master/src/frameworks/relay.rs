@@ -11,13 +11,7 @@ use crate::replication::Replica;
 
 impl Frameworks {
     /// Delivers or relays an executor's message to its framework.
-    pub(crate) fn say_to_framework(
-        &mut self,
-        replica: &mut Replica,
-        via: Via,
-        agent: AgentId,
-        words: Words,
-    ) {
+    pub(crate) fn relay(&mut self, replica: &mut Replica, via: Via, agent: AgentId, words: Words) {
         let row = replica.state.offers.framework(&words.framework);
         let Some((stream, holder)) = row.and_then(|row| row.stream()) else {
             return;

@@ -14,7 +14,7 @@ use shoal_offers::allocator::limits::OFFER_PATIENCE;
 
 use super::Frameworks;
 use crate::replication::Replica;
-use crate::replication::declines::{Decline, as_it_went};
+use crate::replication::declines::{Decline, repeatable_offer};
 
 /// An alias is the offer's number plus a multiple of this.
 const ALIAS_STEP: u64 = 1_000_000_000_000_000;
@@ -94,7 +94,7 @@ impl Frameworks {
             *id = aliases.outward(*id);
         }
         replica.stats.offers += offers.len() as u64;
-        replica.tell(conn, Notice::Offers(offers));
+        replica.send_notice(conn, Notice::Offers(offers));
         true
     }
 }
@@ -114,7 +114,7 @@ fn repeatable(replica: &Replica, declines: &[&Decline]) -> Option<Vec<Offered>> 
     let time = replica.state.charter.time() + replica.now.since(replica.applied_at);
     let mut offers = BTreeMap::new();
     for id in declines.iter().flat_map(|it| &it.offers) {
-        as_it_went(&replica.state, &first.framework, *id)?;
+        repeatable_offer(&replica.state, &first.framework, *id)?;
         let row = rows
             .offer(*id)
             .filter(|row| time.since(row.made) < OLDEST)?;

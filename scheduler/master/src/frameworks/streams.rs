@@ -12,7 +12,7 @@ use crate::input::Conn;
 /// How long an update may stay unacknowledged before it is sent again; it doubles. Source: Mesos.
 const RESEND: Duration = Duration::from_secs(10);
 /// The longest interval between resends. Source: Mesos.
-const RESEND_MOST: Duration = Duration::from_secs(600);
+const RESEND_MAX: Duration = Duration::from_secs(600);
 
 /// The subject of an unacknowledged status update.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,7 +120,7 @@ impl Streams {
         for (conn, stream) in &mut self.by_conn {
             for (update, (at, interval)) in &mut stream.resends {
                 if *at <= now {
-                    *interval = (*interval * 2).min(RESEND_MOST);
+                    *interval = (*interval * 2).min(RESEND_MAX);
                     *at = now + *interval;
                     all.push((*conn, stream.framework.clone(), update.clone()));
                 }

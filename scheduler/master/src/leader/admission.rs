@@ -5,11 +5,11 @@ use shoal_offers::OffersCommand;
 use shoal_offers::allocator::NewOffer;
 use shoal_quorum::Input as RaftInput;
 
-use super::Lead;
+use super::Leader;
 use crate::ledger::state::{LedgerCommand, State};
 use crate::peer::Forwarded;
 use crate::replication::Replica;
-use crate::replication::declines::{as_it_went, wanting};
+use crate::replication::declines::{repeatable_offer, roles_wanting_offers};
 use crate::replication::proposals::Decision;
 use crate::replication::upgrade::may_raise;
 
@@ -28,7 +28,7 @@ pub(crate) enum Verdict {
 /// but more than this is not an idle cluster.
 const REPEATED: usize = 64;
 
-impl Lead {
+impl Leader {
     /// Proposes the queued commands as Raft entries.
     pub(crate) fn propose(&mut self, replica: &mut Replica) {
         let time = self.ledger_time(replica.now);
@@ -50,7 +50,7 @@ impl Lead {
 
     /// The offers to repeat, if the queue holds nothing but their declines.
     fn repeated(&self, state: &State) -> Option<Vec<NewOffer>> {
-        let waiting = self.queue.lonely(REPEATED)?;
+        let waiting = self.queue.peek_if_idle(REPEATED)?;
         let mut offers = Vec::new();
         for forwarded in waiting {
             if !OffersCommand::is_decline(&forwarded.body) {
@@ -71,14 +71,14 @@ impl Lead {
                 return None;
             }
             for id in declined {
-                offers.push(as_it_went(state, &framework, id)?);
+                offers.push(repeatable_offer(state, &framework, id)?);
             }
         }
-        (!offers.is_empty() && wanting(state) == 1).then_some(offers)
+        (!offers.is_empty() && roles_wanting_offers(state) == 1).then_some(offers)
     }
 
     /// Decodes a command and decides whether it may enter the log.
-    pub(crate) fn vet(&mut self, replica: &mut Replica, forwarded: &Forwarded) -> Verdict {
+    pub(crate) fn validate(&mut self, replica: &mut Replica, forwarded: &Forwarded) -> Verdict {
         let Some(command) = LedgerCommand::decode(forwarded.module, &forwarded.body) else {
             replica.stats.undecodable_refused += 1;
             return Verdict::Undecodable;
@@ -91,7 +91,7 @@ impl Lead {
         let raises = matches!(command, LedgerCommand::LevelRaised(_))
             && match replica.state.charter.identity() {
                 Some(_) => may_raise(replica).is_ok(),
-                None => self.founding_level(replica) == Some(required),
+                None => self.bootstrap_level(replica) == Some(required),
             };
         if !raises {
             return Verdict::Defer;

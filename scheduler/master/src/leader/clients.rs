@@ -15,32 +15,32 @@ use crate::replication::Replica;
 /// # Invariants
 /// - at most [`OUTSTANDING`] requests are tracked. A client retries an evicted one.
 #[derive(Debug, Default)]
-pub(crate) struct Guests {
-    asked: Sorted<RequestId, RaftId>,
+pub(crate) struct Clients {
+    pending: Sorted<RequestId, RaftId>,
     answers: BTreeMap<RaftId, Vec<(RequestId, Bytes)>>,
 }
 
-impl Guests {
-    pub(crate) fn asks(&mut self, request: RequestId, guest: RaftId) {
-        if self.asked.len() >= OUTSTANDING
-            && let Some((&first, _)) = self.asked.first()
+impl Clients {
+    pub(crate) fn track(&mut self, request: RequestId, client: RaftId) {
+        if self.pending.len() >= OUTSTANDING
+            && let Some((&first, _)) = self.pending.first()
         {
-            self.asked.remove(&first);
+            self.pending.remove(&first);
         }
-        self.asked.insert(request, guest);
-        debug_assert!(self.asked.len() <= OUTSTANDING);
+        self.pending.insert(request, client);
+        debug_assert!(self.pending.len() <= OUTSTANDING);
     }
 
     /// Queues an encoded outcome, if a client waits for it.
     pub(crate) fn applied(&mut self, request: RequestId, outcome: &Bytes) {
-        if let Some(guest) = self.asked.remove(&request) {
-            let answers = self.answers.entry(guest).or_default();
+        if let Some(client) = self.pending.remove(&request) {
+            let answers = self.answers.entry(client).or_default();
             answers.push((request, outcome.clone()));
         }
     }
 
     /// Sends each client its outcomes in one message.
-    pub(crate) fn tell_guests(&mut self, replica: &mut Replica) {
+    pub(crate) fn send_outcomes(&mut self, replica: &mut Replica) {
         for (to, outcomes) in std::mem::take(&mut self.answers) {
             replica.send(to, LedgerMessage::Applied { outcomes });
         }

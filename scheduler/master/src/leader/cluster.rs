@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use shoal_api::{FormatLevel, NodeId};
 
-use super::Lead;
+use super::Leader;
 use crate::ledger::metadata::CharterCommand;
 use crate::ledger::state::LedgerCommand;
 use crate::replication::Replica;
@@ -12,15 +12,18 @@ use crate::replication::proposals::{Decision, Waiter};
 use crate::replication::upgrade::other_masters;
 
 /// How long the first leader waits for gossip to report the versions of the other founders. Ours.
-const FOUNDER_WAIT: Duration = Duration::from_secs(2);
+const BOOTSTRAP_WAIT: Duration = Duration::from_secs(2);
 
-impl Lead {
+impl Leader {
     /// Proposes the identity and the format level of a new cluster, once per leadership.
-    pub(super) fn found_cluster(&mut self, replica: &mut Replica) {
-        let Some(level) = self.founding_level(replica).filter(|_| !self.founding) else {
+    pub(super) fn bootstrap(&mut self, replica: &mut Replica) {
+        let Some(level) = self
+            .bootstrap_level(replica)
+            .filter(|_| !self.is_bootstrapping)
+        else {
             return;
         };
-        self.founding = true;
+        self.is_bootstrapping = true;
         let cluster = replica.config.cluster;
         let command = LedgerCommand::Charter(CharterCommand::Founded { cluster });
         replica.submit_decision(command, Decision::Other);
@@ -32,9 +35,9 @@ impl Lead {
 
     /// The level of a new cluster: the lowest that its founders support.
     /// `None` while gossip may still report a founder.
-    pub(super) fn founding_level(&self, replica: &Replica) -> Option<FormatLevel> {
+    pub(super) fn bootstrap_level(&self, replica: &Replica) -> Option<FormatLevel> {
         let since = self.since;
-        let unreported = (replica.now.since(since) >= FOUNDER_WAIT).then_some(FormatLevel::FIRST);
+        let unreported = (replica.now.since(since) >= BOOTSTRAP_WAIT).then_some(FormatLevel::FIRST);
         other_masters(replica).try_fold(FormatLevel::NEWEST, |lowest, raft| {
             Some(lowest.min(replica.members.level_of(raft).or(unreported)?))
         })
@@ -42,7 +45,7 @@ impl Lead {
 }
 
 /// Keeps the hash ring equal to the voters that are alive in gossip.
-pub(super) fn keep_ring(replica: &mut Replica) {
+pub(super) fn sync_ring(replica: &mut Replica) {
     let membership = &replica.status.membership;
     let mut nodes: Vec<NodeId> = replica
         .state
@@ -60,7 +63,7 @@ pub(super) fn keep_ring(replica: &mut Replica) {
 }
 
 /// Records the leader's region in the ledger.
-pub(super) fn keep_region(replica: &mut Replica) {
+pub(super) fn sync_region(replica: &mut Replica) {
     let own = replica.config.domain.as_ref().map(|domain| &domain.region);
     if own.map(|region| &**region) == replica.state.charter.region() {
         return;

@@ -130,11 +130,7 @@ impl DrainSupervisor {
         (!reasons.is_empty()).then_some(DrainCommand::Abandon(reasons))
     }
 
-    pub(super) fn supervise_migrations(
-        &mut self,
-        replica: &mut Replica,
-        deadlines: &mut Deadlines,
-    ) {
+    pub(super) fn supervise(&mut self, replica: &mut Replica, deadlines: &mut Deadlines) {
         let now = deadlines.ledger_time;
         let mut commands = self.drains(&replica.state, now);
         commands.extend(self.moves(&replica.state, now));

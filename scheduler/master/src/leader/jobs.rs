@@ -22,13 +22,13 @@ const FIRED_AT_ONCE: usize = 1_000;
 /// The most scheduled times computed in one pass, after a long time without a leader. Ours.
 const TIMES_AT_ONCE: u32 = 10_000;
 /// How long after its launch a run is moved at the earliest. It covers a report that its master cannot commit
-/// (`starts.rs`), and then one dial that times out after 2 s.
-const SAYS_WITHIN: Duration = Duration::from_secs(4);
+/// (`sessions::run_starts`), and then one dial that times out after 2 s.
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a master may be silent before its agents count as unresponsive. Their reports cannot reach the leader,
 /// whatever gossip shows. Ours.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(1_500);
+const MASTER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a new leader waits for the status of a run that may have ended during the election. Ours.
-const TOLD_WITHIN: Duration = Duration::from_secs(5);
+const STATUS_GRACE: Duration = Duration::from_secs(5);
 
 /// What this leader has proposed for jobs, and which nodes respond to it.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) struct JobDispatcher {
     /// The scheduled time of each job whose firing is in flight.
     fired: BTreeMap<u64, Timestamp>,
     /// Runs that were already reported as possibly lost.
-    doubted: BTreeSet<JobRunId>,
+    reported_lost: BTreeSet<JobRunId>,
     /// When each other master last responded to this leader.
     answered: BTreeMap<NodeId, Instant>,
     /// Since when each agent with an unconfirmed launch has been unresponsive.
@@ -54,7 +54,7 @@ impl JobDispatcher {
     }
 
     /// Whether an agent and the master that holds its session are both responsive.
-    fn hears(&self, replica: &Replica, agent: AgentId) -> bool {
+    fn is_responsive(&self, replica: &Replica, agent: AgentId) -> bool {
         let Some(row) = replica.state.offers.agent(agent) else {
             return false;
         };
@@ -65,17 +65,18 @@ impl JobDispatcher {
         };
         let master = row.presence.master();
         answers(row.info.node)
-            && master.is_some_and(|master| answers(master) && self.has_ear_of(replica, master))
+            && master
+                .is_some_and(|master| answers(master) && self.is_master_responsive(replica, master))
     }
 
     /// Whether a master has recently responded to this leader.
-    fn has_ear_of(&self, replica: &Replica, master: NodeId) -> bool {
+    fn is_master_responsive(&self, replica: &Replica, master: NodeId) -> bool {
         let last = self.answered.get(&master).copied().unwrap_or(self.since);
-        master == replica.config.node || replica.now.since(last) < ANSWERS_WITHIN
+        master == replica.config.node || replica.now.since(last) < MASTER_TIMEOUT
     }
 
     /// Records which masters are active in Raft.
-    pub(super) fn hear_masters(&mut self, replica: &Replica) {
+    pub(super) fn track_masters(&mut self, replica: &Replica) {
         let progress = replica.quorum.progress();
         let charter = &replica.state.charter;
         let active = progress.iter().filter(|peer| peer.active);
@@ -84,13 +85,13 @@ impl JobDispatcher {
     }
 
     /// Whether the run that would make a job skip may have ended during the election, and is not reported yet.
-    fn may_be_free(&self, replica: &Replica, job: u64, spec: &JobSpec) -> bool {
-        let patience = spec
+    fn awaits_status(&self, replica: &Replica, job: u64, spec: &JobSpec) -> bool {
+        let timeout = spec
             .lateness
-            .map_or(TOLD_WITHIN, |most| TOLD_WITHIN.min(most / 2));
+            .map_or(STATUS_GRACE, |most| STATUS_GRACE.min(most / 2));
         let mut runs = replica.state.jobs.runs_of(job);
         spec.overlap == Overlap::Skip
-            && replica.now.since(self.since) < patience
+            && replica.now.since(self.since) < timeout
             && runs.any(|(_, run)| matches!(run.stage, Stage::Placed { .. }) && run.is_in_the_way())
     }
 
@@ -106,7 +107,7 @@ impl JobDispatcher {
             let Some((_, row)) = jobs.numbered(job) else {
                 continue;
             };
-            if self.may_be_free(replica, job, &row.spec) {
+            if self.awaits_status(replica, job, &row.spec) {
                 continue;
             }
             let Some(found) = jobs.find_due(job, wall, replica.state.level()) else {
@@ -142,19 +143,19 @@ impl JobDispatcher {
     fn unheard(&self, replica: &Replica, job: u64) -> Vec<JobRunId> {
         let runs = replica.state.jobs.runs_of(job);
         let placed = runs.filter(|(_, run)| match run.stage {
-            Stage::Placed { agent, .. } => !self.hears(replica, agent),
+            Stage::Placed { agent, .. } => !self.is_responsive(replica, agent),
             Stage::Paused | Stage::Behind | Stage::Waiting => false,
         });
         placed.map(|(id, _)| id).collect()
     }
 
     /// Reports unconfirmed launches on agents that have stayed unresponsive.
-    pub(super) fn doubt_runs(&mut self, replica: &mut Replica) {
+    pub(super) fn report_lost_launches(&mut self, replica: &mut Replica) {
         let wall = replica.wall;
-        let is_old = |staged: Timestamp| shoal_builtin::has_elapsed(staged, SAYS_WITHIN, wall);
+        let is_old = |staged: Timestamp| shoal_builtin::has_elapsed(staged, LAUNCH_TIMEOUT, wall);
         let sent: Vec<_> = replica.state.jobs.sent().collect();
         let mut unheard = BTreeSet::from_iter(sent.iter().map(|(_, _, agent)| *agent));
-        unheard.retain(|agent| !self.hears(replica, *agent));
+        unheard.retain(|agent| !self.is_responsive(replica, *agent));
         let now = replica.now;
         self.silent.retain(|agent, _| unheard.contains(agent));
         for agent in unheard {
@@ -169,14 +170,16 @@ impl JobDispatcher {
             .filter(|(_, staged, agent)| is_old(*staged) && is_lost(agent));
         let silent: Vec<JobRunId> = silent.map(|(id, _, _)| *id).collect();
         let jobs = &replica.state.jobs;
-        self.doubted.retain(|id| jobs.run(*id).is_some());
-        let new = silent.into_iter().filter(|id| self.doubted.insert(*id));
+        self.reported_lost.retain(|id| jobs.run(*id).is_some());
+        let new = silent
+            .into_iter()
+            .filter(|id| self.reported_lost.insert(*id));
         let new: Vec<JobRunId> = new.collect();
         if !new.is_empty() {
             let command = LedgerCommand::Jobs(JobsCommand::Doubt(new.clone()));
             if replica.decide(command, Decision::Other).is_none() {
                 // Too many commands are pending, so the next check retries.
-                self.doubted.retain(|id| !new.contains(id));
+                self.reported_lost.retain(|id| !new.contains(id));
             }
         }
     }
@@ -185,7 +188,7 @@ impl JobDispatcher {
     pub(super) fn plan_jobs(&self, replica: &Replica, offers: &[Offer]) -> Plan<JobRunId> {
         let heard = offers
             .iter()
-            .filter(|offer| self.hears(replica, offer.agent));
+            .filter(|offer| self.is_responsive(replica, offer.agent));
         let level_of = |agent: &AgentInfo| {
             // An agent of a remote site is not in the masters' gossip.
             let process = replica.members.process(agent.node);

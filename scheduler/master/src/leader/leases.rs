@@ -8,18 +8,18 @@ use std::time::Duration;
 use shoal_api::{AgentId, Instant, NodeId, Plant};
 use shoal_offers::{DisconnectCause, OffersCommand, Presence};
 
-use super::LOOK;
-use crate::ledger::built_in::RUNS_HOLDER;
+use super::TICK;
+use crate::ledger::built_in::BUILT_IN_HOLDER;
 use crate::ledger::state::{LedgerCommand, State};
 use crate::replication::Replica;
 use crate::replication::proposals::Decision;
 
 /// The fewest disconnected agents that count as a mass outage, which pauses removal. Ours.
-const VANISH_LEAST: usize = 5;
+const OUTAGE_MIN_AGENTS: usize = 5;
 /// A mass outage must also affect more than one in this many agents. Ours.
-const VANISH_PART: usize = 5;
+const OUTAGE_DIVISOR: usize = 5;
 /// The longest pause of removal. Ours.
-const PAUSE_MOST: Duration = Duration::from_secs(600);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// One agent without a session.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Leases {
 
 impl Leases {
     /// Starts a timer for each disconnected agent in the ledger.
-    pub(crate) fn over(state: &State, now: Instant) -> Leases {
+    pub(crate) fn from_ledger(state: &State, now: Instant) -> Leases {
         let mut leases = Leases::default();
         for (agent, row) in state.offers.agents() {
             leases.follow(agent, row.presence, now);
@@ -77,15 +77,14 @@ impl Leases {
     }
 
     /// Ends the expired leases, unless a mass outage has paused removal.
-    pub(super) fn keep_leases(&mut self, replica: &mut Replica) {
+    pub(super) fn tick(&mut self, replica: &mut Replica) {
         self.watch_masters(replica);
         let away = self.watches.len();
-        let many =
-            away >= VANISH_LEAST && away * VANISH_PART > replica.state.offers.agents().count();
+        let many = away >= OUTAGE_MIN_AGENTS
+            && away * OUTAGE_DIVISOR > replica.state.offers.agents().count();
         self.paused_since = many.then(|| self.paused_since.unwrap_or(replica.now));
         let pause = self.paused_since.map(|since| replica.now.since(since));
-        if pause.is_some_and(|it| it < PAUSE_MOST)
-            || replica.config.plants.has(Plant::LeasesForever)
+        if pause.is_some_and(|it| it < PAUSE_MAX) || replica.config.plants.has(Plant::LeasesForever)
         {
             return;
         }
@@ -94,7 +93,7 @@ impl Leases {
         let mut over = Vec::new();
         let next_removal = &mut self.next_removal;
         // Unused rate does not accumulate into a burst.
-        if replica.now.since(*next_removal) > LOOK {
+        if replica.now.since(*next_removal) > TICK {
             *next_removal = replica.now;
         }
         for (agent, watch) in &mut self.watches {
@@ -103,11 +102,11 @@ impl Leases {
             };
             // Gossip can only have an outdated entry for an agent of a remote site.
             let has_failed = replica.members.has_failed(row.info.node) && !row.info.is_confined();
-            let patience = match has_failed {
+            let timeout = match has_failed {
                 true => tuning.lease_failed,
                 false => tuning.lease_alive,
             };
-            let due = replica.now.since(watch.since) >= patience + watch.restarting;
+            let due = replica.now.since(watch.since) >= timeout + watch.restarting;
             if due && !watch.ending && (rate.is_none() || *next_removal <= replica.now) {
                 if let Some(rate) = rate {
                     *next_removal = *next_removal + rate.interval();
@@ -127,7 +126,7 @@ impl Leases {
     fn watch_masters(&mut self, replica: &mut Replica) {
         for node in Vec::from_iter(replica.state.charter.masters().map(|info| info.node)) {
             let gone = node != replica.config.node
-                && node != RUNS_HOLDER
+                && node != BUILT_IN_HOLDER
                 && replica.members.has_failed(node);
             if !gone {
                 self.dead_masters.remove(&node);

@@ -24,16 +24,16 @@ use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_kv::Action;
 use shoal_offers::{AgentOrder, DrainState, Effect, OffersCommand, RemovalCause};
 
-use self::clients::Guests;
-use self::cluster::{keep_region, keep_ring};
+use self::clients::Clients;
+use self::cluster::{sync_region, sync_ring};
 use self::drains::DrainSupervisor;
 use self::edge::EdgeSupervisor;
 use self::jobs::{JobDispatcher, rewind_jobs};
 use self::leases::Leases;
 use self::queue::Queue;
 use self::scans::Scans;
-use self::scheduling::Round;
-use self::scheduling::allocation::{ask_inverse, rescind_overdue};
+use self::scheduling::Scheduler;
+use self::scheduling::allocation::{rescind_overdue, send_inverse_offers};
 use self::services::preempt;
 use crate::ledger::state::{LedgerCommand, Outcome, State};
 use crate::replication::Replica;
@@ -41,50 +41,50 @@ use crate::replication::autopilot::Autopilot;
 use crate::replication::proposals::Decision;
 
 /// How often the leader checks its timeouts. Ours.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// How often it checks offer timeouts and the hash ring, and runs its scans. Ours.
-const LOOK_SELDOM: Duration = Duration::from_secs(1);
+const SLOW_TICK: Duration = Duration::from_secs(1);
 
 /// The state of one term of leadership.
 #[derive(Debug, Default)]
-pub(crate) struct Lead {
-    pub(crate) scheduler: Round,
+pub(crate) struct Leader {
+    pub(crate) scheduler: Scheduler,
     pub(crate) kv_expiry: shoal_kv::Expiry,
-    pub(crate) guests: Guests,
+    pub(crate) clients: Clients,
     pub(crate) queue: Queue,
     pub(crate) leases: Leases,
     jobs: JobDispatcher,
     migrations: DrainSupervisor,
     edge: EdgeSupervisor,
     scans: Scans,
-    /// The allocator's RNG, until [`Lead::take_over`] has started it.
-    dice: Option<Dice>,
+    /// The allocator's RNG, until [`Leader::take_over`] has started it.
+    rng: Option<Dice>,
     /// Frameworks whose removal is in flight.
     removing: BTreeSet<FrameworkId>,
     /// Drained agents that are being marked gone.
-    going: BTreeSet<AgentId>,
+    marking_gone: BTreeSet<AgentId>,
     /// The local time at which ledger time was `base`.
     since: Instant,
     base: Instant,
-    look: Instant,
-    look_seldom: Instant,
-    founding: bool,
+    next_tick: Instant,
+    next_slow_tick: Instant,
+    is_bootstrapping: bool,
     /// The highest format level that this leader has proposed.
     proposed_level: FormatLevel,
     /// Whether a tick of services or jobs is in flight.
     ticking: bool,
 }
 
-impl Lead {
-    pub(crate) fn new(now: Instant, dice: Dice) -> Lead {
-        Lead {
-            scheduler: Round::new(),
-            dice: Some(dice),
+impl Leader {
+    pub(crate) fn new(now: Instant, rng: Dice) -> Leader {
+        Leader {
+            scheduler: Scheduler::new(),
+            rng: Some(rng),
             since: now,
-            look: now,
-            look_seldom: now,
+            next_tick: now,
+            next_slow_tick: now,
             proposed_level: FormatLevel::FIRST,
-            ..Lead::default()
+            ..Leader::default()
         }
     }
 
@@ -99,9 +99,9 @@ impl Lead {
         [entry, planning, job].into_iter().flatten().min()
     }
 
-    /// Observes an effect of apply. Those before [`Lead::take_over`] are in the state that it reads.
+    /// Observes an effect of apply. Those before [`Leader::take_over`] are in the state that it reads.
     pub(crate) fn follow(&mut self, effect: &Effect, state: &State, now: Instant) {
-        if self.dice.is_some() {
+        if self.rng.is_some() {
             return;
         }
         self.scheduler.follow(effect, now);
@@ -110,7 +110,7 @@ impl Lead {
                 Some(row) => self.leases.follow(*agent, row.presence, now),
                 None => {
                     self.leases.forget(*agent);
-                    self.going.remove(agent);
+                    self.marking_gone.remove(agent);
                 }
             }
         } else if let Effect::AgentGone { agent, .. } = effect {
@@ -126,30 +126,30 @@ impl Lead {
     }
 
     /// Makes the decisions that are due, once this leader has applied all entries of earlier terms.
-    pub(crate) fn lead_on(&mut self, replica: &mut Replica, autopilot: &mut Autopilot) {
+    pub(crate) fn tick(&mut self, replica: &mut Replica, autopilot: &mut Autopilot) {
         if !replica.quorum.is_settled_leader() || !self.take_over(replica) {
             return;
         }
         let time = self.ledger_time(replica.now);
-        if self.look <= replica.now {
-            self.look = replica.now + LOOK;
+        if self.next_tick <= replica.now {
+            self.next_tick = replica.now + TICK;
             self.remove_overdue(replica, time);
-            self.leases.keep_leases(replica);
-            self.keep_drains(replica);
+            self.leases.tick(replica);
+            self.remove_drained(replica);
             self.expire_kv(replica);
-            self.keep_built_in(replica, time);
-            self.jobs.hear_masters(replica);
-            self.jobs.doubt_runs(replica);
+            self.tick_built_in(replica, time);
+            self.jobs.track_masters(replica);
+            self.jobs.report_lost_launches(replica);
             let level = replica.state.level().max(self.proposed_level);
-            autopilot.keep_quorum(replica, level);
+            autopilot.tick(replica, level);
         }
-        if self.look_seldom <= replica.now {
-            self.look_seldom = replica.now + LOOK_SELDOM;
+        if self.next_slow_tick <= replica.now {
+            self.next_slow_tick = replica.now + SLOW_TICK;
             rescind_overdue(replica, time);
-            ask_inverse(replica, time);
+            send_inverse_offers(replica, time);
             self.scheduler.allocation.rescind_hoarded(replica, time);
-            keep_ring(replica);
-            keep_region(replica);
+            sync_ring(replica);
+            sync_region(replica);
             preempt(replica, time);
             rewind_jobs(replica);
             self.scan(replica, time);
@@ -164,29 +164,31 @@ impl Lead {
     /// Bootstraps the cluster if necessary, and derives the soft state once. Returns whether that is done.
     fn take_over(&mut self, replica: &mut Replica) -> bool {
         if replica.state.charter.identity().is_none() {
-            self.found_cluster(replica);
+            self.bootstrap(replica);
             return false;
         }
-        if let Some(dice) = self.dice.take() {
+        if let Some(rng) = self.rng.take() {
             self.base = replica.state.charter.time();
             self.since = replica.now;
-            self.leases = Leases::over(&replica.state, replica.now);
+            self.leases = Leases::from_ledger(&replica.state, replica.now);
             self.jobs = JobDispatcher::new(replica.now);
             let allocation = &mut self.scheduler.allocation;
-            allocation.start(&replica.config, &replica.state, dice);
+            allocation.start(&replica.config, &replica.state, rng);
         }
         true
     }
 
     /// Marks empty agents gone if their drain asked for it.
-    fn keep_drains(&mut self, replica: &mut Replica) {
+    fn remove_drained(&mut self, replica: &mut Replica) {
         let offers = &replica.state.offers;
         let marked = offers
             .all_orders()
             .filter(|(_, orders)| orders.drain.is_some_and(|drain| drain.mark_gone))
             .map(|(agent, _)| agent);
         let empty = marked.filter(|agent| offers.drain_state(*agent) == Some(DrainState::Drained));
-        let over: Vec<AgentId> = empty.filter(|agent| self.going.insert(*agent)).collect();
+        let over: Vec<AgentId> = empty
+            .filter(|agent| self.marking_gone.insert(*agent))
+            .collect();
         for agent in over {
             let command = OffersCommand::AgentOrdered(AgentOrder::GoneDrained { agent });
             replica.submit_decision(LedgerCommand::Offers(command), Decision::Removal);
@@ -211,7 +213,7 @@ impl Lead {
         }
     }
 
-    pub(crate) fn decision_settled(
+    pub(crate) fn decision_applied(
         &mut self,
         request: RequestId,
         decision: Decision,
@@ -224,7 +226,7 @@ impl Lead {
             // removal.
             Decision::Removal if matches!(outcome, Outcome::Offers(Err(_))) => {
                 self.removing.clear();
-                self.going.clear();
+                self.marking_gone.clear();
             }
             Decision::Tick => self.ticking = false,
             Decision::Removal | Decision::Other => {}
@@ -232,7 +234,7 @@ impl Lead {
     }
 
     /// Proposes a tick when a timer of services or jobs is due.
-    fn keep_built_in(&mut self, replica: &mut Replica, time: Instant) {
+    fn tick_built_in(&mut self, replica: &mut Replica, time: Instant) {
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= time);
         let (jobs, wall) = (&replica.state.jobs, replica.wall);
         let command = if self.ticking {

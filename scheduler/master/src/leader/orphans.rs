@@ -11,7 +11,7 @@ use shoal_builtin::services::{Fate, Moment};
 use shoal_offers::{OffersCommand, Standing, TaskRef};
 
 use super::scans::Deadlines;
-use crate::ledger::built_in::usage::{crowds, is_within_quota};
+use crate::ledger::built_in::usage::{is_within_quota, usage_by_agent};
 use crate::ledger::built_in::{jobs_framework, services_framework, stream_of};
 use crate::ledger::state::{LedgerCommand, State};
 use crate::limits::PIN_KILLS;
@@ -49,15 +49,19 @@ impl State {
 
     /// The orphans that leave no room for the first instance of a service that was created again.
     fn blocking_instances(&self, now: Moment) -> BTreeSet<InstanceId> {
-        let (services, fleet, crowds) =
-            (&self.services, self.fleet(), LazyCell::new(|| crowds(self)));
+        let (services, fleet, usage_by_agent) = (
+            &self.services,
+            self.fleet(),
+            LazyCell::new(|| usage_by_agent(self)),
+        );
         let waiting = services.unmanaged().filter(|it| {
             let row = services.service(&it.path);
             it.is_replaced == Some(false)
                 && row.is_some_and(|row| is_within_quota(&self.offers, &row.goal.spec))
         });
-        let blocking = waiting
-            .filter_map(|it| services.blocking_orphans(&it.path, now.with(&fleet), || &crowds[..]));
+        let blocking = waiting.filter_map(|it| {
+            services.blocking_orphans(&it.path, now.with(&fleet), || &usage_by_agent[..])
+        });
         blocking.flatten().collect()
     }
 

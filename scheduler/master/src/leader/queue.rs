@@ -17,7 +17,7 @@ use crate::limits::{
 use crate::peer::Forwarded;
 
 /// How many commands with these body lengths fit in one batch. At least one.
-pub(crate) fn together(lengths: impl Iterator<Item = usize>, most: usize, room: usize) -> usize {
+pub(crate) fn batch_len(lengths: impl Iterator<Item = usize>, most: usize, room: usize) -> usize {
     let mut bytes = 0;
     let fitting = lengths.take(most).take_while(|length| {
         bytes += length;
@@ -46,7 +46,7 @@ pub struct Queue {
     waiting: VecDeque<Queued>,
     seen: Sorted<RequestId, ()>,
     /// The bytes of commands in each entry in flight, oldest first.
-    flying: VecDeque<usize>,
+    in_flight: VecDeque<usize>,
     /// Until when the next entry waits for more commands.
     pause: Instant,
     dropped: u64,
@@ -75,12 +75,12 @@ impl Queue {
 
     /// An entry of this leadership was applied.
     pub fn entry_applied(&mut self) {
-        self.flying.pop_front();
+        self.in_flight.pop_front();
     }
 
     /// Forgets an entry that Raft has dropped. The senders retry its commands.
     pub fn entry_dropped(&mut self, entry: &Entry) {
-        self.flying.pop_back();
+        self.in_flight.pop_back();
         for command in &entry.commands {
             self.seen.remove(&command.header.request);
         }
@@ -92,9 +92,10 @@ impl Queue {
     }
 
     /// The queued commands, if there are at most `most` and no entry is in flight.
-    pub fn lonely(&self, most: usize) -> Option<impl Iterator<Item = &Forwarded>> {
+    pub fn peek_if_idle(&self, most: usize) -> Option<impl Iterator<Item = &Forwarded>> {
         let few = (1..=most).contains(&self.waiting.len());
-        (few && self.flying.is_empty()).then(|| self.waiting.iter().map(|queued| &queued.forwarded))
+        (few && self.in_flight.is_empty())
+            .then(|| self.waiting.iter().map(|queued| &queued.forwarded))
     }
 
     /// The end of the batching delay, if an entry could be proposed.
@@ -105,13 +106,13 @@ impl Queue {
     fn may_propose(&self) -> bool {
         self.waiting.front().is_some_and(|next| {
             let fits = next.forwarded.body.len() <= self.room();
-            self.flying.is_empty() || (fits && self.flying.len() < ENTRIES_IN_FLIGHT)
+            self.in_flight.is_empty() || (fits && self.in_flight.len() < ENTRIES_IN_FLIGHT)
         })
     }
 
     /// The bytes that the entries in flight leave for another.
     fn room(&self) -> usize {
-        ENTRY_BYTES.saturating_sub(self.flying.iter().sum())
+        ENTRY_BYTES.saturating_sub(self.in_flight.iter().sum())
     }
 
     /// The next entry to propose, if the limits and the batching delay allow one. `time` is its ledger time.
@@ -119,15 +120,15 @@ impl Queue {
         if !self.may_propose() {
             return None;
         }
-        let lonely = !self.flying.is_empty() && self.waiting.len() < COMMANDS_WORTH_ENTRY;
-        if lonely && now < self.pause {
+        let is_small = !self.in_flight.is_empty() && self.waiting.len() < COMMANDS_WORTH_ENTRY;
+        if is_small && now < self.pause {
             return None;
         }
         self.pause = now + ENTRY_PAUSE;
         let lengths = self.waiting.iter().map(|next| next.forwarded.body.len());
-        let count = together(lengths.clone(), COMMANDS_PER_ENTRY, self.room());
-        self.flying.push_back(lengths.take(count).sum());
-        debug_assert!(self.flying.len() <= ENTRIES_IN_FLIGHT);
+        let count = batch_len(lengths.clone(), COMMANDS_PER_ENTRY, self.room());
+        self.in_flight.push_back(lengths.take(count).sum());
+        debug_assert!(self.in_flight.len() <= ENTRIES_IN_FLIGHT);
         let commands = self.waiting.drain(..count).map(|queued| Command {
             header: Header {
                 version: queued.level.0,
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_long_travels_alone() {
+    fn a_large_command_gets_its_own_entry() {
         let mut queue = Queue::default();
         let lengths = [1, COMMAND_BYTES, 1, ENTRY_BYTES - 1, 1, COMMAND_BYTES + 1];
         for (counter, bytes) in (1..).zip(lengths) {
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_waits_for_company_only_beside_another() {
+    fn the_batching_delay_applies_only_while_an_entry_is_in_flight() {
         let mut queue = Queue::default();
         let start = Instant::from_nanos(1);
         queue.push(forwarded(1), 1, FormatLevel::FIRST);

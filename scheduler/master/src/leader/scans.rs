@@ -1,6 +1,6 @@
 //! Runs the leader's scans of all services and jobs only when their inputs have changed or a deadline is due.
 //!
-//! A scan reads the ledger and the clocks. [`State::scheduling_hash`] covers the ledger, and the scan registers each of
+//! A scan reads the ledger and the clocks. [`crate::State::scheduling_hash`] covers the ledger, and the scan registers each of
 //! its waits in [`Deadlines`].
 
 use std::time::Duration;
@@ -8,19 +8,19 @@ use std::time::Duration;
 use shoal_api::{Instant, Timestamp};
 use shoal_ledger::StateHash;
 
-use super::Lead;
+use super::Leader;
 use super::job_pins::pin_jobs;
 use super::orphans::{free_ownerless_reservations, kill_duplicate_orphans};
-use super::services::keep_system_services;
+use super::services::sync_system_services;
 use crate::replication::Replica;
 
 /// In order: jobs are pinned according to the timers that the scan of sites starts.
-const SCANS: [fn(&mut Lead, &mut Replica, &mut Deadlines); 6] = [
-    |_, replica, due| keep_system_services(replica, due),
-    |it, replica, due| it.migrations.supervise_migrations(replica, due),
+const SCANS: [fn(&mut Leader, &mut Replica, &mut Deadlines); 6] = [
+    |_, replica, due| sync_system_services(replica, due),
+    |it, replica, due| it.migrations.supervise(replica, due),
     |_, replica, due| kill_duplicate_orphans(replica, due),
     |_, replica, _| free_ownerless_reservations(replica),
-    |it, replica, due| it.edge.supervise_edge(replica, &mut it.scheduler, due),
+    |it, replica, due| it.edge.supervise(replica, &mut it.scheduler, due),
     |it, replica, due| pin_jobs(replica, &it.edge, due),
 ];
 
@@ -74,7 +74,7 @@ impl Deadlines {
     }
 }
 
-impl Lead {
+impl Leader {
     /// Runs the scans that are due.
     pub(super) fn scan(&mut self, replica: &mut Replica, time: Instant) {
         let mut scans = std::mem::take(&mut self.scans);

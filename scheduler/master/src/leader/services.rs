@@ -6,7 +6,7 @@ use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Moment, make_room};
 
 use super::scans::Deadlines;
-use crate::ledger::built_in::usage::{crowds, is_within_quota};
+use crate::ledger::built_in::usage::{is_within_quota, usage_by_agent};
 use crate::ledger::compat::level1;
 use crate::ledger::compat::system_services::sizes;
 use crate::ledger::state::{LedgerCommand, State};
@@ -22,7 +22,7 @@ pub(super) fn preempt(replica: &mut Replica, time: Instant) {
     let found = make_room(
         &state.services,
         now.with(&fleet),
-        || crowds(state),
+        || usage_by_agent(state),
         may_have,
     );
     if let Some(eviction) = found {
@@ -32,7 +32,7 @@ pub(super) fn preempt(replica: &mut Replica, time: Instant) {
 }
 
 /// Proposes a command if a system service no longer matches the agents, or a restore has stalled a removal.
-pub(super) fn keep_system_services(replica: &mut Replica, deadlines: &mut Deadlines) {
+pub(super) fn sync_system_services(replica: &mut Replica, deadlines: &mut Deadlines) {
     register_waits(&replica.state, deadlines);
     let command = if level1::counts_instances(replica.state.level()) {
         let sizes = sizes(&replica.state);

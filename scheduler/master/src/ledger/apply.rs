@@ -11,9 +11,9 @@ use shoal_builtin::{RunsCommand, ServicesCommand};
 use shoal_ledger::{Admission, Header, StateHash};
 use shoal_offers::{AgentOrder, Context, DisconnectCause, OffersCommand, Refusal};
 
-use super::built_in::{Claims, RUNS_STREAM, of_built_in, runs_framework};
+use super::built_in::{Claims, RUNS_STREAM, runs_framework, targets_built_in};
 use super::compat::level1;
-use super::events::offers::{Cue, Story};
+use super::events::offers::{EventSink, Summary};
 use super::events::{Event, What};
 use super::incarnation::last_run;
 use super::metadata::{CharterChange, CharterCommand};
@@ -32,7 +32,7 @@ struct Queued {
 }
 
 /// Applies one command across modules.
-pub(crate) struct Join<'a> {
+pub(crate) struct Applier<'a> {
     pub(crate) state: &'a mut State,
     index: Index,
     position: u32,
@@ -43,7 +43,7 @@ pub(crate) struct Join<'a> {
     pub(crate) defers: bool,
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     fn apply(&mut self, command: Option<LedgerCommand>) -> Outcome {
         let mut before = self.state.queued();
         if let Some(
@@ -105,14 +105,14 @@ impl Join<'_> {
     /// Lets the built-in frameworks react to the command.
     fn conclude(&mut self, before: Queued, ticks: bool) {
         self.subscribe_for_orphans();
-        self.answer_for_built_in();
-        self.follow_runs(before.runs);
+        self.deliver_to_built_in();
+        self.sync_run_demand(before.runs);
         // A service whose delay is over waits as if it were new.
-        self.follow_services(before.services, ticks);
-        self.follow_jobs(before.jobs, before.job_queue);
+        self.sync_service_demand(before.services, ticks);
+        self.sync_job_demand(before.jobs, before.job_queue);
     }
 
-    pub(crate) fn tell(&mut self, what: What) {
+    pub(crate) fn emit(&mut self, what: What) {
         let wall = Some(self.header.wall);
         self.events.push(Event { wall, what });
     }
@@ -122,7 +122,7 @@ impl Join<'_> {
         &mut self,
         command: OffersCommand,
     ) -> Result<shoal_offers::Outcome, Refusal> {
-        let cue = Cue::of(&command, &self.state.offers);
+        let summary = Summary::of(&command, &self.state.offers);
         let from = self.applied.effects.len();
         let context = Context {
             index: self.index,
@@ -134,16 +134,16 @@ impl Join<'_> {
         };
         let effects = &mut self.applied.effects;
         let result = self.state.offers.apply(&context, command, effects);
-        let mut story = Story {
+        let mut sink = EventSink {
             wall: self.header.wall,
             events: &mut *self.events,
         };
-        cue.tell(&result, &effects[from..], &self.state.offers, &mut story);
+        summary.emit(&result, &effects[from..], &self.state.offers, &mut sink);
         result
     }
 
     pub(crate) fn apply_offers_command(&mut self, mut command: OffersCommand) -> Outcome {
-        if of_built_in(self.header.level(), &command) {
+        if targets_built_in(self.header.level(), &command) {
             let why = "the built-in framework is the cluster's own";
             return Outcome::Offers(Err(Refusal::InvalidFramework(Arc::from(why))));
         }
@@ -204,7 +204,7 @@ impl Join<'_> {
             self.place_launched(&claims, launched);
         }
         if let (Claims::Instances(claims), Some(agent)) = (&claims, made_on) {
-            self.leave_no_home(claims, agent);
+            self.release_unused_homes(claims, agent);
         }
         Outcome::Offers(result)
     }
@@ -216,7 +216,7 @@ impl Join<'_> {
                 let (name, count) = (Arc::clone(&spec.name), spec.count);
                 let created = self.state.runs.create(wall, *spec);
                 if let Ok(run) = created {
-                    self.tell(What::RunCreated { run, name, count });
+                    self.emit(What::RunCreated { run, name, count });
                 }
                 Outcome::RunCreated(created)
             }
@@ -240,7 +240,7 @@ impl Join<'_> {
                     Ok(placed) => placed,
                     Err(refusal) => return Outcome::RunKilled(Err(refusal)),
                 };
-                self.tell(What::RunKillOrdered { run });
+                self.emit(What::RunKillOrdered { run });
                 for slot in placed {
                     self.end_slot(slot);
                 }
@@ -253,17 +253,17 @@ impl Join<'_> {
         let change = self.state.charter.apply(command);
         match &change {
             CharterChange::Founded => {
-                self.tell(What::ClusterFounded);
+                self.emit(What::ClusterFounded);
                 self.subscribe(runs_framework(), "shoal runs", RUNS_STREAM);
             }
             CharterChange::Restarted(node) => {
-                self.tell(What::MasterRestarted { node: *node });
-                self.end_older_life(*node);
+                self.emit(What::MasterRestarted { node: *node });
+                self.close_previous_generation(*node);
             }
             CharterChange::LifeBegan(nodes) => {
-                self.tell(What::MastersChanged);
+                self.emit(What::MastersChanged);
                 for node in nodes {
-                    self.end_older_life(*node);
+                    self.close_previous_generation(*node);
                 }
                 let incarnation = self.state.incarnation();
                 let last = last_run(incarnation);
@@ -275,7 +275,7 @@ impl Join<'_> {
                 let now = self.moment();
                 self.state.jobs.begin_life(last, now);
             }
-            CharterChange::Masters => self.tell(What::MastersChanged),
+            CharterChange::Masters => self.emit(What::MastersChanged),
             CharterChange::Nothing | CharterChange::Ring => {}
         }
         self.enable_regions();
@@ -284,7 +284,7 @@ impl Join<'_> {
     }
 
     /// Closes the sessions and streams of a master's previous generation.
-    fn end_older_life(&mut self, node: NodeId) {
+    fn close_previous_generation(&mut self, node: NodeId) {
         for (agent, epoch) in self.state.sessions_of(node) {
             // A refusal means that the session is already closed.
             let _ = self.offers(OffersCommand::SessionClosed {
@@ -332,7 +332,7 @@ impl State {
             Admission::Stale | Admission::Full => None,
         };
         applied.undecodable = is_new.is_some() && command.is_none();
-        let mut join = Join {
+        let mut applier = Applier {
             state: self,
             index,
             position,
@@ -342,12 +342,12 @@ impl State {
             defers,
         };
         let Some(is_new) = is_new else {
-            if !join.state.unsettled.is_empty() {
-                join.conclude(join.state.queued(), false);
+            if !applier.state.unsettled.is_empty() {
+                applier.conclude(applier.state.queued(), false);
             }
             return applied;
         };
-        let outcome = join.apply(command);
+        let outcome = applier.apply(command);
         applied.encoded = self.encode(&outcome);
         if is_new {
             self.outcomes

@@ -7,7 +7,7 @@ use shoal_builtin::{Jobs, JobsCommand, Services, ServicesCommand, jobs};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_ledger::{ModuleNumber, Proto};
 
-use super::apply::Join;
+use super::apply::Applier;
 use super::refusal::Refused;
 use super::state::{Outcome, State};
 
@@ -71,7 +71,7 @@ impl State {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     pub(crate) fn apply_batch(&mut self, steps: Vec<Step>) -> Outcome {
         let staged = match self.state.stage(steps, self.moment()) {
             Ok(staged) => staged,
@@ -80,7 +80,7 @@ impl Join<'_> {
         self.state.services = staged.services;
         self.state.jobs = staged.jobs;
         self.state.records = staged.records;
-        self.follow_up(staged.of_services);
+        self.apply_consequences(staged.of_services);
         self.end_runs(staged.of_jobs);
         Outcome::Batch(Ok(staged.deployed))
     }

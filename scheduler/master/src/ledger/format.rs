@@ -1,7 +1,7 @@
 //! The ledger module that holds the cluster's format level.
 //!
 //! At level 1 the module has no row, no snapshot section and an empty hash, so release 0.1 computes
-//! the same state. The decision to raise the level is in `upgrade`.
+//! the same state. The decision to raise the level is in `replication::upgrade`.
 
 use bytes::Bytes;
 use prost::Message;

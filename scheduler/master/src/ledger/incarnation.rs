@@ -18,31 +18,27 @@ use super::state::{LedgerCommand, State};
 /// The start of 2025, in Unix seconds.
 const FIRST: i64 = 1_735_689_600;
 /// The upper bound of incarnations: a launch index holds one in its upper 24 bits.
-const MOST: u64 = 1 << 24;
+const MAX: u64 = 1 << 24;
 /// The bits of a run id that count within one incarnation. Users type these ids, so they are kept short.
 const RUN_BITS: u32 = 28;
 // The API shows runs by number, and many clients hold numbers as doubles.
-const _: () = assert!((MOST << RUN_BITS) + (1 << RUN_BITS) < 1 << f64::MANTISSA_DIGITS);
+const _: () = assert!((MAX << RUN_BITS) + (1 << RUN_BITS) < 1 << f64::MANTISSA_DIGITS);
 
 /// The successor of an incarnation.
 ///
 /// It is the number of minutes since 2025, so that two restores of one backup do not share ids and fences. If the wall
 /// clock is behind or implausible, it is the old number plus one.
-pub fn next(life: Incarnation, wall: Timestamp) -> Incarnation {
+pub fn next(incarnation: Incarnation, wall: Timestamp) -> Incarnation {
     let minutes = (wall.as_nanos() / 1_000_000_000 - FIRST) / 60;
     let minutes = u64::try_from(minutes).unwrap_or(0);
-    let minutes = if minutes < MOST - MOST / 16 {
-        minutes
-    } else {
-        0
-    };
-    Incarnation(minutes.max(life.0 + 1))
+    let minutes = if minutes < MAX - MAX / 16 { minutes } else { 0 };
+    Incarnation(minutes.max(incarnation.0 + 1))
 }
 
 /// When the wall clock stops yielding this incarnation. The caller waits until then before it writes, so that any later
 /// restore gets another number. `None` if that time has passed, or the number did not come from the clock.
-pub fn settled(life: Incarnation, wall: Timestamp) -> Option<Timestamp> {
-    let end = i64::try_from(life.0 + 1).ok()?.checked_mul(60)?;
+pub fn settled(incarnation: Incarnation, wall: Timestamp) -> Option<Timestamp> {
+    let end = i64::try_from(incarnation.0 + 1).ok()?.checked_mul(60)?;
     let end = Timestamp::from_nanos(end.checked_add(FIRST)?.checked_mul(1_000_000_000)?);
     // A second incarnation within one minute is one ahead of the clock.
     let soon = Timestamp::from_nanos(wall.as_nanos().checked_add(180_000_000_000)?);
@@ -51,8 +47,8 @@ pub fn settled(life: Incarnation, wall: Timestamp) -> Option<Timestamp> {
 
 /// The id before an incarnation's first run. It keeps new task ids apart from those of runs that the backup lacks,
 /// which may still be running.
-pub(crate) fn last_run(life: Incarnation) -> u64 {
-    life.0.min(MOST) << RUN_BITS
+pub(crate) fn last_run(incarnation: Incarnation) -> u64 {
+    incarnation.0.min(MAX) << RUN_BITS
 }
 
 /// Encodes the first entry of an incarnation. It closes all sessions and streams, and permanently removes all masters
@@ -155,21 +151,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_life_is_always_newer() {
+    fn incarnations_always_increase() {
         let at = |seconds: i64| Timestamp::from_nanos(seconds * 1_000_000_000);
         assert_eq!(next(Incarnation(1), at(FIRST + 600)), Incarnation(10));
         assert_eq!(next(Incarnation(10), at(FIRST + 600)), Incarnation(11));
         for broken in [-5, 0, FIRST, i64::MAX / 1_000_000_000] {
             assert_eq!(next(Incarnation(7), at(broken)), Incarnation(8));
         }
-        let life = next(Incarnation(1), at(FIRST + 610));
-        let settled = |life, wall| settled(life, at(wall)).map(|end| next(Incarnation(1), end));
-        assert_eq!(settled(life, FIRST + 610), Some(Incarnation(life.0 + 1)));
-        assert_eq!(settled(life, FIRST + 660), None, "its minute is over");
+        let incarnation = next(Incarnation(1), at(FIRST + 610));
+        let settled =
+            |incarnation, wall| settled(incarnation, at(wall)).map(|end| next(Incarnation(1), end));
+        assert_eq!(
+            settled(incarnation, FIRST + 610),
+            Some(Incarnation(incarnation.0 + 1))
+        );
+        assert_eq!(
+            settled(incarnation, FIRST + 660),
+            None,
+            "its minute has passed"
+        );
         assert_eq!(settled(Incarnation(500), FIRST + 610), None);
         assert!(
-            last_run(Incarnation(MOST)) < 1 << 53,
-            "a number in every JSON"
+            last_run(Incarnation(MAX)) < 1 << 53,
+            "exact as a JSON number"
         );
     }
 }

@@ -209,7 +209,7 @@ impl Charter {
                 );
                 CharterChange::Founded
             }
-            CharterCommand::MasterSeen(info) => self.seen(info),
+            CharterCommand::MasterSeen(info) => self.register(info),
             CharterCommand::MasterRemoved(raft) => {
                 self.removed.insert(raft, Mark);
                 match self.masters.remove(&raft) {
@@ -217,7 +217,9 @@ impl Charter {
                     None => CharterChange::Nothing,
                 }
             }
-            CharterCommand::LifeBegan { incarnation, keep } => self.begin_life(incarnation, keep),
+            CharterCommand::LifeBegan { incarnation, keep } => {
+                self.begin_incarnation(incarnation, keep)
+            }
             CharterCommand::RegionSet(region) => {
                 let row = region.map(|name| RegionRow {
                     name: name.to_string(),
@@ -245,7 +247,11 @@ impl Charter {
         }
     }
 
-    fn begin_life(&mut self, incarnation: Incarnation, keep: Option<RaftId>) -> CharterChange {
+    fn begin_incarnation(
+        &mut self,
+        incarnation: Incarnation,
+        keep: Option<RaftId>,
+    ) -> CharterChange {
         let Some(identity) = self.identity().filter(|now| now.incarnation < incarnation) else {
             return CharterChange::Nothing;
         };
@@ -266,7 +272,7 @@ impl Charter {
         CharterChange::LifeBegan(self.lives.iter().map(|(node, _)| *node).collect())
     }
 
-    fn seen(&mut self, info: MasterInfo) -> CharterChange {
+    fn register(&mut self, info: MasterInfo) -> CharterChange {
         if self.is_removed(info.raft)
             || (self.masters.len() >= MASTERS && self.master(info.raft).is_none())
         {
@@ -274,12 +280,12 @@ impl Charter {
         }
         let node = info.node;
         let generation = info.generation;
-        let life = self.lives.get(&node).copied().unwrap_or_default().0;
-        if generation < life || self.master(info.raft) == Some(&info) {
+        let newest = self.lives.get(&node).copied().unwrap_or_default().0;
+        if generation < newest || self.master(info.raft) == Some(&info) {
             return CharterChange::Nothing;
         }
         self.masters.insert(info.raft, info);
-        if generation > life {
+        if generation > newest {
             self.lives.insert(node, Life(generation));
             return CharterChange::Restarted(node);
         }
@@ -331,7 +337,7 @@ impl Module for Charter {
             if self
                 .lives
                 .get(&info.node)
-                .is_none_or(|life| life.0 < info.generation)
+                .is_none_or(|newest| newest.0 < info.generation)
             {
                 return violation("a life is at least its row's", info.node.to_string());
             }

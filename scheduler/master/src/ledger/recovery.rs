@@ -14,17 +14,17 @@ use shoal_builtin::Services;
 use shoal_builtin::services::{Claim, Fate, Orphan, Seen, Trigger};
 use shoal_offers::{Effect, Standing, TaskRef, TaskRow};
 
-use super::apply::Join;
+use super::apply::Applier;
 use super::built_in::pins::{PINS_STREAM, pins_framework};
 use super::built_in::{
-    JOBS_STREAM, RUNS_HOLDER, SERVICES_STREAM, jobs_framework, services_framework,
+    BUILT_IN_HOLDER, JOBS_STREAM, SERVICES_STREAM, jobs_framework, services_framework,
 };
 use super::compat::level2;
 use super::state::State;
 
 /// A task of which no status update in a hello gives the present state.
 #[derive(Debug)]
-pub(crate) struct Quiet {
+pub(crate) struct UnchangedTask {
     instance: InstanceId,
     task: Arc<str>,
     /// Absent for a pod's container that has finished and is forgotten.
@@ -33,7 +33,7 @@ pub(crate) struct Quiet {
     is_stale: bool,
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Puts services on hold at the start of an incarnation.
     pub(crate) fn begin_recovery(&mut self, last_number: u64) {
         let now = self.moment();
@@ -41,7 +41,7 @@ impl Join<'_> {
         self.state.services.begin_recovery(last_number, agents, now);
         if self.state.services.was_restored() {
             // Without the framework, the status updates of orphans would never be acknowledged.
-            self.ensure(services_framework(), "marathon", SERVICES_STREAM);
+            self.ensure_subscribed(services_framework(), "marathon", SERVICES_STREAM);
         }
     }
 
@@ -83,7 +83,7 @@ impl Join<'_> {
             (pins_framework(), "pins", PINS_STREAM),
         ] {
             if (self.state.offers.tasks_of_framework(&framework).next()).is_some() {
-                self.ensure(framework.clone(), name, stream);
+                self.ensure_subscribed(framework.clone(), name, stream);
                 self.resend_updates(&framework, stream);
             }
         }
@@ -107,7 +107,7 @@ impl Join<'_> {
                 self.applied.effects.push(Effect::Notice {
                     framework: framework.clone(),
                     stream,
-                    holder: RUNS_HOLDER,
+                    holder: BUILT_IN_HOLDER,
                     notice: Box::new(Notice::Update(status)),
                 });
             }
@@ -122,18 +122,18 @@ impl Join<'_> {
     }
 
     /// Adopts the orphans of an agent whose session has changed. This precedes the status updates of its hello.
-    pub(crate) fn take_report(&mut self, agent: AgentId) -> Vec<Quiet> {
+    pub(crate) fn take_report(&mut self, agent: AgentId) -> Vec<UnchangedTask> {
         self.forget_removed(agent);
         let row = self.state.offers.agent(agent);
         let Some(row) = row.filter(|row| row.is_connected() && self.state.services.was_restored())
         else {
             return Vec::new();
         };
-        let (host, image) = (Arc::clone(&row.info.http.host), self.state.clone());
+        let (host, snapshot) = (Arc::clone(&row.info.http.host), self.state.clone());
         let is_first = self.state.services.stop_awaiting(agent);
         self.adopt_volumes(agent);
-        let mut quiet = Vec::new();
-        for (instance, tasks) in older_instances(&image, agent) {
+        let mut unchanged = Vec::new();
+        for (instance, tasks) in older_instances(&snapshot, agent) {
             self.adopt(instance, (agent, &host), &tasks);
             let tasks = tasks.iter().filter(|task| !task.key.task.is_executor());
             let is_alive = tasks.clone().any(|task| task.row.holds());
@@ -142,7 +142,7 @@ impl Join<'_> {
                 if is_missing && !is_alive {
                     self.state.services.excuse(instance);
                 } else if is_missing || (row.holds() && row.pending.is_empty()) {
-                    quiet.push(Quiet {
+                    unchanged.push(UnchangedTask {
                         instance,
                         task: Arc::from(key.task.as_str()),
                         key: row.holds().then(|| (*key).clone()),
@@ -151,7 +151,7 @@ impl Join<'_> {
                 }
             }
         }
-        quiet
+        unchanged
     }
 
     fn adopt(
@@ -180,10 +180,10 @@ impl Join<'_> {
     /// `touched`.
     pub(crate) fn finish_reports(
         &mut self,
-        quiet: Vec<Quiet>,
+        unchanged: Vec<UnchangedTask>,
         touched: &mut BTreeMap<u64, Trigger>,
     ) {
-        for one in quiet {
+        for one in unchanged {
             let row = one.key.and_then(|key| self.state.offers.task(&key));
             let mut findings = row.map(TaskRow::findings).unwrap_or_default();
             if one.is_stale {

@@ -60,7 +60,7 @@ pub enum Refused {
     /// The records changed after the transaction read them.
     #[error("another request changed the same records; retry")]
     Conflict,
-    /// A transaction of a [`Request::WriteKv`] failed. The others may have been applied.
+    /// A transaction of a [`crate::Request::WriteKv`] failed. The others may have been applied.
     #[error("{0}")]
     Kv(Arc<str>),
 }

@@ -1,6 +1,6 @@
 //! The replicated state, which combines all ledger modules. Every replica applies the same entries to it.
 //!
-//! This file decodes and deduplicates commands. `apply` has the rules that span modules.
+//! This file decodes commands. `apply` deduplicates them, and has the rules that span modules.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -197,7 +197,7 @@ pub struct State {
     /// The buffer for encoding an outcome.
     scratch: Vec<u8>,
     /// The allocation that the next outcomes share.
-    room: BytesMut,
+    arena: BytesMut,
     /// Services that wait to be reconciled after a series of status updates. Empty between entries.
     pub(crate) unsettled: std::collections::BTreeMap<u64, shoal_builtin::services::Trigger>,
 }
@@ -379,11 +379,11 @@ impl State {
         self.scratch.clear();
         append_postcard(outcome, &mut self.scratch);
         let length = self.scratch.len();
-        if self.room.capacity() < length {
-            self.room = BytesMut::with_capacity(length.max(SHARED_BYTES));
+        if self.arena.capacity() < length {
+            self.arena = BytesMut::with_capacity(length.max(SHARED_BYTES));
         }
-        self.room.extend_from_slice(&self.scratch);
+        self.arena.extend_from_slice(&self.scratch);
         self.scratch.shrink_to(SCRATCH_BYTES);
-        self.room.split().freeze()
+        self.arena.split().freeze()
     }
 }

@@ -8,7 +8,7 @@ use shoal_quorum::{Applied, Output as Raft, RaftRole, Status};
 
 use super::Master;
 use crate::input::{Answer, Leadership, Output};
-use crate::leader::Lead;
+use crate::leader::Leader;
 use crate::ledger::compat::level1;
 use crate::ledger::events::{EntryEvents, Event, What};
 use crate::ledger::metadata::CharterChange;
@@ -20,12 +20,12 @@ use crate::sessions::submit_close;
 
 impl Master {
     /// Handles Raft's outputs up to the next committed entry.
-    pub(super) fn hear_quorum(&mut self) {
+    pub(super) fn poll_raft(&mut self) {
         while self.replica.halted().is_none() && self.replica.quorum.next_applied().is_none() {
             let Some(output) = self.replica.quorum.poll_output() else {
                 return;
             };
-            self.quorum_says(output);
+            self.on_raft_output(output);
         }
     }
 
@@ -35,13 +35,13 @@ impl Master {
             return false;
         }
         if let Some(output) = self.replica.quorum.poll_output() {
-            self.quorum_says(output);
+            self.on_raft_output(output);
         }
-        self.hear_quorum();
+        self.poll_raft();
         true
     }
 
-    fn quorum_says(&mut self, output: Raft) {
+    fn on_raft_output(&mut self, output: Raft) {
         let replica = &mut self.replica;
         match output {
             Raft::Send { to, message } => replica.emit(Output::Send {
@@ -61,7 +61,7 @@ impl Master {
                 self.autopilot.change_refused(replica, change, &reason)
             }
             Raft::TransferEnded(_) => self.transfer_ended(),
-            Raft::WantSnapshot { .. } => self.compaction.take_image(replica),
+            Raft::WantSnapshot { .. } => self.compaction.take_snapshot(replica),
         }
     }
 
@@ -70,19 +70,19 @@ impl Master {
             Applied::Data(data) => self.apply(index, &data),
             Applied::Empty => {
                 let what = What::LeaderElected { term };
-                self.tell_entry(index, what);
+                self.emit_event(index, what);
             }
             Applied::Membership(membership) => {
                 // Only the replacement of a voter enters a joint configuration.
                 let begins = membership.is_joint() && !self.replica.status.membership.is_joint();
-                if begins && self.lead.is_some() {
+                if begins && self.leader.is_some() {
                     self.replica.stats.voters_replaced += 1;
                 }
                 let what = What::QuorumChanged {
                     voters: membership.voters.clone(),
                     learners: membership.learners.clone(),
                 };
-                self.tell_entry(index, what);
+                self.emit_event(index, what);
                 self.replica.status.membership = membership;
                 self.autopilot.membership_applied(&mut self.replica);
                 self.replica
@@ -100,7 +100,9 @@ impl Master {
         };
         self.replica.stats.entries += 1;
         self.replica.stats.commands += entry.commands.len() as u64;
-        self.replica.lazy.hurry(self.replica.now, &entry.commands);
+        self.replica
+            .declines
+            .entry_applied(self.replica.now, &entry.commands);
         self.compaction.add_entry(data);
         // An accept of one task emits two events. Reserving for them avoids repeated reallocation.
         let mut events = Vec::with_capacity(2 * entry.commands.len());
@@ -123,17 +125,17 @@ impl Master {
             self.replica.applied_at = self.replica.now;
         }
         if self.replica.state.kv.zxid() != zxid {
-            self.kv.publish_kv(&mut self.replica);
+            self.kv.publish(&mut self.replica);
         }
         if !events.is_empty() {
             self.replica
                 .emit(Output::Events(EntryEvents { index, events }));
         }
-        if let Some(lead) = &mut self.lead {
-            lead.queue.entry_applied();
+        if let Some(leader) = &mut self.leader {
+            leader.queue.entry_applied();
         }
         if self.compaction.is_due(index, &self.replica.config.tuning) {
-            self.compaction.take_image(&mut self.replica);
+            self.compaction.take_snapshot(&mut self.replica);
         }
     }
 
@@ -157,7 +159,7 @@ impl Master {
     }
 
     /// The one event of an entry that carries no commands.
-    fn tell_entry(&mut self, index: Index, what: What) {
+    fn emit_event(&mut self, index: Index, what: What) {
         let events = vec![Event { wall: None, what }];
         self.replica
             .emit(Output::Events(EntryEvents { index, events }));
@@ -170,14 +172,14 @@ impl Master {
         if let Some(outcome) = &outcome {
             match self.replica.proposals.settle(request) {
                 Some(outstanding) => self.settle(request, outstanding.waiter, outcome.clone()),
-                None if self.replica.proposals.is_ours(request) => self.end_unawaited(outcome),
+                None if self.replica.proposals.is_ours(request) => self.close_abandoned(outcome),
                 None => {}
             }
         }
-        if let Some(lead) = &mut self.lead {
-            lead.queue.applied(request);
+        if let Some(leader) = &mut self.leader {
+            leader.queue.applied(request);
             if outcome.is_some() {
-                lead.guests.applied(request, &command.encoded);
+                leader.clients.applied(request, &command.encoded);
             }
         }
         match command.charter {
@@ -185,7 +187,7 @@ impl Master {
             CharterChange::Founded
             | CharterChange::Masters
             | CharterChange::Restarted(_)
-            | CharterChange::LifeBegan(_) => self.replica.share_book(),
+            | CharterChange::LifeBegan(_) => self.replica.publish_masters(),
             CharterChange::Ring => self.sessions.ring_changed(&mut self.replica),
         }
         for effect in command.effects {
@@ -205,19 +207,19 @@ impl Master {
                 Outcome::Kv(outcome) => replica.kv_answer(ask, Ok(outcome.0)),
                 _ => replica.kv_answer(ask, Err(Refused::Offers(shoal_offers::Refusal::Malformed))),
             },
-            Waiter::Session(conn) => self.sessions.session_settled(replica, conn, outcome),
-            Waiter::Stream(conn) => self.frameworks.stream_settled(replica, conn, outcome),
+            Waiter::Session(conn) => self.sessions.hello_applied(replica, conn, outcome),
+            Waiter::Stream(conn) => self.frameworks.subscribe_applied(replica, conn, outcome),
             Waiter::Fact => {}
             Waiter::Decision(decision) => {
-                if let Some(lead) = &mut self.lead {
-                    lead.decision_settled(request, decision, &outcome);
+                if let Some(leader) = &mut self.leader {
+                    leader.decision_applied(request, decision, &outcome);
                 }
             }
         }
     }
 
     /// Closes a session or stream that was committed after its request had timed out, and so has no connection.
-    fn end_unawaited(&mut self, outcome: &Outcome) {
+    fn close_abandoned(&mut self, outcome: &Outcome) {
         let replica = &mut self.replica;
         let Outcome::Offers(Ok(opened)) = outcome else {
             return;
@@ -234,8 +236,8 @@ impl Master {
 
     fn effect(&mut self, effect: Effect) {
         let (replica, sessions) = (&mut self.replica, &mut self.sessions);
-        if let Some(lead) = &mut self.lead {
-            lead.follow(&effect, &replica.state, replica.now);
+        if let Some(leader) = &mut self.leader {
+            leader.follow(&effect, &replica.state, replica.now);
         }
         match effect {
             Effect::SessionChanged { agent } => sessions.session_changed(replica, agent),
@@ -310,7 +312,7 @@ impl Master {
         self.replica.emit(Output::EventsSkipped(index));
         if self.replica.state.kv.node_count() > 0 {
             self.kv.changes.push(shoal_kv::Change::Unknown);
-            self.kv.publish_kv(&mut self.replica);
+            self.kv.publish(&mut self.replica);
         }
         self.compaction.reset(index);
         self.compaction.measure(chunks);
@@ -335,13 +337,13 @@ impl Master {
                 self.settle(request, outstanding.waiter, outcome);
             }
         }
-        self.replica.share_book();
+        self.replica.publish_masters();
         self.sessions.check_sessions(&mut self.replica);
         self.frameworks.check_streams(&mut self.replica);
     }
 
     fn status_changed(&mut self, status: Status) {
-        let led = self.lead.is_some();
+        let led = self.leader.is_some();
         let leads = status.role == RaftRole::Leader;
         let changed =
             self.replica.status.leader != status.leader || self.replica.status.term != status.term;
@@ -353,17 +355,17 @@ impl Master {
         };
         self.replica.note_leader();
         if led && (!leads || changed) {
-            self.lead = None;
+            self.leader = None;
             for waiter in self.replica.proposals.end_leadership() {
                 self.refuse(waiter, Refused::Unanswered);
             }
             self.autopilot.leadership_lost(&mut self.replica);
         }
-        if leads && self.lead.is_none() {
-            let dice = self.dice.child("allocator");
-            self.lead = Some(Box::new(Lead::new(self.replica.now, dice)));
+        if leads && self.leader.is_none() {
+            let rng = self.rng.child("allocator");
+            self.leader = Some(Box::new(Leader::new(self.replica.now, rng)));
         }
-        debug_assert_eq!(self.lead.is_some(), leads);
+        debug_assert_eq!(self.leader.is_some(), leads);
         if changed {
             self.replica.proposals.leader_changed();
         }

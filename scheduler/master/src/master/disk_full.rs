@@ -12,17 +12,17 @@ impl Master {
     /// Answers the requests that would otherwise wait for a full disk until they time out.
     pub(super) fn refuse_waiting(&mut self, masters: Arc<str>) {
         let refused = Refused::StalledByFullDisk(masters);
-        for outstanding in self.replica.proposals.take_asked() {
+        for outstanding in self.replica.proposals.take_requests() {
             self.refuse(outstanding.waiter, refused.clone());
         }
         self.retry_reads();
     }
 
     /// Disconnects agents and frameworks, so that they fail over as if this master had died.
-    pub(super) fn step_aside(&mut self) {
+    pub(super) fn on_disk_full(&mut self) {
         self.replica.disk_full = true;
         self.refuse_waiting(Arc::from(format!("master {}", self.replica.config.name)));
-        if !self.replica.stands_aside() {
+        if !self.replica.sheds_clients() {
             return;
         }
         self.sessions.drop_sessions(&mut self.replica);

@@ -7,7 +7,7 @@ use shoal_offers::Refusal;
 
 use super::Master;
 use crate::leader::admission::Verdict;
-use crate::leader::queue::together;
+use crate::leader::queue::batch_len;
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::Outcome;
 use crate::limits::{COMMANDS_PER_FORWARD, ENTRY_BYTES};
@@ -32,7 +32,7 @@ impl Master {
         }
         while !commands.is_empty() {
             let lengths = commands.iter().map(|forwarded| forwarded.body.len());
-            let rest = commands.split_off(together(lengths, COMMANDS_PER_FORWARD, ENTRY_BYTES));
+            let rest = commands.split_off(batch_len(lengths, COMMANDS_PER_FORWARD, ENTRY_BYTES));
             self.replica
                 .send(leader, LedgerMessage::Forward { lowest, commands });
             commands = rest;
@@ -40,7 +40,7 @@ impl Master {
     }
 
     /// Commands of another master, or of the bench.
-    pub(super) fn take_forward(
+    pub(super) fn on_forward(
         &mut self,
         from: RaftId,
         node: NodeId,
@@ -58,12 +58,14 @@ impl Master {
                 true => None,
                 false => self.replica.state.encoded_outcome_of(&request),
             };
-            let Some(lead) = &mut self.lead else { continue };
+            let Some(leader) = &mut self.leader else {
+                continue;
+            };
             if !applies {
-                lead.guests.asks(request, from);
+                leader.clients.track(request, from);
             }
             if let Some(outcome) = known {
-                lead.guests.applied(request, outcome);
+                leader.clients.applied(request, outcome);
                 continue;
             }
             self.enqueue(from, forwarded, lowest);
@@ -73,9 +75,11 @@ impl Master {
     /// As leader: queues a command if every master can apply it. This is the only way into the log.
     fn enqueue(&mut self, from: RaftId, forwarded: Forwarded, lowest: u64) {
         let request = forwarded.request;
-        let Some(lead) = &mut self.lead else { return };
-        match lead.vet(&mut self.replica, &forwarded) {
-            Verdict::Propose(level) => lead.queue.push(forwarded, lowest, level),
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        match leader.validate(&mut self.replica, &forwarded) {
+            Verdict::Propose(level) => leader.queue.push(forwarded, lowest, level),
             Verdict::Defer => {}
             Verdict::Undecodable if from == self.replica.config.raft => {
                 if let Some(outstanding) = self.replica.proposals.settle(request) {
@@ -92,8 +96,8 @@ impl Master {
 
     /// Handles a proposal that Raft has dropped.
     pub(super) fn entry_dropped(&mut self, data: &Bytes) {
-        if let (Some(lead), Ok(entry)) = (&mut self.lead, Entry::decode(data)) {
-            lead.queue.entry_dropped(&entry);
+        if let (Some(leader), Ok(entry)) = (&mut self.leader, Entry::decode(data)) {
+            leader.queue.entry_dropped(&entry);
         }
     }
 }

@@ -7,7 +7,7 @@ use shoal_kv::limits::{SESSION_RATE, TOUCH_WAIT};
 use shoal_kv::{Action, Applied, Change, Error, Outcome, Rate};
 
 use super::Master;
-use super::reads::Then;
+use super::reads::AfterRead;
 use crate::input::{Ask, KvRequest, Output};
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::LedgerCommand;
@@ -47,7 +47,7 @@ impl KvRequests {
     }
 
     /// Reports the store and its changes since the last call.
-    pub(super) fn publish_kv(&mut self, replica: &mut Replica) {
+    pub(super) fn publish(&mut self, replica: &mut Replica) {
         let (kv, changes) = (replica.state.kv.clone(), std::mem::take(&mut self.changes));
         replica.emit(Output::KvApplied(Applied { kv, changes }.into()));
     }
@@ -77,7 +77,7 @@ impl Master {
             return self.replica.kv_answer(ask, Err(Refused::Unavailable));
         }
         let action = match request {
-            KvRequest::Sync => return self.when_certain(Then::KvSync(ask)),
+            KvRequest::Sync => return self.after_read(AfterRead::KvSync(ask)),
             KvRequest::Touch(sessions) => return self.send_touch(ask, sessions),
             KvRequest::Paced(write) => {
                 return self.submit_kv(Waiter::Kv(ask), Action::Write(write), false);
@@ -125,7 +125,7 @@ impl Master {
         match replica.status.leader.filter(|_| has_room) {
             None => replica.kv_answer(ask, Err(Refused::Unavailable)),
             Some(leader) if leader == replica.config.raft => {
-                self.when_certain(Then::KvTouch(Toucher::Here(ask), sessions))
+                self.after_read(AfterRead::KvTouch(Toucher::Here(ask), sessions))
             }
             Some(to) => {
                 self.kv.touches.insert(ask, replica.now + TOUCH_WAIT);
@@ -140,10 +140,10 @@ impl Master {
     pub(super) fn touch(&mut self, toucher: Toucher, mut sessions: Vec<i64>) {
         let replica = &mut self.replica;
         let is_settled = replica.quorum.is_settled_leader();
-        let Some(lead) = self.lead.as_mut().filter(|_| is_settled) else {
+        let Some(leader) = self.leader.as_mut().filter(|_| is_settled) else {
             return refuse_touch(replica, toucher, Refused::Unavailable);
         };
-        sessions.retain(|id| lead.kv_expiry.touch(&replica.state.kv, *id, replica.now));
+        sessions.retain(|id| leader.kv_expiry.touch(&replica.state.kv, *id, replica.now));
         match toucher {
             Toucher::Here(ask) => replica.kv_answer(ask, Ok(renewed(sessions))),
             Toucher::Peer(to, request) => {

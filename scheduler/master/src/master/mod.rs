@@ -17,11 +17,11 @@ use shoal_offers::{Lent, OffersCommand};
 use shoal_quorum::{Input as RaftInput, Quorum, RaftRole, Recovered, StartError};
 
 use self::kv::{KvRequests, Toucher};
-use self::reads::{Reads, Then};
+use self::reads::{AfterRead, Reads};
 use crate::config::Config;
 use crate::frameworks::Frameworks;
 use crate::input::{Conn, Input, Leadership, Output, View};
-use crate::leader::Lead;
+use crate::leader::Leader;
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::{LedgerCommand, State};
 use crate::peer::{LedgerMessage, PeerMessage, Via};
@@ -31,7 +31,7 @@ use crate::replication::compaction::Compaction;
 use crate::replication::hashes::Hashes;
 use crate::replication::proposals::{Outstanding, Waiter};
 use crate::sessions::connections::Phase;
-use crate::sessions::files::{FileAsker, Files};
+use crate::sessions::files::{FileReads, Requester};
 use crate::sessions::site_plans::SentPlans;
 use crate::sessions::site_reports::{generations_reported, override_reported};
 use crate::sessions::trash::volume_trashed;
@@ -42,7 +42,7 @@ use crate::stats::Stats;
 const HOUSEKEEPING: Duration = Duration::from_millis(75);
 
 /// The longest lease extension that an agent gets for a planned restart. Ours.
-const RESTART_MOST: Duration = Duration::from_secs(60);
+const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// The state machine of one master.
 ///
@@ -57,13 +57,13 @@ pub struct Master {
     hashes: Hashes,
     autopilot: Autopilot,
     sessions: SessionManager,
-    files: Files,
+    files: FileReads,
     plans: SentPlans,
     frameworks: Frameworks,
     reads: Reads,
     kv: KvRequests,
-    lead: Option<Box<Lead>>,
-    dice: Dice,
+    leader: Option<Box<Leader>>,
+    rng: Dice,
     /// The next check of timeouts.
     housekeeping: Instant,
     /// The deadline of the leadership transfer during a shutdown.
@@ -76,11 +76,11 @@ impl Master {
     /// # Errors
     /// [`StartError`] if Raft cannot start from the log or the configuration.
     pub fn new(config: Config, now: Instant, recovered: Recovered) -> Result<Master, StartError> {
-        let dice = Dice::new(config.seed);
+        let rng = Dice::new(config.seed);
         let mut raft = shoal_quorum::Config::new(
             config.raft,
             config.generation,
-            dice.child("quorum").next_u64(),
+            rng.child("quorum").next_u64(),
         );
         raft.tick = config.tuning.raft_tick;
         let quorum = Quorum::new(raft, now, recovered)?;
@@ -90,17 +90,17 @@ impl Master {
             hashes: Hashes::default(),
             autopilot: Autopilot::default(),
             sessions: SessionManager::default(),
-            files: Files::default(),
+            files: FileReads::default(),
             plans: SentPlans::default(),
             frameworks: Frameworks::default(),
             reads: Reads::default(),
             kv: KvRequests::default(),
-            lead: None,
-            dice: dice.child("master"),
+            leader: None,
+            rng: rng.child("master"),
             housekeeping: now,
             stopping: None,
         };
-        master.hear_quorum();
+        master.poll_raft();
         while master.apply_next() {}
         Ok(master)
     }
@@ -118,7 +118,7 @@ impl Master {
                 replica.step_raft(RaftInput::Wake);
                 if self.housekeeping <= now {
                     self.housekeeping = now + HOUSEKEEPING;
-                    self.keep_house();
+                    self.check_timeouts();
                 }
             }
             Input::Calendar(wall) => replica.wall = wall,
@@ -126,22 +126,22 @@ impl Master {
                 from,
                 node,
                 message,
-            } => self.peer_says(from, node, message),
+            } => self.on_peer_message(from, node, message),
             Input::PeerBroken(peer) => replica.step_raft(RaftInput::StreamBroken { peer }),
             Input::Persisted(ticket) => replica.step_raft(RaftInput::Persisted { ticket }),
             Input::SnapshotSaved(index) => replica.step_raft(RaftInput::SnapshotSaved { index }),
             Input::DiskFull => {
                 replica.step_raft(RaftInput::DiskFull);
-                self.step_aside();
+                self.on_disk_full();
             }
             Input::DiskHasRoom => {
                 replica.disk_full = false;
                 replica.step_raft(RaftInput::DiskHasRoom);
             }
             Input::SnapshotReady { index, chunks } => {
-                self.compaction.image_ready(replica, index, chunks)
+                self.compaction.snapshot_ready(replica, index, chunks)
             }
-            Input::Session { conn, message } => self.agent_says(conn, message),
+            Input::Session { conn, message } => self.on_agent_message(conn, message),
             Input::SessionConnected { conn, protocol } => {
                 self.sessions.protocols.opened(conn, protocol)
             }
@@ -151,15 +151,15 @@ impl Master {
             }
             Input::Subscribe { conn, framework } => {
                 self.frameworks
-                    .subscribe(replica, &mut self.dice, conn, *framework)
+                    .subscribe(replica, &mut self.rng, conn, *framework)
             }
             Input::StreamClosed(conn) => self.frameworks.stream_closed(replica, conn),
             Input::Request { ask, request } => self.request(ask, request),
             Input::Kv { ask, request } => self.kv_request(ask, request),
-            Input::Member(event) => replica.members.member_changed(event),
+            Input::Member(event) => replica.members.on_event(event),
             Input::Shutdown => self.shut_down(),
         }
-        self.hear_quorum();
+        self.poll_raft();
     }
 
     /// The next output. Call this until it returns `None`.
@@ -206,8 +206,8 @@ impl Master {
         let is_due = self.housekeeping <= self.replica.now;
         let tick = self.replica.quorum.next_deadline().filter(|_| !is_due);
         let tick = tick.unwrap_or(self.housekeeping);
-        let lead = self.lead.as_ref();
-        let decision = lead.and_then(|it| it.next_deadline(&self.replica));
+        let leader = self.leader.as_ref();
+        let decision = leader.and_then(|it| it.next_deadline(&self.replica));
         Some(tick.min(decision.unwrap_or(Instant::NEVER)))
     }
 
@@ -231,10 +231,10 @@ impl Master {
     }
 
     pub fn stats(&self) -> Stats {
-        let lead = self.lead.as_deref();
+        let leader = self.leader.as_deref();
         Stats {
-            commands_dropped: lead.map_or(0, |lead| lead.queue.dropped()),
-            removal_paused: lead.is_some_and(|lead| lead.leases.is_paused()),
+            commands_dropped: leader.map_or(0, |leader| leader.queue.dropped()),
+            removal_paused: leader.is_some_and(|leader| leader.leases.is_paused()),
             sessions: self.sessions.session_count() as u64,
             streams: self.frameworks.stream_count() as u64,
             learners: self.replica.status.membership.learners.len() as u64,
@@ -255,24 +255,25 @@ impl Master {
     /// Makes the due decisions, and forwards or proposes all pending commands.
     fn flush(&mut self) {
         self.sessions.flush_updates(&mut self.replica);
-        if self.replica.lazy.is_due(self.replica.now) {
-            self.replica
-                .flush_due(|replica, declines| self.frameworks.repeat_offers(replica, declines));
+        if self.replica.declines.is_due(self.replica.now) {
+            self.replica.flush_due_declines(|replica, declines| {
+                self.frameworks.repeat_offers(replica, declines)
+            });
         }
-        if let Some(lead) = &mut self.lead {
-            lead.lead_on(&mut self.replica, &mut self.autopilot);
-        }
-        self.send_proposals();
-        if let Some(lead) = &self.lead {
-            lead.offer_again(&mut self.replica);
+        if let Some(leader) = &mut self.leader {
+            leader.tick(&mut self.replica, &mut self.autopilot);
         }
         self.send_proposals();
-        if let Some(lead) = &mut self.lead {
-            lead.propose(&mut self.replica);
+        if let Some(leader) = &self.leader {
+            leader.offer_again(&mut self.replica);
         }
-        self.hear_quorum();
-        if let Some(lead) = &mut self.lead {
-            lead.guests.tell_guests(&mut self.replica);
+        self.send_proposals();
+        if let Some(leader) = &mut self.leader {
+            leader.propose(&mut self.replica);
+        }
+        self.poll_raft();
+        if let Some(leader) = &mut self.leader {
+            leader.clients.send_outcomes(&mut self.replica);
         }
     }
 
@@ -303,20 +304,20 @@ impl Master {
         }
     }
 
-    fn peer_says(&mut self, from: RaftId, node: NodeId, message: PeerMessage) {
+    fn on_peer_message(&mut self, from: RaftId, node: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::Raft(message) => {
                 self.replica.step_raft(RaftInput::Receive { from, message });
             }
-            PeerMessage::Ledger(message) => self.ledger_says(from, node, message),
+            PeerMessage::Ledger(message) => self.on_ledger_message(from, node, message),
         }
     }
 
-    fn ledger_says(&mut self, from: RaftId, node: NodeId, message: LedgerMessage) {
+    fn on_ledger_message(&mut self, from: RaftId, node: NodeId, message: LedgerMessage) {
         let replica = &mut self.replica;
         match message {
             LedgerMessage::Forward { lowest, commands } => {
-                self.take_forward(from, node, lowest, commands)
+                self.on_forward(from, node, lowest, commands)
             }
             LedgerMessage::Refused { request, refused } => {
                 if let Some(Outstanding { waiter, .. }) = replica.proposals.settle(request) {
@@ -331,19 +332,19 @@ impl Master {
                 tasks,
             } => {
                 // This replica may lag behind the sender's linearizable read.
-                self.when_certain(Then::ReconcileHere(framework, stream, tasks));
+                self.after_read(AfterRead::ReconcileHere(framework, stream, tasks));
             }
             LedgerMessage::ReadFile { agent, read } => {
                 let request = read.request;
-                let asker = FileAsker::Peer {
+                let requester = Requester::Peer {
                     raft: from,
                     request,
                 };
                 self.files
-                    .fetch_file(replica, &self.sessions, asker, agent, read);
+                    .read(replica, &self.sessions, requester, agent, read);
             }
             LedgerMessage::FilePiece { request, piece } => {
-                self.files.file_piece_relayed(replica, request, piece)
+                self.files.on_relayed_chunk(replica, request, piece)
             }
             LedgerMessage::Explain { request, framework } => {
                 self.explain_to(from, request, &framework);
@@ -352,12 +353,10 @@ impl Master {
                 self.reads.explained(replica, request, explained);
             }
             LedgerMessage::ToExecutor { agent, words } => {
-                self.sessions
-                    .say_to_executor(replica, Via::Relayed, agent, words);
+                self.sessions.relay(replica, Via::Relayed, agent, words);
             }
             LedgerMessage::ToFramework { agent, words } => {
-                self.frameworks
-                    .say_to_framework(replica, Via::Relayed, agent, words);
+                self.frameworks.relay(replica, Via::Relayed, agent, words);
             }
             LedgerMessage::OpenTunnel { agent, tunnel } => {
                 // The requester retries if the session is not here.
@@ -365,44 +364,41 @@ impl Master {
                     .open_tunnel(replica, Via::Relayed, agent, tunnel);
             }
             LedgerMessage::KvTouch { request, sessions } => {
-                self.when_certain(Then::KvTouch(Toucher::Peer(from, request), sessions));
+                self.after_read(AfterRead::KvTouch(Toucher::Peer(from, request), sessions));
             }
             LedgerMessage::KvTouched { request, sessions } => {
                 self.kv.touched(replica, request, sessions)
             }
-            LedgerMessage::Hash { index, hash } => {
-                self.hashes.compare_hash(replica, from, index, hash)
-            }
+            LedgerMessage::Hash { index, hash } => self.hashes.compare(replica, from, index, hash),
             LedgerMessage::Removed { raft, incarnation } => {
-                replica.told_removed(from, raft, incarnation)
+                replica.on_removal_notice(from, raft, incarnation)
             }
         }
     }
 
     /// Checks all timeouts, about ten times a second.
-    fn keep_house(&mut self) {
+    fn check_timeouts(&mut self) {
         self.replica.note_leader();
         for expired in self.replica.proposals.expire(self.replica.now) {
             self.refuse(expired.waiter, Refused::Unanswered);
         }
         self.reads.expire_explanations(&mut self.replica);
         self.kv.expire_touches(&mut self.replica);
-        self.files.keep_files(&mut self.replica, &self.sessions);
-        self.sessions.keep_sessions(&mut self.replica);
+        self.files.tick(&mut self.replica, &self.sessions);
+        self.sessions.tick(&mut self.replica);
         self.sessions.check_starts(&mut self.replica);
-        self.plans
-            .send_site_plans(&mut self.replica, &self.sessions);
+        self.plans.send(&mut self.replica, &self.sessions);
         self.sessions.watch_dependencies(&mut self.replica);
-        self.frameworks.keep_streams(&mut self.replica);
+        self.frameworks.tick(&mut self.replica);
         self.replica.announce();
         self.replica.watch_voters();
         if let Some(masters) = self.replica.watch_disks() {
             self.refuse_waiting(masters);
         }
-        self.hashes.share_hash(&mut self.replica);
+        self.hashes.broadcast(&mut self.replica);
         let idle = self.replica.now.since(self.replica.applied_at);
         if self.compaction.is_due_when_idle(idle) && self.replica.disk_refusal().is_none() {
-            self.compaction.take_image(&mut self.replica);
+            self.compaction.take_snapshot(&mut self.replica);
         }
         if self.stopping.is_some_and(|by| by <= self.replica.now) {
             self.stopping = None;
@@ -431,8 +427,8 @@ impl Master {
 
     /// The number of decline filters of each role. Only a leader has any.
     pub fn filters(&self) -> BTreeMap<Role, usize> {
-        let lead = self.lead.as_ref();
-        let filters = lead.and_then(|it| it.scheduler.allocation.filters());
+        let leader = self.leader.as_ref();
+        let filters = leader.and_then(|it| it.scheduler.allocation.filters());
         filters.unwrap_or_default()
     }
 
@@ -452,10 +448,10 @@ impl Master {
         true
     }
 
-    fn agent_says(&mut self, conn: Conn, message: AgentMessage) {
+    fn on_agent_message(&mut self, conn: Conn, message: AgentMessage) {
         let (replica, sessions) = (&mut self.replica, &mut self.sessions);
         if let AgentMessage::Hello(hello) = message {
-            sessions.agent_dials(replica, conn, hello);
+            sessions.on_hello(replica, conn, hello);
             return;
         }
         let phase = sessions.received(replica, conn, &message);
@@ -463,7 +459,7 @@ impl Master {
             return;
         };
         match message {
-            AgentMessage::Hello(_) => unreachable!("hellos were taken above"),
+            AgentMessage::Hello(_) => unreachable!("hellos are handled above"),
             AgentMessage::Update(update) => {
                 sessions.queue_updates(replica, conn, agent, epoch, [update])
             }
@@ -474,17 +470,14 @@ impl Master {
             // The agent has seen a newer session, so this one is obsolete.
             AgentMessage::Stale { .. } => sessions.drop_session(replica, conn),
             AgentMessage::Restarting { back_within } => {
-                let extension = back_within.min(RESTART_MOST);
+                let extension = back_within.min(RESTART_MAX);
                 submit_close(replica, agent, epoch, Some(extension));
                 sessions.close_connection(replica, conn);
             }
             AgentMessage::FilePiece { request, piece } => {
-                self.files.file_piece_from(replica, agent, request, piece)
+                self.files.on_agent_chunk(replica, agent, request, piece)
             }
-            AgentMessage::Words(words) => {
-                self.frameworks
-                    .say_to_framework(replica, Via::Here, agent, words)
-            }
+            AgentMessage::Words(words) => self.frameworks.relay(replica, Via::Here, agent, words),
             AgentMessage::Override(bytes) => override_reported(replica, agent, &bytes),
             AgentMessage::Generations(bytes) => generations_reported(replica, agent, bytes),
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),

@@ -23,7 +23,7 @@ const EXPLAINED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The action that runs once this replica has applied everything that was committed before the request.
 #[derive(Debug)]
-pub(crate) enum Then {
+pub(crate) enum AfterRead {
     /// Return the state.
     Show(Ask),
     /// Validate a call again that this replica would have refused.
@@ -49,7 +49,7 @@ pub(crate) enum Then {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     number: u64,
-    waiting: BTreeMap<ReadId, Then>,
+    waiting: BTreeMap<ReadId, AfterRead>,
     /// The queries to the leader, with their deadlines.
     explanations: BTreeMap<u64, (Ask, Instant)>,
 }
@@ -83,17 +83,17 @@ impl Reads {
 
 impl Master {
     /// Runs an action after a linearizable read. Refuses it if too many are pending.
-    pub(super) fn when_certain(&mut self, then: Then) {
+    pub(super) fn after_read(&mut self, then: AfterRead) {
         if self.reads.waiting.len() >= ASKS {
-            self.not_certain(then, Refused::Busy);
+            self.refuse_read(then, Refused::Busy);
             return;
         }
         if self.replica.is_read_only() {
-            self.certain(then);
+            self.run_after_read(then);
             return;
         }
         if let Some(refused) = self.replica.disk_refusal() {
-            self.not_certain(then, refused);
+            self.refuse_read(then, refused);
             return;
         }
         self.reads.number += 1;
@@ -104,57 +104,59 @@ impl Master {
 
     pub(super) fn read_ready(&mut self, context: ReadId) {
         if let Some(then) = self.reads.waiting.remove(&context) {
-            self.certain(then);
+            self.run_after_read(then);
         }
     }
 
     /// Starts all waiting reads again, so that a full disk answers them.
     pub(super) fn retry_reads(&mut self) {
         for then in std::mem::take(&mut self.reads.waiting).into_values() {
-            self.when_certain(then);
+            self.after_read(then);
         }
     }
 
-    pub(super) fn certain(&mut self, then: Then) {
+    pub(super) fn run_after_read(&mut self, then: AfterRead) {
         match then {
-            Then::Show(ask) => {
+            AfterRead::Show(ask) => {
                 let view = self.replica.view();
                 self.replica.answer(ask, Answer::State(view));
             }
-            Then::KvSync(ask) => kv_synced(&mut self.replica, ask),
-            Then::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
-            Then::Call(ask, call) => self.call_again(ask, call),
-            Then::Reconcile(ask, framework, stream, tasks) => {
-                self.reconcile_certain(ask, framework, stream, tasks);
+            AfterRead::KvSync(ask) => kv_synced(&mut self.replica, ask),
+            AfterRead::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
+            AfterRead::Call(ask, call) => self.call_after_read(ask, call),
+            AfterRead::Reconcile(ask, framework, stream, tasks) => {
+                self.reconcile_after_read(ask, framework, stream, tasks);
             }
-            Then::ReconcileHere(framework, stream, tasks) => {
+            AfterRead::ReconcileHere(framework, stream, tasks) => {
                 self.frameworks
                     .reconcile_here(&mut self.replica, &framework, stream, &tasks);
             }
-            Then::ReadFile(ask, read) => self.read_file_again(ask, read),
-            Then::Kill(ask, framework, task, grace) => {
-                self.kill_again(ask, &framework, &task, grace);
+            AfterRead::ReadFile(ask, read) => self.start_file_read(ask, read),
+            AfterRead::Kill(ask, framework, task, grace) => {
+                self.kill_task(ask, &framework, &task, grace);
             }
         }
     }
 
     pub(super) fn read_failed(&mut self, context: ReadId) {
         if let Some(then) = self.reads.waiting.remove(&context) {
-            self.not_certain(then, Refused::Unavailable);
+            self.refuse_read(then, Refused::Unavailable);
         }
     }
 
-    fn not_certain(&mut self, then: Then, refused: Refused) {
+    fn refuse_read(&mut self, then: AfterRead, refused: Refused) {
         let ask = match then {
-            Then::Show(ask)
-            | Then::Call(ask, _)
-            | Then::Reconcile(ask, ..)
-            | Then::ReadFile(ask, ..)
-            | Then::Kill(ask, ..) => ask,
+            AfterRead::Show(ask)
+            | AfterRead::Call(ask, _)
+            | AfterRead::Reconcile(ask, ..)
+            | AfterRead::ReadFile(ask, ..)
+            | AfterRead::Kill(ask, ..) => ask,
             // The call is already acknowledged. The framework repeats it if no update arrives.
-            Then::ReconcileHere(..) => return,
-            Then::KvSync(ask) => return self.replica.kv_answer(ask, Err(refused)),
-            Then::KvTouch(toucher, _) => return refuse_touch(&mut self.replica, toucher, refused),
+            AfterRead::ReconcileHere(..) => return,
+            AfterRead::KvSync(ask) => return self.replica.kv_answer(ask, Err(refused)),
+            AfterRead::KvTouch(toucher, _) => {
+                return refuse_touch(&mut self.replica, toucher, refused);
+            }
         };
         self.refuse(Waiter::Ask(ask), refused);
     }
@@ -181,8 +183,8 @@ impl Master {
     }
 
     fn explain_here(&mut self, framework: &FrameworkId) -> Option<Explanation> {
-        let lead = self.lead.as_mut()?;
-        let allocation = &mut lead.scheduler.allocation;
+        let leader = self.leader.as_mut()?;
+        let allocation = &mut leader.scheduler.allocation;
         allocation.explain(framework, self.replica.now, &self.replica.state)
     }
 

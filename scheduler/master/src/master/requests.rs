@@ -8,11 +8,12 @@ use shoal_api::executor::Dismissal;
 use shoal_api::session::FileRead;
 use shoal_api::{AgentId, FormatLevel, FrameworkId, Plant, StreamId, TaskId, TaskKey, Term};
 use shoal_builtin::RunsCommand;
+use shoal_kv::Action;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
 use shoal_quorum::MembershipChange;
 
 use super::Master;
-use super::reads::Then;
+use super::reads::AfterRead;
 use crate::input::{Answer, Ask, Request};
 use crate::ledger::built_in::{is_built_in_at, jobs_framework};
 use crate::ledger::compat::launch_level::reject_undecodable;
@@ -23,25 +24,26 @@ use crate::replication::autopilot::transfer;
 use crate::replication::declines::Decline;
 use crate::replication::proposals::Waiter;
 use crate::replication::upgrade::may_raise;
-use crate::sessions::files::FileAsker;
+use crate::sessions::files::Requester;
 
 impl Master {
     pub(super) fn request(&mut self, ask: Ask, request: Request) {
+        let replica = &mut self.replica;
         match request {
             Request::Call(call) => self.call(ask, call),
-            Request::Read => self.when_certain(Then::Show(ask)),
-            Request::ReadStale => self.certain(Then::Show(ask)),
+            Request::Read => self.after_read(AfterRead::Show(ask)),
+            Request::ReadStale => self.run_after_read(AfterRead::Show(ask)),
             Request::CreateRun(spec) => match spec.check() {
-                Ok(()) => self.founded(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
-                Err(refusal) => self.replica.refuse(ask, Refused::Run(refusal)),
+                Ok(()) => self.write(ask, LedgerCommand::Runs(RunsCommand::Create(spec))),
+                Err(refusal) => replica.refuse(ask, Refused::Run(refusal)),
             },
             Request::CreateRunWith(spec, secrets, demands) => {
                 let command = RunsCommand::create_with(spec, secrets, demands);
-                self.founded(ask, LedgerCommand::Runs(command));
+                self.write(ask, LedgerCommand::Runs(command));
             }
-            Request::ChangeServices(command) => self.founded(ask, LedgerCommand::Services(command)),
-            Request::ChangeJobs(command) => self.founded(ask, LedgerCommand::Jobs(command)),
-            Request::Batch(steps) => self.founded(ask, LedgerCommand::Batch(steps)),
+            Request::ChangeServices(command) => self.write(ask, LedgerCommand::Services(command)),
+            Request::ChangeJobs(command) => self.write(ask, LedgerCommand::Jobs(command)),
+            Request::Batch(steps) => self.write(ask, LedgerCommand::Batch(steps)),
             Request::KillRun(run) => {
                 let command = LedgerCommand::Runs(RunsCommand::Kill(run));
                 self.submit(command, Waiter::Ask(ask));
@@ -50,7 +52,7 @@ impl Master {
                 framework,
                 task,
                 grace,
-            } => self.when_certain(Then::Kill(ask, framework, task, grace)),
+            } => self.after_read(AfterRead::Kill(ask, framework, task, grace)),
             Request::RemoveFramework(framework) => self.remove_framework(ask, framework),
             Request::OperateAgent {
                 agent,
@@ -62,15 +64,15 @@ impl Master {
                     change,
                     principal,
                 };
-                self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
+                self.order(ask, command);
             }
             Request::Explain(framework) => self.explain(ask, framework),
             Request::UpdateWeights(weights) => {
                 self.order(ask, OffersCommand::WeightsUpdated { weights });
             }
             Request::OrderAgent(order) => self.order(ask, OffersCommand::AgentOrdered(order)),
-            Request::Drain(command) => self.founded(ask, LedgerCommand::Drains(command)),
-            Request::ChangeRecords(writes) => self.founded(ask, LedgerCommand::Records(writes)),
+            Request::Drain(command) => self.write(ask, LedgerCommand::Drains(command)),
+            Request::ChangeRecords(writes) => self.write(ask, LedgerCommand::Records(writes)),
             Request::ChangeQuotas(change) => self.order(ask, OffersCommand::QuotasChanged(change)),
             Request::Maintain(order) => {
                 let command = MaintenanceCommand::Ordered(order);
@@ -84,17 +86,14 @@ impl Master {
                 length,
             } => self.read_file(ask, framework, task, file, offset, length),
             Request::OpenTunnel { agent, tunnel } => {
-                self.sessions
-                    .open_tunnel(&mut self.replica, Via::Here, agent, tunnel);
-                self.replica.answer(ask, Answer::Done);
+                self.sessions.open_tunnel(replica, Via::Here, agent, tunnel);
+                replica.answer(ask, Answer::Done);
             }
-            Request::TransferLeadership(to) => transfer(&mut self.replica, ask, to),
+            Request::TransferLeadership(to) => transfer(replica, ask, to),
             Request::RemoveMaster(id) => self.change_quorum(ask, MembershipChange::Remove { id }),
             Request::PromoteMaster(id) => self.change_quorum(ask, MembershipChange::Promote { id }),
             Request::FinalizeUpgrade => self.finalize_upgrade(ask),
-            Request::WriteKv(write) => {
-                self.submit_kv(Waiter::Ask(ask), shoal_kv::Action::Write(*write), true)
-            }
+            Request::WriteKv(it) => self.submit_kv(Waiter::Ask(ask), Action::Write(*it), true),
             Request::Fenced(term, request) => self.fenced(ask, term, *request),
         }
     }
@@ -117,7 +116,7 @@ impl Master {
             grace,
         } = request
         {
-            self.kill_again(ask, &framework, &task, grace);
+            self.kill_task(ask, &framework, &task, grace);
         } else {
             self.request(ask, request);
         }
@@ -125,7 +124,7 @@ impl Master {
     }
 
     /// Submits a command that needs a bootstrapped cluster, such as one for a built-in framework.
-    fn founded(&mut self, ask: Ask, command: LedgerCommand) {
+    fn write(&mut self, ask: Ask, command: LedgerCommand) {
         match self.replica.state.charter.identity() {
             Some(_) => self.submit(command, Waiter::Ask(ask)),
             None => self.replica.refuse(ask, Refused::Unavailable),
@@ -147,12 +146,12 @@ impl Master {
         match check_call(&self.replica.state, &call) {
             Ok(()) => self.submit_call(ask, call),
             // This replica may lag. A linearizable read costs a round trip, but no write.
-            Err(_) => self.when_certain(Then::Call(ask, call)),
+            Err(_) => self.after_read(AfterRead::Call(ask, call)),
         }
     }
 
     /// Validates a call after a linearizable read, so a refusal is final.
-    pub(super) fn call_again(&mut self, ask: Ask, call: FrameworkCall) {
+    pub(super) fn call_after_read(&mut self, ask: Ask, call: FrameworkCall) {
         match check_call(&self.replica.state, &call) {
             Ok(()) => self.submit_call(ask, call),
             Err(refusal) => self.replica.refuse(ask, Refused::Offers(refusal)),
@@ -216,12 +215,8 @@ impl Master {
             | Call::Shutdown { .. }
             | Call::Update(_)) => command_of(framework, stream, call),
             Call::Words(agent, said) => {
-                self.sessions.say_to_executor(
-                    &mut self.replica,
-                    Via::Here,
-                    agent,
-                    said.by(framework),
-                );
+                self.sessions
+                    .relay(&mut self.replica, Via::Here, agent, said.by(framework));
                 self.replica.answer(ask, Answer::Done);
                 return;
             }
@@ -229,7 +224,7 @@ impl Master {
                 return self.reconcile(ask, framework, stream, tasks);
             }
         };
-        self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
+        self.order(ask, command);
     }
 
     fn reconcile(
@@ -240,24 +235,24 @@ impl Master {
         tasks: Vec<ReconcileTask>,
     ) {
         if self.replica.config.plants.has(Plant::ReconcileStale) {
-            self.reconcile_certain(ask, framework, stream, tasks);
+            self.reconcile_after_read(ask, framework, stream, tasks);
         } else {
-            self.when_certain(Then::Reconcile(ask, framework, stream, tasks));
+            self.after_read(AfterRead::Reconcile(ask, framework, stream, tasks));
         }
     }
 
     fn decline(&mut self, ask: Ask, decline: Decline) {
         let is_held = self.frameworks.holds(&decline.framework, decline.stream);
-        if is_held && !self.replica.lazy.is_full() {
+        if is_held && !self.replica.declines.is_full() {
             // If this master fails first, its stream closes, which returns the offers too.
-            self.replica.decline_lazily(decline);
+            self.replica.defer_decline(decline);
             self.replica.answer(ask, Answer::Done);
             return;
         }
         self.order(ask, decline.into_command());
     }
 
-    pub(super) fn reconcile_certain(
+    pub(super) fn reconcile_after_read(
         &mut self,
         ask: Ask,
         framework: FrameworkId,
@@ -293,7 +288,7 @@ impl Master {
         }
     }
 
-    pub(super) fn kill_again(
+    pub(super) fn kill_task(
         &mut self,
         ask: Ask,
         framework: &FrameworkId,
@@ -307,7 +302,7 @@ impl Master {
             .find_task(framework, task)
             .is_none()
         {
-            let refused = match whereabouts(&self.replica.state, framework, task) {
+            let refused = match locate_task(&self.replica.state, framework, task) {
                 Some(_) => Refused::TaskEnded(task.clone()),
                 None => Refused::NoSuchTask(task.clone()),
             };
@@ -321,7 +316,7 @@ impl Master {
             agent: None,
             grace,
         };
-        self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
+        self.order(ask, command);
     }
 
     fn remove_framework(&mut self, ask: Ask, framework: FrameworkId) {
@@ -333,7 +328,7 @@ impl Master {
         }
         let cause = RemovalCause::Operator;
         let command = OffersCommand::FrameworkRemoved { framework, cause };
-        self.submit(LedgerCommand::Offers(command), Waiter::Ask(ask));
+        self.order(ask, command);
     }
 
     fn read_file(
@@ -345,7 +340,7 @@ impl Master {
         offset: u64,
         length: u32,
     ) {
-        let is_known = whereabouts(&self.replica.state, &framework, &task).is_some();
+        let is_known = locate_task(&self.replica.state, &framework, &task).is_some();
         let task = TaskKey {
             framework,
             task,
@@ -359,21 +354,21 @@ impl Master {
             length,
         };
         match is_known {
-            true => self.read_file_again(ask, read),
-            false => self.when_certain(Then::ReadFile(ask, read)),
+            true => self.start_file_read(ask, read),
+            false => self.after_read(AfterRead::ReadFile(ask, read)),
         }
     }
 
     /// Points a read to the sandbox of its task, and starts it.
-    pub(super) fn read_file_again(&mut self, ask: Ask, mut read: FileRead) {
+    pub(super) fn start_file_read(&mut self, ask: Ask, mut read: FileRead) {
         let task = &read.task.task;
-        match whereabouts(&self.replica.state, &read.task.framework, task) {
+        match locate_task(&self.replica.state, &read.task.framework, task) {
             Some((agent, key)) => {
                 read.task = key;
-                self.files.fetch_file(
+                self.files.read(
                     &mut self.replica,
                     &self.sessions,
-                    FileAsker::Ask(ask),
+                    Requester::Ask(ask),
                     agent,
                     read,
                 );
@@ -386,7 +381,7 @@ impl Master {
     fn finalize_upgrade(&mut self, ask: Ask) {
         if self.replica.state.level() == FormatLevel::NEWEST {
             self.replica.answer(ask, Answer::Done);
-        } else if self.lead.is_none() {
+        } else if self.leader.is_none() {
             self.replica.refuse_follower(ask);
         } else if let Err(refused) = may_raise(&self.replica) {
             self.replica.refuse(ask, refused);
@@ -408,7 +403,7 @@ fn check_call(state: &State, call: &FrameworkCall) -> Result<(), Refusal> {
 }
 
 /// The agent of a task, and the task whose sandbox has its files. A reused id refers to its newest launch.
-fn whereabouts(
+fn locate_task(
     state: &State,
     framework: &FrameworkId,
     task: &TaskId,

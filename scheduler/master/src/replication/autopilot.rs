@@ -7,7 +7,7 @@ use shoal_api::{FormatLevel, Instant, Name, RaftId};
 use shoal_quorum::{ChangeRefusal, Input as RaftInput, MembershipChange, PeerProgress, RaftRole};
 
 use super::Replica;
-use super::members::Seen;
+use super::members::NodeState;
 use super::proposals::Decision;
 use crate::input::{Answer, Ask};
 use crate::ledger::metadata::CharterCommand;
@@ -25,14 +25,14 @@ const TRY_EVERY: Duration = Duration::from_secs(1);
 /// The pending membership change of an operator, and the pace of automatic ones.
 #[derive(Debug, Default)]
 pub(crate) struct Autopilot {
-    asked: Option<(MembershipChange, Ask)>,
+    pending: Option<(MembershipChange, Ask)>,
     try_at: Instant,
 }
 
 impl Autopilot {
     /// Fails the operator's request, whose outcome this master cannot know.
     pub(crate) fn leadership_lost(&mut self, replica: &mut Replica) {
-        if let Some((_, ask)) = self.asked.take() {
+        if let Some((_, ask)) = self.pending.take() {
             replica.refuse(ask, Refused::Unanswered);
         }
     }
@@ -47,7 +47,7 @@ impl Autopilot {
             replica.refuse_follower(ask);
             return;
         }
-        if let Some((_, earlier)) = self.asked.replace((change, ask)) {
+        if let Some((_, earlier)) = self.pending.replace((change, ask)) {
             let why = Arc::from("another change was requested before this one was confirmed");
             replica.refuse(earlier, Refused::Quorum(why));
         }
@@ -55,19 +55,19 @@ impl Autopilot {
     }
 
     /// As leader: proposes at most one membership change. A new learner must support `level`.
-    pub(crate) fn keep_quorum(&mut self, replica: &mut Replica, level: FormatLevel) {
+    pub(crate) fn tick(&mut self, replica: &mut Replica, level: FormatLevel) {
         if self.try_at > replica.now {
             return;
         }
         self.try_at = replica.now + TRY_EVERY;
         forget_removed(replica);
-        tell_removed(replica);
+        notify_removed(replica);
         let membership = &replica.status.membership;
         if membership.is_joint() {
             return;
         }
         let progress = replica.quorum.progress();
-        let change = replacement(replica, &progress).or_else(|| newcomer(replica, level));
+        let change = replacement(replica, &progress).or_else(|| new_learner(replica, level));
         if let Some(change) = change {
             replica.step_raft(RaftInput::Change(change));
         }
@@ -79,10 +79,10 @@ impl Autopilot {
         change: MembershipChange,
         reason: &ChangeRefusal,
     ) {
-        if let Some((asked, ask)) = self.asked
-            && asked == change
+        if let Some((pending, ask)) = self.pending
+            && pending == change
         {
-            self.asked = None;
+            self.pending = None;
             let why = std::sync::Arc::from(reason.to_string());
             replica.refuse(ask, Refused::Quorum(why));
         }
@@ -91,7 +91,7 @@ impl Autopilot {
     /// Answers the operator's request if the new membership fulfils it.
     pub(crate) fn membership_applied(&mut self, replica: &mut Replica) {
         replica.watch_voters();
-        let Some((change, ask)) = self.asked else {
+        let Some((change, ask)) = self.pending else {
             return;
         };
         let membership = &replica.status.membership;
@@ -104,7 +104,7 @@ impl Autopilot {
             }
         };
         if done {
-            self.asked = None;
+            self.pending = None;
             replica.answer(ask, Answer::Done);
         }
     }
@@ -136,7 +136,7 @@ fn forget_removed(replica: &mut Replica) {
 
 /// Notifies removed masters that are still running. Raft ignores them, so they would otherwise wait for a leader
 /// forever.
-fn tell_removed(replica: &mut Replica) {
+fn notify_removed(replica: &mut Replica) {
     let ours = replica.config.cluster.to_string();
     let incarnation = replica.state.incarnation();
     let alive = replica.members.alive();
@@ -149,13 +149,13 @@ fn tell_removed(replica: &mut Replica) {
 }
 
 /// Adds a live master outside the quorum as a learner, if it supports the format level.
-fn newcomer(replica: &Replica, level: FormatLevel) -> Option<MembershipChange> {
+fn new_learner(replica: &Replica, level: FormatLevel) -> Option<MembershipChange> {
     let membership = &replica.status.membership;
     if membership.members().len() >= MEMBERS_MOST {
         return None;
     }
     let ours = replica.config.cluster.to_string();
-    let fits = |seen: &Seen| seen.cluster.as_ref().is_none_or(|cluster| *cluster == ours);
+    let fits = |seen: &NodeState| seen.cluster.as_ref().is_none_or(|cluster| *cluster == ours);
     let alive = replica.members.alive();
     alive
         .filter(|seen| fits(seen) && seen.process.level >= level)
@@ -176,11 +176,13 @@ fn replacement(replica: &Replica, progress: &[PeerProgress]) -> Option<Membershi
     for new in learners.iter().filter(|id| caught_up(id)) {
         let name = replica.members.name_of(*new);
         let voters = &replica.status.membership.voters;
-        let older_self = voters.iter().find(|old| {
-            name.is_some() && name_of(replica, **old) == name && !replica.members.carries(**old)
+        let same_name = voters.iter().find(|old| {
+            name.is_some()
+                && name_of(replica, **old) == name
+                && !replica.members.has_live_node(**old)
         });
         let dead = || voters.iter().find(|old| is_dead(replica, **old, progress));
-        if let Some(old) = older_self.or_else(dead) {
+        if let Some(old) = same_name.or_else(dead) {
             return Some(MembershipChange::Replace {
                 old: *old,
                 new: *new,

@@ -23,7 +23,7 @@ pub(crate) struct Compaction {
     log_bytes: u64,
     is_forced: bool,
     /// Whether the shell is serializing a snapshot.
-    imaging: bool,
+    is_serializing: bool,
 }
 
 impl Compaction {
@@ -64,11 +64,11 @@ impl Compaction {
         unchanged_for >= IDLE && self.log_bytes >= IDLE_LOG_BYTES.max(self.snapshot_bytes / 2)
     }
 
-    pub(crate) fn take_image(&mut self, replica: &mut Replica) {
-        if self.imaging {
+    pub(crate) fn take_snapshot(&mut self, replica: &mut Replica) {
+        if self.is_serializing {
             return;
         }
-        self.imaging = true;
+        self.is_serializing = true;
         replica.stats.images += 1;
         let index = replica.quorum.applied();
         self.reset(index);
@@ -77,13 +77,13 @@ impl Compaction {
     }
 
     /// Passes a serialized snapshot to Raft.
-    pub(crate) fn image_ready(
+    pub(crate) fn snapshot_ready(
         &mut self,
         replica: &mut Replica,
         index: Index,
         chunks: std::sync::Arc<[Bytes]>,
     ) {
-        self.imaging = false;
+        self.is_serializing = false;
         self.measure(&chunks);
         let taken = RaftInput::SnapshotTaken { index, chunks };
         replica.step_raft(taken);

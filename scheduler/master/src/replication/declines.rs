@@ -22,10 +22,10 @@ const WAIT: Duration = Duration::from_secs(1);
 /// decline waits until its filter expires, and one entry both declines and repeats the offers. Ours.
 const WAIT_ALONE: Duration = Duration::from_secs(10);
 /// Offers of one batch are declined within this time, and are repeated as one batch. Ours.
-const TOGETHER: Duration = Duration::from_millis(200);
+const BATCH_WINDOW: Duration = Duration::from_millis(200);
 /// How often staggered declines wait for the last one, which merges their offers into one batch. Ours: each merge
 /// delays a framework by seconds, but each separate batch costs every disk a page per round.
-const GATHER: Duration = Duration::from_secs(60);
+const MERGE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A DECLINE call that is acknowledged but not submitted.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Decline {
 struct Waiting {
     since: Instant,
     /// The end of its wait.
-    over: Instant,
+    expires: Instant,
     decline: Decline,
 }
 
@@ -60,17 +60,17 @@ struct Waiting {
 /// # Invariants
 /// - at most [`limits::LAZY`] are deferred.
 #[derive(Debug, Default)]
-pub(crate) struct Lazy {
+pub(crate) struct DeferredDeclines {
     waiting: Vec<Waiting>,
     /// The time of the next check.
     due: Option<Instant>,
     /// Whether that check submits all of them.
-    hurried: bool,
+    flushes_all: bool,
     /// When staggered declines were last merged.
-    gathered: Option<Instant>,
+    merged_at: Option<Instant>,
 }
 
-impl Lazy {
+impl DeferredDeclines {
     /// Whether the limit is reached. Further declines are acknowledged after their commit.
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.len() >= limits::LAZY
@@ -81,85 +81,88 @@ impl Lazy {
     }
 
     /// Ends the wait if an applied entry holds more than offers and declines, because the cluster is then not idle.
-    pub(crate) fn hurry(&mut self, now: Instant, entry: &[Command]) {
-        if self.due.is_some() && !self.hurried && !entry.iter().all(is_quiet) {
-            self.hurried = true;
+    pub(crate) fn entry_applied(&mut self, now: Instant, entry: &[Command]) {
+        if self.due.is_some() && !self.flushes_all && !entry.iter().all(is_offer_traffic) {
+            self.flushes_all = true;
             self.due = Some(now);
         }
     }
 
     /// If a merge is due, the time until which expired declines wait for the others with short filters.
-    fn gather(&mut self, now: Instant) -> Option<Instant> {
-        if self.gathered.is_some_and(|at| now < at + GATHER) {
+    fn merge_until(&mut self, now: Instant) -> Option<Instant> {
+        if self.merged_at.is_some_and(|at| now < at + MERGE_INTERVAL) {
             return None;
         }
         let refused = |next: &&Waiting| next.decline.filters.refuse <= WAIT_ALONE;
         let back = || self.waiting.iter().filter(refused);
-        let last = back().map(|next| next.over).max()?;
+        let last = back().map(|next| next.expires).max()?;
         let longest = back().map(|next| last.since(next.since)).max()?;
         if last <= now || longest > WAIT_ALONE {
             return None;
         }
-        self.gathered = Some(now);
+        self.merged_at = Some(now);
         Some(last)
     }
 }
 
 /// Whether a command only makes or declines offers, as in an idle cluster.
-fn is_quiet(command: &Command) -> bool {
+fn is_offer_traffic(command: &Command) -> bool {
     command.module == Offers::NUMBER && OffersCommand::is_offering(&command.body)
 }
 
 impl Replica {
     /// Defers a decline on a stream that this master holds.
-    pub(crate) fn decline_lazily(&mut self, decline: Decline) {
-        debug_assert!(!self.lazy.is_full());
+    pub(crate) fn defer_decline(&mut self, decline: Decline) {
+        debug_assert!(!self.declines.is_full());
         let since = self.now;
-        let (over, due) = match wanting(&self.state) {
+        let (expires, due) = match roles_wanting_offers(&self.state) {
             0 | 1 => {
-                let over = since + decline.filters.refuse.clamp(WAIT, WAIT_ALONE);
-                (over, over + TOGETHER)
+                let expires = since + decline.filters.refuse.clamp(WAIT, WAIT_ALONE);
+                (expires, expires + BATCH_WINDOW)
             }
             _ => (since + WAIT, since + WAIT),
         };
-        self.lazy.waiting.push(Waiting {
+        self.declines.waiting.push(Waiting {
             since,
-            over,
+            expires,
             decline,
         });
-        self.lazy.due = Some(self.lazy.due.map_or(due, |first| first.min(due)));
+        self.declines.due = Some(self.declines.due.map_or(due, |first| first.min(due)));
     }
 
     /// Submits the expired declines unless `repeat` has offered their resources again. Submits all if another role
     /// wants offers.
-    pub(crate) fn flush_due(&mut self, repeat: impl FnOnce(&mut Replica, &[&Decline]) -> bool) {
-        if self.lazy.hurried || wanting(&self.state) > 1 {
-            self.flush_lazy();
+    pub(crate) fn flush_due_declines(
+        &mut self,
+        repeat: impl FnOnce(&mut Replica, &[&Decline]) -> bool,
+    ) {
+        if self.declines.flushes_all || roles_wanting_offers(&self.state) > 1 {
+            self.flush_declines();
             return;
         }
         let now = self.now;
-        if let Some(last) = self.lazy.gather(now) {
-            self.lazy.due = Some(last);
+        if let Some(last) = self.declines.merge_until(now) {
+            self.declines.due = Some(last);
             return;
         }
-        let waiting = std::mem::take(&mut self.lazy.waiting).into_iter();
-        let (over, rest): (Vec<_>, Vec<_>) = waiting.partition(|next| next.over <= now);
-        let declines = Vec::from_iter(over.iter().map(|next| &next.decline));
+        let waiting = std::mem::take(&mut self.declines.waiting).into_iter();
+        let (expired, rest): (Vec<_>, Vec<_>) = waiting.partition(|next| next.expires <= now);
+        let declines = Vec::from_iter(expired.iter().map(|next| &next.decline));
         let is_repeated =
             declines.iter().all(|it| it.filters.refuse <= WAIT_ALONE) && repeat(self, &declines);
         if !is_repeated {
-            self.submit_declines(over);
+            self.submit_declines(expired);
         }
-        let first = rest.iter().map(|next| next.over).min();
-        self.lazy.due = first.map(|first| first + TOGETHER);
-        self.lazy.waiting = rest;
+        let first = rest.iter().map(|next| next.expires).min();
+        self.declines.due = first.map(|first| first + BATCH_WINDOW);
+        self.declines.waiting = rest;
     }
 
     /// Submits all deferred declines.
-    pub(super) fn flush_lazy(&mut self) {
-        self.lazy.due = None;
-        self.lazy.hurried = false;
-        let all = std::mem::take(&mut self.lazy.waiting);
+    pub(super) fn flush_declines(&mut self) {
+        self.declines.due = None;
+        self.declines.flushes_all = false;
+        let all = std::mem::take(&mut self.declines.waiting);
         self.submit_declines(all);
     }
 
@@ -176,7 +179,7 @@ impl Replica {
 
 /// The number of framework roles that want offers, up to 2. Resources that one role declines are offered to
 /// another.
-pub(crate) fn wanting(state: &State) -> usize {
+pub(crate) fn roles_wanting_offers(state: &State) -> usize {
     let frameworks = state.offers.frameworks();
     frameworks
         .filter(|(_, row)| row.wants_offers())
@@ -186,7 +189,11 @@ pub(crate) fn wanting(state: &State) -> usize {
 }
 
 /// A copy of an offer to make again, provided that it holds all unallocated resources of its agent.
-pub(crate) fn as_it_went(state: &State, framework: &FrameworkId, id: OfferId) -> Option<NewOffer> {
+pub(crate) fn repeatable_offer(
+    state: &State,
+    framework: &FrameworkId,
+    id: OfferId,
+) -> Option<NewOffer> {
     let offer = &state.offers.offer(id)?.offer;
     let agent = state.offers.agent(offer.agent)?;
     let whole = agent.free.is_empty() && state.offers.offers_on(offer.agent).count() == 1;

@@ -10,7 +10,7 @@ use crate::limits::HASHES;
 use crate::peer::LedgerMessage;
 
 /// How often a master sends its hash to the others. Ours.
-const SHARE: std::time::Duration = std::time::Duration::from_secs(1);
+const BROADCAST_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// This replica's recent hashes, and the peers that disagree with them.
 #[derive(Debug, Default)]
@@ -40,11 +40,11 @@ impl Hashes {
     }
 
     /// Sends the newest hash if the index has advanced, and rechecks the hashes of peers that were ahead.
-    pub(crate) fn share_hash(&mut self, replica: &mut Replica) {
+    pub(crate) fn broadcast(&mut self, replica: &mut Replica) {
         if self.share_at > replica.now {
             return;
         }
-        self.share_at = replica.now + SHARE;
+        self.share_at = replica.now + BROADCAST_INTERVAL;
         let Some((index, hash)) = self.recent.back().copied() else {
             return;
         };
@@ -58,13 +58,13 @@ impl Hashes {
         }
         let ahead = std::mem::take(&mut self.ahead);
         for (from, (index, hash)) in ahead {
-            self.compare_hash(replica, from, index, hash);
+            self.compare(replica, from, index, hash);
         }
     }
 
     /// Compares a peer's hash. This replica halts if a majority of voters disagrees with it, or the only other voter
     /// does.
-    pub(crate) fn compare_hash(
+    pub(crate) fn compare(
         &mut self,
         replica: &mut Replica,
         from: RaftId,

@@ -17,7 +17,7 @@ pub const RAFT_TAG: &str = "raft_id";
 pub const CLUSTER_TAG: &str = "cluster";
 
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct NodeState {
     pub(crate) status: MemberStatus,
     pub(crate) name: Option<Name>,
     pub(crate) raft: Option<RaftId>,
@@ -27,7 +27,7 @@ pub(crate) struct Seen {
 
 #[derive(Debug, Default)]
 pub(crate) struct Members {
-    by_node: BTreeMap<NodeId, Seen>,
+    by_node: BTreeMap<NodeId, NodeState>,
     /// Since when each voter has had no live node. Every master tracks this, so that the timer survives a change of
     /// leader.
     missing: BTreeMap<RaftId, Instant>,
@@ -66,12 +66,12 @@ impl Members {
     }
 
     /// Whether a live node advertises this voter id.
-    pub(super) fn carries(&self, raft: RaftId) -> bool {
+    pub(super) fn has_live_node(&self, raft: RaftId) -> bool {
         let mut all = self.by_node.iter();
         all.any(|(node, seen)| seen.raft == Some(raft) && self.is_alive(*node))
     }
 
-    pub(super) fn alive(&self) -> impl Iterator<Item = &Seen> {
+    pub(super) fn alive(&self) -> impl Iterator<Item = &NodeState> {
         let alive = self.by_node.iter().filter(|it| self.is_alive(*it.0));
         alive.map(|(_, seen)| seen)
     }
@@ -105,10 +105,10 @@ impl Members {
     }
 
     /// Starts or stops the timer of each voter.
-    pub(super) fn look_for(&mut self, voters: &[RaftId], own: RaftId, now: Instant) {
+    pub(super) fn track_voters(&mut self, voters: &[RaftId], own: RaftId, now: Instant) {
         self.missing.retain(|raft, _| voters.contains(raft));
         for raft in voters {
-            if *raft == own || self.carries(*raft) {
+            if *raft == own || self.has_live_node(*raft) {
                 self.missing.remove(raft);
             } else {
                 self.missing.entry(*raft).or_insert(now);
@@ -116,7 +116,7 @@ impl Members {
         }
     }
 
-    pub(crate) fn member_changed(&mut self, event: MemberEvent) {
+    pub(crate) fn on_event(&mut self, event: MemberEvent) {
         match event {
             MemberEvent::Joined(member)
             | MemberEvent::StatusChanged(member)
@@ -134,7 +134,7 @@ impl Members {
             false => self.full.remove(&member.id),
         };
         let tag = |name: &str| member.tags.get(name).map(|value| value.to_string());
-        let seen = Seen {
+        let seen = NodeState {
             status: member.status,
             raft: tag(RAFT_TAG).and_then(|text| text.parse().ok()).map(RaftId),
             cluster: tag(CLUSTER_TAG).filter(|cluster| !cluster.is_empty()),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use shoal_api::{Incarnation, Instant, RaftId, Timestamp};
 use shoal_quorum::{Input as RaftInput, Quorum};
 
-use self::declines::Lazy;
+use self::declines::DeferredDeclines;
 use self::members::Members;
 use self::proposals::Proposals;
 use crate::config::{Config, MasterInfo};
@@ -42,7 +42,7 @@ pub(crate) struct Replica {
     /// When the newest commands were applied.
     pub(crate) applied_at: Instant,
     pub(crate) proposals: Proposals,
-    pub(crate) lazy: Lazy,
+    pub(crate) declines: DeferredDeclines,
     pub(crate) members: Members,
     pub(crate) stats: Stats,
     pub(crate) disk_full: bool,
@@ -71,7 +71,7 @@ impl Replica {
             quorum,
             status,
             applied_at: now,
-            lazy: Lazy::default(),
+            declines: DeferredDeclines::default(),
             members: Members::default(),
             stats: Stats::default(),
             disk_full: false,
@@ -103,7 +103,7 @@ impl Replica {
     }
 
     /// Whether the disk is full and other voters can take this master's clients.
-    pub(crate) fn stands_aside(&self) -> bool {
+    pub(crate) fn sheds_clients(&self) -> bool {
         self.disk_full && self.status.membership.voters.len() > 1
     }
 
@@ -118,7 +118,9 @@ impl Replica {
 
     /// Whether this master is the only voter and cannot write. Its state is then current without a read index.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.disk_full && self.status.membership.voters == [self.config.raft] && self.is_known()
+        self.disk_full
+            && self.status.membership.voters == [self.config.raft]
+            && self.is_registered()
     }
 
     /// Checks by gossip whether full disks on other masters block the quorum. Returns those masters.
@@ -144,7 +146,7 @@ impl Replica {
 
     /// Reports the addresses of all masters. This master's entry comes from its configuration: after a restart its row
     /// is stale until a leader commits the new one, and clients ask for the new leader before that.
-    pub(crate) fn share_book(&mut self) {
+    pub(crate) fn publish_masters(&mut self) {
         let mut book: Vec<MasterInfo> = self.state.charter.masters().cloned().collect();
         if let Some(own) = book.iter_mut().find(|row| row.raft == self.config.raft) {
             *own = self.own_row();
@@ -153,7 +155,7 @@ impl Replica {
     }
 
     /// Whether the ledger has this master's current generation. Until then it accepts no session or stream.
-    pub(crate) fn is_known(&self) -> bool {
+    pub(crate) fn is_registered(&self) -> bool {
         let row = self.state.charter.master(self.config.raft);
         row.is_some_and(|row| row.generation == self.config.generation)
     }
@@ -211,7 +213,8 @@ impl Replica {
     /// Records which voters have no live node.
     pub(crate) fn watch_voters(&mut self) {
         let voters = &self.status.membership.voters;
-        self.members.look_for(voters, self.config.raft, self.now);
+        self.members
+            .track_voters(voters, self.config.raft, self.now);
     }
 
     /// Halts if a notice of this master's removal is credible.
@@ -219,7 +222,12 @@ impl Replica {
     /// A member of its own quorum is trusted. Any other sender needs a newer incarnation, as after a restore, and this
     /// master must have had no leader for [`limits::ABANDONED`]. A false notice from outside therefore cannot halt a
     /// working cluster.
-    pub(crate) fn told_removed(&mut self, from: RaftId, raft: RaftId, incarnation: Incarnation) {
+    pub(crate) fn on_removal_notice(
+        &mut self,
+        from: RaftId,
+        raft: RaftId,
+        incarnation: Incarnation,
+    ) {
         let own = self.state.incarnation();
         let trusted = self.status.membership.contains(from);
         let abandoned =

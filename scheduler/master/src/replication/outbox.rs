@@ -29,7 +29,7 @@ impl Replica {
         self.emit(Output::Send { to, message });
     }
 
-    pub(crate) fn tell(&mut self, conn: Conn, notice: Notice) {
+    pub(crate) fn send_notice(&mut self, conn: Conn, notice: Notice) {
         self.stats.notices += 1;
         self.emit(Output::ToStream { conn, notice });
     }
@@ -64,7 +64,7 @@ impl Replica {
         self.refuse(ask, refused);
     }
 
-    pub(crate) fn tell_agent(&mut self, conn: Conn, message: MasterMessage) {
+    pub(crate) fn send_agent(&mut self, conn: Conn, message: MasterMessage) {
         self.emit(Output::ToAgent { conn, message });
     }
 
@@ -81,6 +81,6 @@ impl Replica {
             *highest = sequence.max(*highest);
             return;
         }
-        self.tell_agent(conn, MasterMessage::UpdateDurable { task, sequence });
+        self.send_agent(conn, MasterMessage::UpdateDurable { task, sequence });
     }
 }

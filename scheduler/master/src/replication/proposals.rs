@@ -189,7 +189,7 @@ impl Proposals {
     }
 
     /// Times out the commands that a client waits for. Facts and decisions stay.
-    pub fn take_asked(&mut self) -> Vec<Outstanding> {
+    pub fn take_requests(&mut self) -> Vec<Outstanding> {
         let asked = self.outstanding.iter();
         let asked = asked.filter(|(_, it)| it.expires != Instant::NEVER);
         self.time_out(asked.map(|(counter, _)| *counter).collect())

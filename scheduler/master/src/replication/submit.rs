@@ -61,7 +61,7 @@ impl Replica {
         command: LedgerCommand,
         waiter: Waiter,
     ) -> Submitted {
-        self.flush_lazy();
+        self.flush_declines();
         let expires = match waiter {
             Waiter::Ask(_) | Waiter::Kv(_) | Waiter::Session(_) | Waiter::Stream(_) => {
                 self.now + self.config.tuning.request_timeout
@@ -70,19 +70,19 @@ impl Replica {
         };
         // Facts and decisions bypass the limit: no client would retry them, and the agents and frameworks bound their
         // number.
-        let asked = !matches!(waiter, Waiter::Fact | Waiter::Decision(_));
-        if asked && !self.proposals.has_room() {
+        let has_client = !matches!(waiter, Waiter::Fact | Waiter::Decision(_));
+        if has_client && !self.proposals.has_room() {
             return Err(Refused::Busy);
         }
-        if asked && let Some(refused) = self.disk_refusal() {
+        if has_client && let Some(refused) = self.disk_refusal() {
             return Err(refused);
         }
         let (module, body) = command.encode();
-        let most = match asked {
+        let limit = match has_client {
             true => limits::ASKED_BYTES,
             false => limits::COMMAND_BYTES,
         };
-        if body.len() > most {
+        if body.len() > limit {
             return Err(Refused::TooLarge);
         }
         if let Waiter::Ask(ask) = &waiter

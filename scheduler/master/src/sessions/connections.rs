@@ -18,25 +18,25 @@ const CLOSE_AFTER: Duration = Duration::from_secs(15);
 /// failed for seconds by then, and closing the session only starts the lease timer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a launch may stay unanswered before a ping. An agent answers pings even if its disk stalls. Ours.
-const PING_ASKED: Duration = Duration::from_secs(1);
+const PING_AFTER_LAUNCH: Duration = Duration::from_secs(1);
 /// How long a ping may stay unanswered while a launch is, before the session is closed. The agent can then report to
 /// another master, or its runs can start elsewhere, before their deadline. A ping from before the launch counts too.
-const CLOSE_ASKED: Duration = Duration::from_millis(2_500);
+const CLOSE_AFTER_LAUNCH: Duration = Duration::from_millis(2_500);
 /// The most time between two checks that counts as silence. Ours: checks are 100 ms apart, and a master that stalled,
 /// for example on a snapshot, has neither pinged nor read meanwhile.
-const LOOKS_APART: Duration = Duration::from_millis(300);
-/// How long a redirected agent counts as connected without a connection. It is shorter than [`CLOSE_ASKED`], so a failed
+const CHECK_GAP_MAX: Duration = Duration::from_millis(300);
+/// How long a redirected agent counts as connected without a connection. It is shorter than [`CLOSE_AFTER_LAUNCH`], so a failed
 /// redirect delays a launch less than a silent agent does.
 const REDIRECT_GRACE: Duration = Duration::from_secs(2);
 
 /// Tasks in launch order, so that inserting a new one compares no strings.
 #[derive(Debug, Default)]
-pub struct Known(BTreeSet<(LaunchIndex, TaskKey)>);
+pub struct KnownTasks(BTreeSet<(LaunchIndex, TaskKey)>);
 
-impl Known {
-    pub fn reported(hello: &Hello) -> Known {
+impl KnownTasks {
+    pub fn reported(hello: &Hello) -> KnownTasks {
         let keys = hello.tasks.iter().map(|it| &it.assignment.key);
-        Known(keys.map(|key| (key.launch, key.clone())).collect())
+        KnownTasks(keys.map(|key| (key.launch, key.clone())).collect())
     }
 
     /// Whether it is new.
@@ -58,7 +58,7 @@ impl Known {
 pub struct Session {
     pub phase: Phase,
     /// Tasks that the agent has reported or was sent.
-    pub known: Known,
+    pub known: KnownTasks,
     /// The dependencies that were sent last.
     pub dependencies: Option<shoal_api::dependencies::Dependencies>,
     node: NodeId,
@@ -68,22 +68,22 @@ pub struct Session {
     /// When the unanswered ping was sent.
     pinged: Option<Instant>,
     /// When the first unanswered launch was sent.
-    asked: Option<Instant>,
+    launched: Option<Instant>,
     /// When the agent was last redirected to another master.
     redirected: Option<Instant>,
 }
 
 impl Session {
     /// Starts the timer for the reply to a launch.
-    pub fn ask(&mut self, now: Instant) {
-        self.asked.get_or_insert(now);
+    pub fn launch_sent(&mut self, now: Instant) {
+        self.launched.get_or_insert(now);
     }
 
     /// Discounts the time during which this master was stalled.
-    fn excuse(&mut self, deaf: Duration, now: Instant) {
+    fn discount_stall(&mut self, stall: Duration, now: Instant) {
         let times = [&mut self.heard].into_iter();
-        for at in times.chain(&mut self.pinged).chain(&mut self.asked) {
-            *at = (*at + deaf).min(now);
+        for at in times.chain(&mut self.pinged).chain(&mut self.launched) {
+            *at = (*at + stall).min(now);
         }
     }
 }
@@ -130,22 +130,28 @@ pub enum Due {
 /// # Invariants
 /// - `open` holds exactly the sessions whose phase is open, the newest of each agent.
 #[derive(Debug, Default)]
-pub struct Sessions {
+pub struct Connections {
     by_conn: BTreeMap<Conn, Session>,
     open: BTreeMap<AgentId, Conn>,
     /// Sessions that redirected agents have closed, with the end of their grace period.
     deferred_closes: BTreeMap<(AgentId, Epoch), Instant>,
-    /// The last call of [`Sessions::due`].
-    looked: Instant,
+    /// The last call of [`Connections::due`].
+    checked_at: Instant,
 }
 
-impl Sessions {
+impl Connections {
     pub fn len(&self) -> usize {
         self.by_conn.len()
     }
 
     /// Registers a hello. Returns false if the connection has already sent one.
-    pub fn begin(&mut self, conn: Conn, agent: &AgentInfo, known: Known, now: Instant) -> bool {
+    pub fn begin(
+        &mut self,
+        conn: Conn,
+        agent: &AgentInfo,
+        known: KnownTasks,
+        now: Instant,
+    ) -> bool {
         if self.by_conn.contains_key(&conn) {
             return false;
         }
@@ -157,7 +163,7 @@ impl Sessions {
             is_remote: agent.is_confined(),
             heard: now,
             pinged: None,
-            asked: None,
+            launched: None,
             redirected: None,
         };
         self.by_conn.insert(conn, session);
@@ -184,7 +190,7 @@ impl Sessions {
     }
 
     /// Notes a message of a session, and returns the session.
-    pub fn heard(
+    pub fn received(
         &mut self,
         conn: Conn,
         message: &AgentMessage,
@@ -192,9 +198,9 @@ impl Sessions {
     ) -> Option<&mut Session> {
         let session = self.by_conn.get_mut(&conn)?;
         session.heard = now;
-        if session.asked.is_none() || session.is_remote || is_reply(message) {
+        if session.launched.is_none() || session.is_remote || is_reply(message) {
             session.pinged = None;
-            session.asked = None;
+            session.launched = None;
         }
         Some(session)
     }
@@ -223,7 +229,7 @@ impl Sessions {
     /// Removes a closed connection, and returns its session if the ledger must close that now.
     ///
     /// A redirected agent closes its connection before it opens the next session. That is not an outage, so the close
-    /// is deferred to [`Sessions::take_due_closes`].
+    /// is deferred to [`Connections::take_due_closes`].
     pub fn close(&mut self, conn: Conn, now: Instant) -> Option<(AgentId, Epoch)> {
         let session = self.remove(conn)?;
         let Phase::Open { agent, epoch } = session.phase else {
@@ -261,11 +267,11 @@ impl Sessions {
         now: Instant,
         status: impl Fn(NodeId) -> Option<MemberStatus>,
     ) -> Vec<Due> {
-        let deaf = now.since(self.looked).saturating_sub(LOOKS_APART);
-        self.looked = now;
+        let stall = now.since(self.checked_at).saturating_sub(CHECK_GAP_MAX);
+        self.checked_at = now;
         let mut due = Vec::new();
         for (conn, session) in &mut self.by_conn {
-            session.excuse(deaf, now);
+            session.discount_stall(stall, now);
             let silent = now.since(session.heard);
             if session.is_remote {
                 if silent >= REMOTE_SILENCE {
@@ -276,23 +282,23 @@ impl Sessions {
                 }
                 continue;
             }
-            let unanswered = session.asked.map_or(Duration::ZERO, |at| now.since(at));
-            if silent < ANSWER_WITHIN && unanswered < PING_ASKED {
+            let unanswered = session.launched.map_or(Duration::ZERO, |at| now.since(at));
+            if silent < ANSWER_WITHIN && unanswered < PING_AFTER_LAUNCH {
                 continue;
             }
-            let (is_doubted, has_failed) = match status(session.node) {
+            let (is_suspect, has_failed) = match status(session.node) {
                 Some(MemberStatus::Suspect) => (true, false),
                 Some(MemberStatus::Failed | MemberStatus::Left) => (true, true),
                 Some(MemberStatus::Alive | MemberStatus::Leaving) | None => (false, false),
             };
-            let asked = session.pinged.map(|at| now.since(at));
-            let is_gone = has_failed && asked.is_some_and(|asked| asked >= ANSWER_WITHIN);
-            let blocks_launch =
-                session.asked.is_some() && asked.is_some_and(|asked| asked >= CLOSE_ASKED);
+            let ping_age = session.pinged.map(|at| now.since(at));
+            let is_gone = has_failed && ping_age.is_some_and(|ping_age| ping_age >= ANSWER_WITHIN);
+            let blocks_launch = session.launched.is_some()
+                && ping_age.is_some_and(|ping_age| ping_age >= CLOSE_AFTER_LAUNCH);
             if silent >= CLOSE_AFTER || is_gone || blocks_launch {
                 due.push(Due::Silent(*conn));
-            } else if asked.is_none()
-                && (silent >= PING_AFTER || is_doubted || unanswered >= PING_ASKED)
+            } else if ping_age.is_none()
+                && (silent >= PING_AFTER || is_suspect || unanswered >= PING_AFTER_LAUNCH)
             {
                 session.pinged = Some(now);
                 due.push(Due::Ping(*conn));
@@ -316,8 +322,8 @@ mod tests {
             name: CONFINED.into(),
             value: AttributeValue::Text("true".into()),
         });
-        let (mut sessions, conn) = (Sessions::default(), Conn(1));
-        sessions.begin(conn, &agent, Known::default(), Instant::ZERO);
+        let (mut sessions, conn) = (Connections::default(), Conn(1));
+        sessions.begin(conn, &agent, KnownTasks::default(), Instant::ZERO);
         let ticks = (1..=300).flat_map(|tick| {
             let now = Instant::ZERO + Duration::from_millis(100 * tick);
             let due = sessions.due(now, |_| Some(MemberStatus::Left));

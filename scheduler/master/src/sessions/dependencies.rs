@@ -12,7 +12,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{AgentId, Epoch, FormatLevel, Instant};
 use shoal_ledger::StateHash;
 
-use super::{SessionManager, commanded, current_fence};
+use super::{SessionManager, current_fence, session_epoch};
 use crate::limits::DEPENDENCY_INTERVAL;
 use crate::replication::Replica;
 
@@ -49,7 +49,7 @@ impl SessionManager {
         }
         watch.edges = edges;
         for (agent, _) in Vec::from_iter(self.connections.open()) {
-            if let Some(epoch) = commanded(replica, agent) {
+            if let Some(epoch) = session_epoch(replica, agent) {
                 self.send_dependencies(replica, agent, epoch);
             }
         }
@@ -107,6 +107,6 @@ impl SessionManager {
         }
         let graph = wanted.encode_to_vec().into();
         session.dependencies = Some(wanted);
-        replica.tell_agent(conn, MasterMessage::Dependencies { fence, graph });
+        replica.send_agent(conn, MasterMessage::Dependencies { fence, graph });
     }
 }

@@ -22,7 +22,7 @@ use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::{AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey};
 use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
-use self::connections::{Due, Known, Phase, Sessions};
+use self::connections::{Connections, Due, KnownTasks, Phase};
 use self::dependencies::DependencyWatch;
 use self::protocols::Protocols;
 use self::run_starts::Starts;
@@ -37,7 +37,7 @@ use crate::replication::proposals::Waiter;
 #[derive(Debug, Default)]
 pub(crate) struct SessionManager {
     pub(crate) protocols: Protocols,
-    connections: Sessions,
+    connections: Connections,
     /// The status updates received since the last poll.
     updates: BTreeMap<(AgentId, Epoch), Vec<StatusUpdate>>,
     starts: Starts,
@@ -64,7 +64,7 @@ impl SessionManager {
         conn: Conn,
         message: &AgentMessage,
     ) -> Option<Phase> {
-        let session = self.connections.heard(conn, message, replica.now);
+        let session = self.connections.received(conn, message, replica.now);
         if session.is_none() {
             replica.emit(Output::CloseSession(conn));
         }
@@ -101,12 +101,12 @@ impl SessionManager {
         }
     }
 
-    pub(crate) fn agent_dials(&mut self, replica: &mut Replica, conn: Conn, hello: Box<Hello>) {
+    pub(crate) fn on_hello(&mut self, replica: &mut Replica, conn: Conn, hello: Box<Hello>) {
         let (state, ours) = (&replica.state, replica.config.cluster);
         let refusal = if self.connections.len() >= SESSIONS
-            || !replica.is_known()
+            || !replica.is_registered()
             || replica.status.leader.is_none()
-            || replica.stands_aside()
+            || replica.sheds_clients()
             || hello.agent.is_some_and(|agent| self.has_overdue_start(replica, agent))
             // A session needs the incarnation, the origin of ids and the format level, which the bootstrap sets.
             || replica.state.charter.identity().is_none()
@@ -128,11 +128,11 @@ impl SessionManager {
             refusal_until_finalized(&replica.state, &hello)
         };
         if let Some(refusal) = refusal {
-            replica.tell_agent(conn, MasterMessage::Refused(refusal));
+            replica.send_agent(conn, MasterMessage::Refused(refusal));
             replica.emit(Output::CloseSession(conn));
             return;
         }
-        let known = Known::reported(&hello);
+        let known = KnownTasks::reported(&hello);
         let now = replica.now;
         if !self.connections.begin(conn, &hello.info, known, now) {
             replica.stats.bad_messages += 1;
@@ -159,11 +159,11 @@ impl SessionManager {
         refusal: SessionRefusal,
     ) {
         self.connections.remove(conn);
-        replica.tell_agent(conn, MasterMessage::Refused(refusal));
+        replica.send_agent(conn, MasterMessage::Refused(refusal));
         replica.emit(Output::CloseSession(conn));
     }
 
-    pub(crate) fn session_settled(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
+    pub(crate) fn hello_applied(&mut self, replica: &mut Replica, conn: Conn, outcome: Outcome) {
         if let Outcome::Offers(Ok(shoal_offers::Outcome::Session { agent, epoch })) = outcome {
             return self.session_opened(replica, conn, agent, epoch);
         }
@@ -192,10 +192,10 @@ impl SessionManager {
             agent,
             fence,
         };
-        replica.tell_agent(conn, welcome);
+        replica.send_agent(conn, welcome);
         self.send_dependencies(replica, agent, epoch);
         for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
-            self.want(replica, agent, epoch, desired);
+            self.send_desired(replica, agent, epoch, desired);
         }
         self.forget_unknown(replica, conn, agent, epoch);
         self.resend_trash_moves(replica, conn);
@@ -213,7 +213,7 @@ impl SessionManager {
             .map(|key| Desired::Forget(key.clone()))
             .collect();
         for desired in gone {
-            self.want(replica, agent, epoch, desired);
+            self.send_desired(replica, agent, epoch, desired);
         }
     }
 
@@ -228,17 +228,23 @@ impl SessionManager {
         if self.connections.conn_of(agent).is_none() {
             return;
         }
-        let Some(epoch) = commanded(replica, agent) else {
+        let Some(epoch) = session_epoch(replica, agent) else {
             return;
         };
         for key in tasks {
             if let Some(desired) = replica.state.offers.desired_of(agent, key) {
-                self.want(replica, agent, epoch, desired);
+                self.send_desired(replica, agent, epoch, desired);
             }
         }
     }
 
-    fn want(&mut self, replica: &mut Replica, agent: AgentId, epoch: Epoch, desired: Desired) {
+    fn send_desired(
+        &mut self,
+        replica: &mut Replica,
+        agent: AgentId,
+        epoch: Epoch,
+        desired: Desired,
+    ) {
         let fence = current_fence(replica, epoch);
         let Some((conn, session)) = self.connections.of(agent, epoch) else {
             return;
@@ -248,7 +254,7 @@ impl SessionManager {
                 if !session.known.insert(&assignment.key) {
                     return;
                 }
-                session.ask(replica.now);
+                session.launch_sent(replica.now);
                 self.send_dependencies_of(replica, &assignment, epoch);
                 MasterMessage::Launch { fence, assignment }
             }
@@ -260,7 +266,7 @@ impl SessionManager {
             } => {
                 let unknown = launch.filter(|_| session.known.insert(&task));
                 if let Some(assignment) = unknown {
-                    replica.tell_agent(conn, MasterMessage::Launch { fence, assignment });
+                    replica.send_agent(conn, MasterMessage::Launch { fence, assignment });
                 }
                 match aloud {
                     false => MasterMessage::Kill { fence, task, grace },
@@ -272,14 +278,14 @@ impl SessionManager {
                 MasterMessage::Forget { fence, task }
             }
         };
-        replica.tell_agent(conn, message);
+        replica.send_agent(conn, message);
     }
 
     /// Submits the status updates received since the last poll, batched by session.
     pub(crate) fn flush_updates(&mut self, replica: &mut Replica) {
         for ((agent, epoch), mut updates) in std::mem::take(&mut self.updates) {
             while !updates.is_empty() {
-                let rest = updates.split_off(few(&updates));
+                let rest = updates.split_off(batch_len(&updates));
                 let command = OffersCommand::TaskStatus {
                     agent,
                     epoch,
@@ -299,7 +305,7 @@ impl SessionManager {
         let Some(Phase::Open { epoch, .. }) = self.connections.get(conn).map(|it| it.phase) else {
             return;
         };
-        let over = commanded(replica, agent) != Some(epoch);
+        let over = session_epoch(replica, agent) != Some(epoch);
         if over && !replica.config.plants.has(Plant::IgnoreSessions) {
             self.close_connection(replica, conn);
         }
@@ -310,9 +316,9 @@ impl SessionManager {
         let open: Vec<(AgentId, Conn)> = self.connections.open().collect();
         for (agent, _) in open {
             self.session_changed(replica, agent);
-            if let Some(epoch) = commanded(replica, agent) {
+            if let Some(epoch) = session_epoch(replica, agent) {
                 for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
-                    self.want(replica, agent, epoch, desired);
+                    self.send_desired(replica, agent, epoch, desired);
                 }
             }
         }
@@ -329,10 +335,10 @@ impl SessionManager {
         replica.emit(Output::CloseSession(conn));
     }
 
-    pub(crate) fn keep_sessions(&mut self, replica: &mut Replica) {
+    pub(crate) fn tick(&mut self, replica: &mut Replica) {
         for (agent, epoch) in self.connections.take_due_closes(replica.now) {
             // After a successful redirect, the ledger has a newer session.
-            if commanded(replica, agent) == Some(epoch) {
+            if session_epoch(replica, agent) == Some(epoch) {
                 submit_close(replica, agent, epoch, None);
             }
         }
@@ -340,7 +346,7 @@ impl SessionManager {
         for due in self.connections.due(replica.now, status) {
             match due {
                 Due::Ping(conn) => {
-                    replica.tell_agent(conn, MasterMessage::Ping);
+                    replica.send_agent(conn, MasterMessage::Ping);
                     self.resend_trash_moves(replica, conn);
                 }
                 Due::Silent(conn) => self.drop_session(replica, conn),
@@ -353,12 +359,12 @@ impl SessionManager {
         let ring = Ring::new(replica.state.charter.ring());
         let open: Vec<_> = self.connections.open().collect();
         for (agent, conn) in open {
-            self.point_home(replica, &ring, agent, conn);
+            self.redirect(replica, &ring, agent, conn);
         }
     }
 
     /// Redirects an agent if the ring assigns it to another live master.
-    fn point_home(&mut self, replica: &mut Replica, ring: &Ring, agent: AgentId, conn: Conn) {
+    fn redirect(&mut self, replica: &mut Replica, ring: &Ring, agent: AgentId, conn: Conn) {
         let Some(row) = replica.state.offers.agent(agent) else {
             return;
         };
@@ -372,7 +378,7 @@ impl SessionManager {
         if let Some(info) = replica.state.charter.master_on(home) {
             let peer = info.peer.clone();
             self.connections.redirect(conn, replica.now);
-            replica.tell_agent(conn, MasterMessage::Move { peer });
+            replica.send_agent(conn, MasterMessage::Move { peer });
         }
     }
 }
@@ -413,7 +419,7 @@ fn refusal_until_finalized(state: &State, hello: &Hello) -> Option<SessionRefusa
 }
 
 /// The epoch in which this master may command the agent, if the ledger assigns it the session.
-fn commanded(replica: &Replica, agent: AgentId) -> Option<Epoch> {
+fn session_epoch(replica: &Replica, agent: AgentId) -> Option<Epoch> {
     let row = replica.state.offers.agent(agent)?;
     let ours = row.presence.master() == Some(replica.config.node);
     (ours || replica.config.plants.has(Plant::IgnoreSessions)).then_some(row.epoch)
@@ -434,7 +440,7 @@ pub(crate) fn submit_close(
 }
 
 /// How many of these updates fit in one command. The raw status of an executor counts by its length.
-fn few(updates: &[StatusUpdate]) -> usize {
+fn batch_len(updates: &[StatusUpdate]) -> usize {
     let mut room = UPDATE_BYTES_PER_COMMAND;
     let fits = |update: &&StatusUpdate| {
         let Source::Told(told) = update.source.without_pid() else {

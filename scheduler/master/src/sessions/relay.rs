@@ -20,7 +20,7 @@ impl SessionManager {
         tunnel: Tunnel,
     ) {
         if let Some(conn) = self.connections.conn_of(agent) {
-            return replica.tell_agent(conn, MasterMessage::OpenTunnel(tunnel));
+            return replica.send_agent(conn, MasterMessage::OpenTunnel(tunnel));
         }
         let holder = replica.state.session_holder(agent);
         if let Some(holder) = holder.filter(|it| via == Via::Here && it.node != replica.config.node)
@@ -30,15 +30,9 @@ impl SessionManager {
     }
 
     /// Delivers or relays a framework's message to an executor.
-    pub(crate) fn say_to_executor(
-        &self,
-        replica: &mut Replica,
-        via: Via,
-        agent: AgentId,
-        words: Words,
-    ) {
+    pub(crate) fn relay(&self, replica: &mut Replica, via: Via, agent: AgentId, words: Words) {
         if let Some(conn) = self.connections.conn_of(agent) {
-            replica.tell_agent(conn, MasterMessage::Words(words));
+            replica.send_agent(conn, MasterMessage::Words(words));
             return;
         }
         let to = replica.state.session_holder(agent);

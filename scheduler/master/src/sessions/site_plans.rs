@@ -11,7 +11,7 @@ use shoal_feed::{Publisher, Table, Version};
 use shoal_ledger::StateHash;
 use shoal_site::plan::{FEED_LEVEL, Plan};
 
-use super::{SessionManager, commanded, current_fence};
+use super::{SessionManager, current_fence, session_epoch};
 use crate::input::Conn;
 use crate::ledger::sites::plan::supports_sites;
 use crate::ledger::volumes::transfers;
@@ -38,7 +38,7 @@ pub(crate) struct SentPlans {
 
 #[derive(Debug, Default)]
 struct SiteFeed {
-    /// The [`State::scheduling_hash`] from which the plan was derived.
+    /// The [`crate::State::scheduling_hash`] from which the plan was derived.
     inputs: Option<StateHash>,
     publisher: Publisher,
     /// A newer plan that only lacks the rows of ended tasks.
@@ -95,7 +95,7 @@ impl SentPlans {
     }
 
     /// Sends each connected member of a site what it lacks of its plan.
-    pub(crate) fn send_site_plans(&mut self, replica: &mut Replica, sessions: &SessionManager) {
+    pub(crate) fn send(&mut self, replica: &mut Replica, sessions: &SessionManager) {
         let transfers = transfers::progress(&replica.state.records);
         let index = replica.quorum.applied();
         // The source of a move must know of it before the final pass, and the target of its end before the launch.
@@ -121,28 +121,24 @@ impl SentPlans {
             Some((
                 site,
                 conn,
-                current_fence(replica, commanded(replica, agent)?),
+                current_fence(replica, session_epoch(replica, agent)?),
                 subscribes,
             ))
         }));
-        self.derive_site_plans(replica, members.iter().map(|(site, ..)| site));
+        self.derive(replica, members.iter().map(|(site, ..)| site));
         for (site, conn, fence, subscribes) in members {
             let message = match subscribes {
                 true => self.difference(&site, conn, fence),
                 false => self.whole(&site, conn, fence),
             };
             if let Some(message) = message {
-                replica.tell_agent(conn, message);
+                replica.send_agent(conn, message);
             }
         }
     }
 
     /// Derives those of these plans whose inputs have changed, and then drops the plans of removed sites.
-    fn derive_site_plans<'a>(
-        &mut self,
-        replica: &mut Replica,
-        names: impl Iterator<Item = &'a Arc<str>>,
-    ) {
+    fn derive<'a>(&mut self, replica: &mut Replica, names: impl Iterator<Item = &'a Arc<str>>) {
         let (state, before) = (&replica.state, replica.stats.scans);
         let (inputs, sites) = (state.scheduling_hash(), LazyCell::new(|| state.sites()));
         for name in names {

@@ -11,7 +11,7 @@ use shoal_api::{AgentId, Terms};
 use shoal_builtin::ServicesCommand;
 
 use super::connections::Phase;
-use super::{SessionManager, commanded, current_fence};
+use super::{SessionManager, current_fence, session_epoch};
 use crate::input::Conn;
 use crate::ledger::state::LedgerCommand;
 use crate::replication::Replica;
@@ -19,7 +19,7 @@ use crate::replication::Replica;
 impl SessionManager {
     /// Sends one move, if this master commands the agent and the agent has a trash.
     fn trash_volume(&mut self, replica: &mut Replica, agent: AgentId, volume: OwnedVolume) {
-        let Some(epoch) = commanded(replica, agent) else {
+        let Some(epoch) = session_epoch(replica, agent) else {
             return;
         };
         let (fence, volume) = (current_fence(replica, epoch), Box::new(volume));
@@ -31,7 +31,7 @@ impl SessionManager {
         if let Some((conn, _)) = self.connections.of(agent, epoch)
             && self.protocols.allows(conn, message.protocol())
         {
-            replica.tell_agent(conn, message);
+            replica.send_agent(conn, message);
         }
     }
 
@@ -60,12 +60,12 @@ impl SessionManager {
         if let Some(volume) = key.and_then(|key| moves.pending_for(agent, key)) {
             return self.trash_volume(replica, agent, volume);
         }
-        let Some(epoch) = commanded(replica, agent) else {
+        let Some(epoch) = session_epoch(replica, agent) else {
             return;
         };
         let fence = current_fence(replica, epoch);
         if let Some((conn, _)) = self.connections.of(agent, epoch) {
-            replica.tell_agent(conn, MasterMessage::RemoveVolume { fence, terms });
+            replica.send_agent(conn, MasterMessage::RemoveVolume { fence, terms });
         }
     }
 }

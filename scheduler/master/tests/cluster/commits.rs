@@ -3,8 +3,8 @@
 use super::*;
 
 /// Steps one input with an instant disk. Returns the messages to other masters.
-fn give(cluster: &mut Cluster, to: RaftId, input: Input) -> Vec<(RaftId, PeerMessage)> {
-    let (now, mut said) = (cluster.now, Vec::new());
+fn step_alone(cluster: &mut Cluster, to: RaftId, input: Input) -> Vec<(RaftId, PeerMessage)> {
+    let (now, mut sent) = (cluster.now, Vec::new());
     let master = cluster.masters.get_mut(&to).unwrap();
     let mut inputs = vec![input];
     while let Some(input) = inputs.pop() {
@@ -12,12 +12,12 @@ fn give(cluster: &mut Cluster, to: RaftId, input: Input) -> Vec<(RaftId, PeerMes
         while let Some(output) = master.poll_output() {
             match output {
                 Output::Persist { ticket, .. } => inputs.push(Input::Persisted(ticket)),
-                Output::Send { to, message } => said.push((to, message)),
+                Output::Send { to, message } => sent.push((to, message)),
                 _ => {}
             }
         }
     }
-    said
+    sent
 }
 
 fn from(peer: RaftId, message: PeerMessage) -> Input {
@@ -29,7 +29,7 @@ fn from(peer: RaftId, message: PeerMessage) -> Input {
 }
 
 #[test]
-fn others_hear_of_a_commit_before_it_is_applied() {
+fn followers_learn_of_a_commit_before_the_leader_applies_it() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
@@ -39,9 +39,9 @@ fn others_hear_of_a_commit_before_it_is_applied() {
         request: run_of_three(),
     };
     let mut answers = Vec::new();
-    for (to, message) in give(&mut cluster, leader, asked) {
+    for (to, message) in step_alone(&mut cluster, leader, asked) {
         if to == other {
-            answers.extend(give(&mut cluster, other, from(leader, message)));
+            answers.extend(step_alone(&mut cluster, other, from(leader, message)));
         }
     }
     let now = cluster.now;
@@ -50,7 +50,7 @@ fn others_hear_of_a_commit_before_it_is_applied() {
     for (_, message) in answers {
         master.step(now, from(other, message));
     }
-    assert_eq!(master.next_applied(), 0, "something is to be said before");
+    assert_eq!(master.next_applied(), 0, "messages are queued first");
     let first = master.poll_output();
     assert!(matches!(first, Some(Output::Send { .. })), "{first:?}");
     assert_eq!(master.applied(), before);
@@ -59,16 +59,16 @@ fn others_hear_of_a_commit_before_it_is_applied() {
 }
 
 #[test]
-fn a_subscription_that_is_committed_too_late_is_over() {
+fn a_subscription_that_commits_after_its_timeout_is_closed() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let conn = cluster.conn();
-    let said = give(&mut cluster, leader, subscribing(conn, |_| {}));
+    let sent = step_alone(&mut cluster, leader, subscribing(conn, |_| {}));
     // The request times out before any follower receives the entry.
     cluster.now = cluster.now + Duration::from_secs(11);
-    give(&mut cluster, leader, Input::Wake);
-    for (to, message) in said {
+    step_alone(&mut cluster, leader, Input::Wake);
+    for (to, message) in sent {
         cluster.step(to, from(leader, message));
     }
     cluster.run(Duration::from_secs(1));
@@ -78,11 +78,11 @@ fn a_subscription_that_is_committed_too_late_is_over() {
         .frameworks()
         .find(|(_, row)| &*row.info.name == "test");
     let (_, row) = row.expect("it is in the ledger");
-    assert_eq!(row.stream(), None, "nobody holds it");
+    assert_eq!(row.stream(), None, "the stream is closed");
 }
 
 #[test]
-fn a_ledger_that_grows_is_written_ever_more_seldom() {
+fn snapshots_become_rarer_as_the_ledger_grows() {
     let snapshots = |snapshot_expansion| {
         let tuning = Tuning {
             snapshot_entries: 10,
@@ -121,7 +121,7 @@ fn strand_a_fenced_command(cluster: &mut Cluster) -> (RaftId, Term, Ask) {
     let (leader, ask) = (cluster.leader(), Ask(u64::MAX));
     let term = cluster.masters[&leader].leadership().term;
     let request = fenced(term, run_of_three());
-    give(cluster, leader, Input::Request { ask, request });
+    step_alone(cluster, leader, Input::Request { ask, request });
     (leader, term, ask)
 }
 
@@ -157,8 +157,8 @@ fn a_deposed_leader_does_not_forward_a_fenced_kill() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let (leader, ask) = (cluster.leader(), Ask(u64::MAX));
-    let stage = Stage::set(&mut cluster, leader);
-    cluster.ask(leader, stage.accept(stage.offer.id));
+    let fixture = Fixture::new(&mut cluster, leader);
+    cluster.ask(leader, fixture.accept(fixture.offer.id));
     let master = &cluster.masters[&leader];
     let key = master.state().offers.tasks().next().unwrap().key.clone();
     let kill = Request::KillTask {
@@ -167,7 +167,7 @@ fn a_deposed_leader_does_not_forward_a_fenced_kill() {
         grace: None,
     };
     let request = fenced(master.leadership().term, kill);
-    give(&mut cluster, leader, Input::Request { ask, request });
+    step_alone(&mut cluster, leader, Input::Request { ask, request });
     let paused = cluster.masters.remove(&leader).unwrap();
     cluster.run(Duration::from_secs(5));
     cluster.masters.insert(leader, paused);
@@ -186,7 +186,7 @@ fn a_fenced_read_is_refused_while_a_timed_out_command_can_still_apply() {
     let mut cluster = Cluster::tuned(3, &tuning);
     let (leader, term, _) = strand_a_fenced_command(&mut cluster);
     cluster.now = cluster.now + Duration::from_millis(200);
-    give(&mut cluster, leader, Input::Wake);
+    step_alone(&mut cluster, leader, Input::Wake);
     let answer = cluster.ask(leader, fenced(term, Request::Read));
     assert!(is_refused(&answer, &Refused::Unavailable), "{answer:?}");
     cluster.run(Duration::from_secs(2));

@@ -9,22 +9,22 @@ fn out(cluster: &Cluster, framework: &FrameworkId) -> usize {
 }
 
 #[test]
-fn a_decline_waits_while_nobody_else_wants_the_offer() {
+fn a_decline_is_deferred_while_no_other_framework_wants_offers() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
+    let fixture = Fixture::new(&mut cluster, leader);
     let decline = |offers: Vec<shoal_api::OfferId>| Call::Decline {
         offers,
         filters: Filters::default(),
     };
-    let call = stage.call(decline(vec![stage.offer.id]));
+    let call = fixture.call(decline(vec![fixture.offer.id]));
     assert!(matches!(cluster.ask(leader, call), Answer::Done));
     cluster.run(Duration::from_secs(5));
-    assert_eq!(out(&cluster, &stage.framework), 1, "nothing was written");
+    assert_eq!(out(&cluster, &fixture.framework), 1, "nothing was written");
     // An unrelated entry flushes the decline, and the next framework is offered the resources.
     let (_, other, _) = cluster.subscribe(leader);
-    assert_eq!(out(&cluster, &stage.framework), 0);
+    assert_eq!(out(&cluster, &fixture.framework), 0);
     assert_eq!(out(&cluster, &other), 1);
     // While two frameworks want offers, a decline is submitted within a second.
     let back = cluster.masters[&leader].state().offers.offers_of(&other);
@@ -59,25 +59,25 @@ fn a_lone_framework_gets_its_offer_again_without_a_write() {
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let holder = *cluster.masters.keys().find(|id| **id != leader).unwrap();
-    let stage = Stage::set(&mut cluster, holder);
+    let fixture = Fixture::new(&mut cluster, holder);
     let proposed = |cluster: &Cluster| cluster.masters[&leader].stats().proposed;
     let (before, filters) = (proposed(&cluster), Filters::default());
-    let offers = vec![stage.offer.id];
-    cluster.ask(holder, stage.call(Call::Decline { offers, filters }));
+    let offers = vec![fixture.offer.id];
+    cluster.ask(holder, fixture.call(Call::Decline { offers, filters }));
     cluster.run(Duration::from_secs(6));
     let alias = last_offer(&mut cluster);
-    assert_ne!(alias, stage.offer.id);
+    assert_ne!(alias, fixture.offer.id);
     assert_eq!(proposed(&cluster), before);
 
     // The declined id is spent. The alias works, also through another master.
-    for (master, id, left) in [(holder, stage.offer.id, 1), (leader, alias, 0)] {
+    for (master, id, left) in [(holder, fixture.offer.id, 1), (leader, alias, 0)] {
         let accept = Call::Accept {
             offers: vec![Ok(id)],
             launches: Vec::new(),
             filters,
         };
-        cluster.ask(master, stage.call(accept));
-        assert_eq!(out(&cluster, &stage.framework), left);
+        cluster.ask(master, fixture.call(accept));
+        assert_eq!(out(&cluster, &fixture.framework), left);
     }
 }
 
@@ -86,9 +86,9 @@ fn a_repeated_offer_is_rescinded_under_its_alias() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    let (offers, filters) = (vec![stage.offer.id], Filters::default());
-    cluster.ask(leader, stage.call(Call::Decline { offers, filters }));
+    let fixture = Fixture::new(&mut cluster, leader);
+    let (offers, filters) = (vec![fixture.offer.id], Filters::default());
+    cluster.ask(leader, fixture.call(Call::Decline { offers, filters }));
     cluster.run(Duration::from_secs(6));
     let alias = last_offer(&mut cluster);
     // The agent no longer answers, so its session ends.
@@ -102,7 +102,7 @@ fn a_repeated_offer_is_rescinded_under_its_alias() {
 }
 
 /// Declines every offer immediately for this long, while the agents answer pings.
-fn decline_all(cluster: &mut Cluster, stage: &Stage, agents: &[Conn], time: Duration) {
+fn decline_all(cluster: &mut Cluster, fixture: &Fixture, agents: &[Conn], time: Duration) {
     let end = cluster.now + time;
     while cluster.now < end {
         cluster.run(Duration::from_millis(100));
@@ -114,58 +114,58 @@ fn decline_all(cluster: &mut Cluster, stage: &Stage, agents: &[Conn], time: Dura
         }
         if !offers.is_empty() {
             let filters = Filters::default();
-            let decline = stage.call(Call::Decline { offers, filters });
-            assert!(matches!(cluster.ask(stage.on, decline), Answer::Done));
+            let decline = fixture.call(Call::Decline { offers, filters });
+            assert!(matches!(cluster.ask(fixture.on, decline), Answer::Done));
         }
         for conn in agents {
             let (conn, message) = (*conn, AgentMessage::Pong);
-            cluster.step(stage.on, Input::Session { conn, message });
+            cluster.step(fixture.on, Input::Session { conn, message });
         }
     }
 }
 
 #[test]
-fn offers_that_were_made_apart_come_together() {
+fn staggered_offers_merge_into_one_batch() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
+    let fixture = Fixture::new(&mut cluster, leader);
     decline_all(
         &mut cluster,
-        &stage,
-        &[stage.agent_conn],
+        &fixture,
+        &[fixture.agent_conn],
         Duration::from_secs(2),
     );
-    let agents = [stage.agent_conn, cluster.agent(leader, 101)];
-    decline_all(&mut cluster, &stage, &agents, Duration::from_secs(15));
+    let agents = [fixture.agent_conn, cluster.agent(leader, 101)];
+    decline_all(&mut cluster, &fixture, &agents, Duration::from_secs(15));
     let proposed = |cluster: &Cluster| cluster.masters[&leader].stats().proposed;
     let before = proposed(&cluster);
-    decline_all(&mut cluster, &stage, &agents, Duration::from_secs(400));
+    decline_all(&mut cluster, &fixture, &agents, Duration::from_secs(400));
     let entries = proposed(&cluster) - before;
     assert!((2..=4).contains(&entries), "{entries} entries in 400 s");
     let state = cluster.masters[&leader].state();
-    let offers = state.offers.offers_of(&stage.framework).count();
+    let offers = state.offers.offers_of(&fixture.framework).count();
     assert_eq!(offers, 2, "both agents are offered");
 }
 
 #[test]
-fn a_lone_framework_is_offered_again_when_its_filter_is_over() {
+fn an_offer_is_repeated_when_its_filter_expires() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
+    let fixture = Fixture::new(&mut cluster, leader);
     let refuse = Duration::ZERO;
-    let decline = stage.call(Call::Decline {
-        offers: vec![stage.offer.id],
+    let decline = fixture.call(Call::Decline {
+        offers: vec![fixture.offer.id],
         filters: Filters { refuse },
     });
     assert!(matches!(cluster.ask(leader, decline), Answer::Done));
     cluster.run(Duration::from_millis(1_500));
-    assert_ne!(last_offer(&mut cluster), stage.offer.id);
+    assert_ne!(last_offer(&mut cluster), fixture.offer.id);
 }
 
 #[test]
-fn what_one_role_refuses_is_soon_offered_in_another() {
+fn resources_declined_in_one_role_are_offered_in_another() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
@@ -197,23 +197,23 @@ fn what_one_role_refuses_is_soon_offered_in_another() {
 }
 
 #[test]
-fn what_a_framework_says_after_a_decline_comes_after_it() {
+fn a_call_does_not_overtake_a_deferred_decline() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let holder = *cluster.masters.keys().find(|id| **id != leader).unwrap();
-    let stage = Stage::set(&mut cluster, holder);
-    let decline = stage.call(Call::Decline {
-        offers: vec![stage.offer.id],
+    let fixture = Fixture::new(&mut cluster, holder);
+    let decline = fixture.call(Call::Decline {
+        offers: vec![fixture.offer.id],
         filters: Filters {
             refuse: Duration::from_secs(3_600),
         },
     });
     assert!(matches!(cluster.ask(holder, decline), Answer::Done));
-    let revive = stage.call(Call::Revive(BTreeSet::new()));
+    let revive = fixture.call(Call::Revive(BTreeSet::new()));
     assert!(matches!(cluster.ask(holder, revive), Answer::Done));
     cluster.run(Duration::from_millis(1_500));
     let state = cluster.masters[&leader].state();
-    let again = state.offers.offers_of(&stage.framework).next();
-    assert_ne!(again.expect("an offer").offer.id, stage.offer.id);
+    let again = state.offers.offers_of(&fixture.framework).next();
+    assert_ne!(again.expect("an offer").offer.id, fixture.offer.id);
 }

@@ -9,18 +9,21 @@ fn a_full_disk_sends_agents_and_callers_to_other_masters() {
     let leader = cluster.leader();
     let mut others = cluster.masters.keys().copied().filter(|id| *id != leader);
     let (full, good) = (others.next().unwrap(), others.next().unwrap());
-    let stage = Stage::set(&mut cluster, full);
+    let fixture = Fixture::new(&mut cluster, full);
     cluster.step(full, Input::DiskFull);
     cluster.run(Duration::from_secs(1));
     let sees = |cluster: &Cluster| {
-        let row = cluster.masters[&good].state().offers.agent(stage.agent);
+        let row = cluster.masters[&good].state().offers.agent(fixture.agent);
         row.unwrap().presence.master()
     };
-    assert_eq!(sees(&cluster), None, "its session is over");
+    assert_eq!(sees(&cluster), None, "its session is closed");
 
     // It immediately refuses writes, linearizable reads and new sessions.
     let refused = cluster.ask(full, Request::ReadStale);
-    assert!(matches!(refused, Answer::State(_)), "what it has it shows");
+    assert!(
+        matches!(refused, Answer::State(_)),
+        "stale reads still work"
+    );
     let kill = Request::KillRun(RunId(1));
     let refused = cluster.ask(full, kill.clone());
     assert!(

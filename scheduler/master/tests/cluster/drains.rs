@@ -24,7 +24,7 @@ fn web(instances: u32) -> ServiceSpec {
     ServiceSpec {
         instances,
         kind: ServiceKind::Counted,
-        ..system_services::everywhere()
+        ..system_services::system_service()
     }
 }
 

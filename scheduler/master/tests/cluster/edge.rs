@@ -36,7 +36,7 @@ fn till(config: u64) -> ServiceSpec {
             inactive: Duration::from_secs(60),
             expunge: Duration::from_secs(120),
         },
-        ..system_services::everywhere()
+        ..system_services::system_service()
     };
     spec.task.constraints = vec![Constraint {
         field: Field::Attribute(Arc::from("site")),

@@ -5,7 +5,7 @@ use shoal_api::task::Demand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{Fleet, JobsCommand, ServicesCommand};
 
-use super::system_services::everywhere;
+use super::system_services::system_service;
 use super::*;
 
 const MASTER: RaftId = RaftId(1);
@@ -72,8 +72,8 @@ impl Cluster {
 #[test]
 fn only_a_service_that_asks_for_a_remote_region_runs_there() {
     let mut cluster = Cluster::in_two_regions();
-    cluster.create("/logs", everywhere());
-    let mut counted = everywhere();
+    cluster.create("/logs", system_service());
+    let mut counted = system_service();
     counted.kind = ServiceKind::Counted;
     cluster.create("/near", counted.clone());
     counted.task.constraints = vec![Constraint {
@@ -88,7 +88,7 @@ fn only_a_service_that_asks_for_a_remote_region_runs_there() {
 #[test]
 fn an_instance_follows_the_address_of_its_agent() {
     let mut cluster = Cluster::in_two_regions();
-    cluster.create("/logs", everywhere());
+    cluster.create("/logs", system_service());
     let state = cluster.masters[&MASTER].state();
     let task = state.offers.tasks().next().unwrap().row;
     let mut moved = hello(1, "home");
@@ -102,7 +102,7 @@ fn an_instance_follows_the_address_of_its_agent() {
 #[test]
 fn the_resources_of_a_replaced_instance_count_as_available() {
     let mut cluster = Cluster::in_two_regions();
-    cluster.create("/logs", everywhere());
+    cluster.create("/logs", system_service());
     let state = cluster.masters[&MASTER].state();
     let (instance, row) = state.services.instances_of(1).next().unwrap();
     let memory = |replaced| {
@@ -116,7 +116,7 @@ fn the_resources_of_a_replaced_instance_count_as_available() {
 #[test]
 fn a_system_instance_waits_until_its_expunged_predecessor_has_stopped() {
     let mut cluster = Cluster::in_two_regions();
-    let (mut spec, second) = (everywhere(), Duration::from_secs(1));
+    let (mut spec, second) = (system_service(), Duration::from_secs(1));
     spec.task.resources = Resources::parse("cpus:0.1").unwrap();
     spec.unreachable = service::Unreachable::Replace {
         inactive: second,
@@ -216,12 +216,12 @@ fn jobs_and_runs_use_the_reservations_of_their_role() {
 #[test]
 fn roles_and_agent_names_need_level_3() {
     for (version, is_old) in [("0.2.0", true), (env!("CARGO_PKG_VERSION"), false)] {
-        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+        let mut cluster = Cluster::with_version(3, &Tuning::default(), version);
         cluster.run(Duration::from_secs(5));
         let mut agent = hello(11, "home");
         agent.info.attributes.clear();
         cluster.connect(agent);
-        let mut spec = everywhere();
+        let mut spec = system_service();
         spec.task.constraints = on_host("a11");
         cluster.create("/logs", spec);
         assert_eq!(cluster.hosts(1) != ["10.0.0.11"], is_old);

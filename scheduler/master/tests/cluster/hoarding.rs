@@ -9,33 +9,33 @@ fn offers_of(cluster: &Cluster, framework: &FrameworkId) -> Vec<OfferId> {
 }
 
 #[test]
-fn an_offer_that_lies_goes_to_who_waits() {
+fn a_hoarded_offer_goes_to_a_waiting_framework() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let holder = *cluster.masters.keys().find(|id| **id != leader).unwrap();
-    let stage = Stage::set(&mut cluster, holder);
-    stage.live(&mut cluster, 60);
+    let fixture = Fixture::new(&mut cluster, holder);
+    fixture.live(&mut cluster, 60);
     let (_, busy, _) = cluster.subscribe(leader);
-    stage.live(&mut cluster, 60);
-    assert_eq!(offers_of(&cluster, &stage.framework), [stage.offer.id]);
-    stage.live(&mut cluster, 35);
-    assert!(offers_of(&cluster, &stage.framework).is_empty());
+    fixture.live(&mut cluster, 60);
+    assert_eq!(offers_of(&cluster, &fixture.framework), [fixture.offer.id]);
+    fixture.live(&mut cluster, 35);
+    assert!(offers_of(&cluster, &fixture.framework).is_empty());
     assert_eq!(offers_of(&cluster, &busy).len(), 1);
-    let told = |notice: &Notice| *notice == Notice::Rescind(stage.offer.id);
-    assert!(cluster.notices.iter().any(|(_, _, notice)| told(notice)));
+    let sent = |notice: &Notice| *notice == Notice::Rescind(fixture.offer.id);
+    assert!(cluster.notices.iter().any(|(_, _, notice)| sent(notice)));
     // Neither framework answers, so they take turns.
-    stage.live(&mut cluster, 155);
-    assert_eq!(offers_of(&cluster, &stage.framework).len(), 1);
+    fixture.live(&mut cluster, 155);
+    assert_eq!(offers_of(&cluster, &fixture.framework).len(), 1);
     assert!(offers_of(&cluster, &busy).is_empty());
 }
 
 #[test]
-fn an_offer_that_nobody_waits_for_may_lie() {
+fn an_unanswered_offer_stays_if_no_framework_waits() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    stage.live(&mut cluster, 400);
-    assert_eq!(offers_of(&cluster, &stage.framework), [stage.offer.id]);
+    let fixture = Fixture::new(&mut cluster, leader);
+    fixture.live(&mut cluster, 400);
+    assert_eq!(offers_of(&cluster, &fixture.framework), [fixture.offer.id]);
 }

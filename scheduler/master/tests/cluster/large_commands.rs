@@ -20,5 +20,5 @@ fn a_command_that_no_entry_holds_is_refused_at_once() {
     );
     let answer = cluster.ask(other, Request::UpdateWeights(weights(COMMAND_BYTES / 2)));
     let by_ledger = matches!(answer, Answer::Refused(Refused::Offers(_)));
-    assert!(by_ledger, "there may not be so many: {answer:?}");
+    assert!(by_ledger, "apply limits the number of weights: {answer:?}");
 }

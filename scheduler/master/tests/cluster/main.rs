@@ -79,11 +79,11 @@ impl Cluster {
     }
 
     fn tuned(count: u64, tuning: &Tuning) -> Cluster {
-        Cluster::founded_by(count, tuning, env!("CARGO_PKG_VERSION"))
+        Cluster::with_version(count, tuning, env!("CARGO_PKG_VERSION"))
     }
 
     /// A cluster whose masters see each other in gossip with this version.
-    fn founded_by(count: u64, tuning: &Tuning, version: &str) -> Cluster {
+    fn with_version(count: u64, tuning: &Tuning, version: &str) -> Cluster {
         Cluster::configured(count, version, |config| config.tuning = tuning.clone())
     }
 
@@ -351,7 +351,7 @@ fn spec(id: &str) -> Arc<TaskSpec> {
 }
 
 /// A framework with its stream and the only agent, both at one master.
-struct Stage {
+struct Fixture {
     on: RaftId,
     agent_conn: Conn,
     agent: AgentId,
@@ -360,8 +360,8 @@ struct Stage {
     offer: shoal_api::offer::Offer,
 }
 
-impl Stage {
-    fn set(cluster: &mut Cluster, on: RaftId) -> Stage {
+impl Fixture {
+    fn new(cluster: &mut Cluster, on: RaftId) -> Fixture {
         let agent_conn = cluster.agent(on, 100);
         let agent = cluster
             .to_agents
@@ -370,7 +370,7 @@ impl Stage {
                 MasterMessage::Welcome { agent, .. } if *conn == agent_conn => Some(*agent),
                 _ => None,
             });
-        let agent = agent.expect("the agent is welcome");
+        let agent = agent.expect("a welcome");
         let (conn, framework, stream) = cluster.subscribe(on);
         cluster.run(Duration::from_secs(2));
         let mut heard = cluster
@@ -386,7 +386,7 @@ impl Stage {
         assert_eq!(offers.len(), 1);
         let offer = (*offers[0].offer).clone();
         assert_eq!(offer.agent, agent);
-        Stage {
+        Fixture {
             on,
             agent_conn,
             agent,
@@ -437,10 +437,10 @@ impl Stage {
             },
         );
         cluster.run(Duration::from_millis(50));
-        let told = cluster.notices.iter().any(
+        let sent = cluster.notices.iter().any(
             |(_, _, notice)| matches!(notice, Notice::Update(status) if status.state == state),
         );
-        assert!(told, "the framework hears of {state}");
+        assert!(sent, "the framework receives {state}");
         let acknowledge = self.call(Call::Acknowledge {
             agent: AgentName::Id(self.agent),
             task: Arc::from(key.task.as_str()),
@@ -451,7 +451,7 @@ impl Stage {
 }
 
 #[test]
-fn a_task_goes_the_whole_road() {
+fn a_task_runs_from_offer_to_acknowledgement() {
     for masters in [1, 3] {
         let mut cluster = Cluster::new(masters);
         cluster.run(Duration::from_secs(5));
@@ -461,8 +461,8 @@ fn a_task_goes_the_whole_road() {
             .keys()
             .find(|id| **id != leader)
             .unwrap_or(&leader);
-        let stage = Stage::set(&mut cluster, other);
-        let accept = stage.accept(stage.offer.id);
+        let fixture = Fixture::new(&mut cluster, other);
+        let accept = fixture.accept(fixture.offer.id);
         let answer = cluster.ask(leader, accept);
         assert!(matches!(answer, Answer::Done), "{answer:?}");
         let launched = cluster
@@ -473,8 +473,8 @@ fn a_task_goes_the_whole_road() {
                 _ => None,
             });
         let key = launched.expect("the launch reaches the agent");
-        stage.report(&mut cluster, &key, 1, TaskState::Running);
-        stage.report(&mut cluster, &key, 2, TaskState::Finished);
+        fixture.report(&mut cluster, &key, 1, TaskState::Running);
+        fixture.report(&mut cluster, &key, 2, TaskState::Finished);
         let forgotten = cluster
             .to_agents
             .iter()
@@ -488,15 +488,15 @@ fn a_task_goes_the_whole_road() {
         for master in cluster.masters.values() {
             assert_eq!(master.state().hash(), view.state.hash());
         }
-        check_story(&cluster, &key);
+        check_events(&cluster, &key);
     }
 }
 
 /// Checks that all masters emitted the same events, with the task's in lifecycle order.
-fn check_story(cluster: &Cluster, key: &TaskKey) {
-    let mut told = cluster.events.values();
-    let first = told.next().expect("masters tell events");
-    for other in told {
+fn check_events(cluster: &Cluster, key: &TaskKey) {
+    let mut sent = cluster.events.values();
+    let first = sent.next().expect("masters emit events");
+    for other in sent {
         assert_eq!(other, first);
     }
     assert!(first.windows(2).all(|pair| pair[0].index < pair[1].index));
@@ -537,12 +537,12 @@ fn check_story(cluster: &Cluster, key: &TaskKey) {
         } => Some((offers, launched)),
         _ => None,
     });
-    let (offers, launched) = accepted.expect("the accept is told");
+    let (offers, launched) = accepted.expect("an event for the accept");
     assert_eq!((offers.len(), *launched), (1, 1));
     let made = all
         .iter()
         .any(|what| matches!(what, What::OfferMade(offer) if offer.id == offers[0]));
-    assert!(made, "the accepted offer was told when it was made");
+    assert!(made, "the accepted offer has an event");
 }
 
 fn run_of_three() -> Request {
@@ -564,8 +564,8 @@ fn an_agent_cannot_report_the_task_of_another() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.accept(stage.offer.id);
+    let fixture = Fixture::new(&mut cluster, leader);
+    let accept = fixture.accept(fixture.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     let mut sent = cluster.to_agents.iter();
     let key = sent.find_map(|(_, _, message)| match message {
@@ -579,11 +579,11 @@ fn an_agent_cannot_report_the_task_of_another() {
     cluster.run(Duration::from_millis(50));
     let is_update = |(_, _, notice): &(_, _, Notice)| matches!(notice, Notice::Update(_));
     assert!(!cluster.notices.iter().any(is_update));
-    stage.report(&mut cluster, &key, 1, TaskState::Running);
+    fixture.report(&mut cluster, &key, 1, TaskState::Running);
 }
 
 #[test]
-fn a_run_is_refused_until_the_cluster_is_founded() {
+fn a_run_is_refused_until_the_cluster_is_bootstrapped() {
     let mut cluster = Cluster::new(1);
     let answer = cluster.ask(RaftId(1), run_of_three());
     assert!(matches!(answer, Answer::Refused(Refused::Unavailable)));
@@ -593,7 +593,7 @@ fn a_run_is_refused_until_the_cluster_is_founded() {
 }
 
 #[test]
-fn ledger_time_goes_on_while_nothing_is_written() {
+fn ledger_time_advances_without_writes() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let masters: Vec<RaftId> = cluster.masters.keys().copied().collect();
@@ -643,14 +643,14 @@ fn a_run_is_placed_and_ends() {
     assert_eq!(
         view.state.offers.offers().count(),
         0,
-        "nothing is offered to runs that want nothing"
+        "no offers without pending runs"
     );
     view.state.check().unwrap();
 }
 
 /// Its id and its stream id are predictable.
 #[test]
-fn nobody_speaks_for_the_built_in_framework() {
+fn calls_in_the_name_of_a_built_in_framework_are_refused() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
@@ -739,7 +739,7 @@ fn voters(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-fn a_founder_that_was_wiped_before_it_spoke_gets_its_vote_back() {
+fn a_master_wiped_before_it_registered_regains_its_vote() {
     let mut cluster = without_the_third("m3");
     cluster.run(Duration::from_secs(10));
     assert_eq!(voters(&cluster), [1, 2, 4]);
@@ -763,21 +763,21 @@ fn a_spare_replaces_a_dead_master_after_its_time() {
 }
 
 #[test]
-fn a_spare_can_be_promoted_but_not_a_stranger() {
+fn only_a_learner_can_be_promoted() {
     let mut cluster = without_the_third("spare");
     cluster.run(Duration::from_secs(10));
     let leader = cluster.leader();
-    let stranger = cluster.ask(leader, Request::PromoteMaster(RaftId(77)));
-    assert!(matches!(stranger, Answer::Refused(_)), "{stranger:?}");
+    let unknown = cluster.ask(leader, Request::PromoteMaster(RaftId(77)));
+    assert!(matches!(unknown, Answer::Refused(_)), "{unknown:?}");
     let promoted = cluster.ask(leader, Request::PromoteMaster(RaftId(4)));
     assert!(matches!(promoted, Answer::Done), "{promoted:?}");
     assert_eq!(voters(&cluster), [1, 2, 3, 4]);
 }
 
 #[test]
-fn a_stranger_ends_no_master_that_has_a_leader() {
+fn an_unknown_peer_cannot_halt_a_master_that_has_a_leader() {
     let one = RaftId(1);
-    let told = || Input::Peer {
+    let sent = || Input::Peer {
         from: RaftId(99),
         node: NodeId(99),
         message: PeerMessage::Ledger(LedgerMessage::Removed {
@@ -788,7 +788,7 @@ fn a_stranger_ends_no_master_that_has_a_leader() {
     // This avoids `settle`, which panics on a halt.
     let halted = |cluster: &mut Cluster| {
         let master = cluster.masters.get_mut(&one).unwrap();
-        master.step(cluster.now, told());
+        master.step(cluster.now, sent());
         master.halted().is_some()
     };
     let mut cluster = Cluster::new(3);
@@ -799,5 +799,5 @@ fn a_stranger_ends_no_master_that_has_a_leader() {
     cluster.run(Duration::from_secs(30));
     assert!(!halted(&mut cluster), "there may only be an election");
     cluster.run(Duration::from_secs(60));
-    assert!(halted(&mut cluster), "its own life of the cluster is over");
+    assert!(halted(&mut cluster), "its incarnation is obsolete");
 }

@@ -21,7 +21,7 @@ impl Cluster {
             instances,
             priority,
             kind: ServiceKind::Counted,
-            ..system_services::everywhere()
+            ..system_services::system_service()
         };
         spec.task
             .environment
@@ -51,7 +51,7 @@ impl Cluster {
 
 /// Starts a service of one instance. Returns the entries from the request until its deployment is complete.
 fn entries_for_one_instance(version: &str) -> u64 {
-    let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+    let mut cluster = Cluster::with_version(3, &Tuning::default(), version);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     cluster.agent(leader, 100);
@@ -90,7 +90,7 @@ fn level_2_commits_the_offer_first() {
 
 /// The CPUs that a framework is offered and those that a large service gets, while four agents join.
 fn shares(version: &str) -> (f64, f64) {
-    let mut cluster = Cluster::founded_by(1, &Tuning::default(), version);
+    let mut cluster = Cluster::with_version(1, &Tuning::default(), version);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let (_, framework, _) = cluster.subscribe(leader);

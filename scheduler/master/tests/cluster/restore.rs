@@ -42,7 +42,7 @@ fn path() -> ServiceId {
 }
 
 fn web(instances: u32, config: u64) -> ServiceSpec {
-    let mut spec = system_services::everywhere();
+    let mut spec = system_services::system_service();
     spec.task.resources = Resources::parse("cpus:0.1").unwrap();
     spec.ports = vec![ServicePort {
         port: 0,

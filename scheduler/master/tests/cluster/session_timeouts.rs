@@ -14,7 +14,7 @@ fn with_agent() -> (Cluster, RaftId, Conn) {
 }
 
 /// Sets the agent's status in gossip.
-fn say(cluster: &mut Cluster, on: RaftId, status: MemberStatus) {
+fn set_status(cluster: &mut Cluster, on: RaftId, status: MemberStatus) {
     let member = Member {
         id: NodeId(NODE),
         generation: Generation(1),
@@ -32,18 +32,18 @@ fn is_connected(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn a_silent_agent_is_given_up_once_the_gossip_has_lost_it() {
+fn a_silent_agent_is_disconnected_once_gossip_marks_it_failed() {
     let (mut cluster, leader, _) = with_agent();
-    say(&mut cluster, leader, MemberStatus::Suspect);
+    set_status(&mut cluster, leader, MemberStatus::Suspect);
     cluster.run(Duration::from_secs(5));
     assert!(is_connected(&cluster), "it may be slow");
-    say(&mut cluster, leader, MemberStatus::Failed);
+    set_status(&mut cluster, leader, MemberStatus::Failed);
     cluster.run(Duration::from_millis(500));
     assert!(!is_connected(&cluster));
 }
 
 #[test]
-fn an_agent_that_the_gossip_does_not_know_has_longer() {
+fn an_agent_outside_gossip_has_a_longer_timeout() {
     let (mut cluster, _, _) = with_agent();
     cluster.run(Duration::from_secs(13));
     assert!(is_connected(&cluster));
@@ -55,7 +55,7 @@ fn an_agent_that_the_gossip_does_not_know_has_longer() {
 fn an_agent_that_answers_stays_whatever_the_gossip_says() {
     let (mut cluster, leader, conn) = with_agent();
     for status in [MemberStatus::Failed, MemberStatus::Alive].repeat(10) {
-        say(&mut cluster, leader, status);
+        set_status(&mut cluster, leader, status);
         cluster.run(Duration::from_secs(3));
         let message = AgentMessage::Pong;
         cluster.step(leader, Input::Session { conn, message });
@@ -64,18 +64,18 @@ fn an_agent_that_answers_stays_whatever_the_gossip_says() {
 }
 
 /// A master that has just sent a launch to its agent.
-fn with_launch() -> (Cluster, Stage) {
+fn with_launch() -> (Cluster, Fixture) {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.accept(stage.offer.id);
+    let fixture = Fixture::new(&mut cluster, leader);
+    let accept = fixture.accept(fixture.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
-    (cluster, stage)
+    (cluster, fixture)
 }
 
 #[test]
-fn an_agent_that_says_nothing_to_a_launch_is_given_up_soon() {
+fn an_unanswered_launch_shortens_the_timeout() {
     let (mut cluster, _) = with_launch();
     cluster.run(Duration::from_secs(3));
     assert!(is_connected(&cluster));
@@ -86,16 +86,16 @@ fn an_agent_that_says_nothing_to_a_launch_is_given_up_soon() {
 #[test]
 fn only_a_pong_or_a_first_update_answers_a_launch() {
     for (sequence, is_answer) in [(None, true), (Some(1), true), (Some(3), false)] {
-        let (mut cluster, stage) = with_launch();
-        let mut tasks = cluster.masters[&stage.on].state().offers.tasks();
+        let (mut cluster, fixture) = with_launch();
+        let mut tasks = cluster.masters[&fixture.on].state().offers.tasks();
         let mut other = tasks.next().unwrap().row.assignment.key.clone();
         drop(tasks);
         other.task = TaskId::new("other").unwrap();
         cluster.run(Duration::from_secs(2));
         let update = sequence.map(|it| cluster.status(&other, it, TaskState::Running));
         let message = update.map_or(AgentMessage::Pong, AgentMessage::Update);
-        let conn = stage.agent_conn;
-        cluster.step(stage.on, Input::Session { conn, message });
+        let conn = fixture.agent_conn;
+        cluster.step(fixture.on, Input::Session { conn, message });
         cluster.run(Duration::from_secs(2));
         assert_eq!(is_connected(&cluster), is_answer, "{sequence:?}");
     }
@@ -106,11 +106,11 @@ fn a_ping_from_before_the_launch_counts_against_the_agent() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    stage.live(&mut cluster, 1);
+    let fixture = Fixture::new(&mut cluster, leader);
+    fixture.live(&mut cluster, 1);
     // The ping goes out after 5 s.
     cluster.run(Duration::from_secs(7));
-    let accept = stage.accept(stage.offer.id);
+    let accept = fixture.accept(fixture.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     cluster.run(Duration::from_millis(300));
     assert!(is_connected(&cluster));
@@ -119,14 +119,14 @@ fn a_ping_from_before_the_launch_counts_against_the_agent() {
 }
 
 #[test]
-fn a_master_that_stood_still_holds_that_against_no_agent() {
+fn a_stall_of_the_master_does_not_count_as_silence() {
     for seconds in [4, 20] {
-        let (mut cluster, stage) = with_launch();
+        let (mut cluster, fixture) = with_launch();
         cluster.now = cluster.now + Duration::from_secs(seconds);
         cluster.run(Duration::from_secs(2));
         assert!(is_connected(&cluster), "after {seconds} s");
         let is_ping = |(_, conn, message): &(_, Conn, MasterMessage)| {
-            *conn == stage.agent_conn && *message == MasterMessage::Ping
+            *conn == fixture.agent_conn && *message == MasterMessage::Ping
         };
         assert!(cluster.to_agents.iter().any(is_ping));
         // From then on its silence counts.
@@ -136,14 +136,14 @@ fn a_master_that_stood_still_holds_that_against_no_agent() {
 }
 
 #[test]
-fn a_master_that_always_has_something_to_do_still_looks_at_the_clock() {
-    let (mut cluster, stage) = with_launch();
+fn a_busy_master_still_checks_its_timeouts() {
+    let (mut cluster, fixture) = with_launch();
     for _ in 0..4_000 {
         // Like a shell: pending inputs first, and then the deadline if it has passed.
         cluster.now = cluster.now + Duration::from_millis(1);
-        cluster.step(stage.on, Input::PeerBroken(RaftId(9)));
-        if cluster.masters[&stage.on].next_deadline() <= Some(cluster.now) {
-            cluster.step(stage.on, Input::Wake);
+        cluster.step(fixture.on, Input::PeerBroken(RaftId(9)));
+        if cluster.masters[&fixture.on].next_deadline() <= Some(cluster.now) {
+            cluster.step(fixture.on, Input::Wake);
         }
     }
     assert!(!is_connected(&cluster));

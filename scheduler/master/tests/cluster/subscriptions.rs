@@ -13,13 +13,13 @@ fn offers_of(cluster: &Cluster, framework: &FrameworkId) -> Vec<OfferId> {
 
 /// The number of status updates sent on a stream.
 fn updates(cluster: &Cluster, at: Conn) -> usize {
-    let told = cluster.notices.iter().filter(|(_, conn, _)| *conn == at);
-    told.filter(|(_, _, notice)| matches!(notice, Notice::Update(_)))
+    let sent = cluster.notices.iter().filter(|(_, conn, _)| *conn == at);
+    sent.filter(|(_, _, notice)| matches!(notice, Notice::Update(_)))
         .count()
 }
 
 #[test]
-fn who_subscribes_without_wanting_offers_gets_none_until_it_revives() {
+fn a_suppressed_subscription_gets_no_offers_until_it_revives() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
@@ -47,26 +47,26 @@ fn who_subscribes_without_wanting_offers_gets_none_until_it_revives() {
 }
 
 #[test]
-fn the_next_instance_has_its_own_description_and_is_told_what_nobody_acknowledged() {
+fn a_failover_updates_the_info_and_resends_unacknowledged_updates() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let other = *cluster.masters.keys().find(|id| **id != leader).unwrap();
-    let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.accept(stage.offer.id);
+    let fixture = Fixture::new(&mut cluster, leader);
+    let accept = fixture.accept(fixture.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     let state = cluster.masters[&leader].state();
     let key = state.offers.tasks().next().expect("it is launched").key;
     let running = cluster.status(&key.clone(), 1, TaskState::Running);
-    let (conn, message) = (stage.agent_conn, AgentMessage::Update(running));
+    let (conn, message) = (fixture.agent_conn, AgentMessage::Update(running));
     cluster.step(leader, Input::Session { conn, message });
     cluster.run(Duration::from_secs(1));
 
     let (next, same, _) = cluster.subscribe_as(other, |info| {
-        info.id = Some(stage.framework.clone());
+        info.id = Some(fixture.framework.clone());
         info.name = Arc::from("next");
     });
-    assert_eq!(same, stage.framework);
+    assert_eq!(same, fixture.framework);
     assert_eq!(updates(&cluster, next), 1);
     let state = cluster.masters[&leader].state();
     let row = state.offers.framework(&same).expect("it is there");
@@ -75,7 +75,7 @@ fn the_next_instance_has_its_own_description_and_is_told_what_nobody_acknowledge
     let mut times = Vec::new();
     for second in 1..=75 {
         let before = updates(&cluster, next);
-        stage.live(&mut cluster, 1);
+        fixture.live(&mut cluster, 1);
         if updates(&cluster, next) > before {
             times.push(second);
         }
@@ -84,7 +84,7 @@ fn the_next_instance_has_its_own_description_and_is_told_what_nobody_acknowledge
 }
 
 #[test]
-fn only_an_offer_that_is_not_answered_in_time_is_taken_back() {
+fn only_unanswered_offers_time_out() {
     let tuning = Tuning {
         offer_timeout: Some(Duration::from_secs(8)),
         ..Tuning::default()
@@ -92,36 +92,36 @@ fn only_an_offer_that_is_not_answered_in_time_is_taken_back() {
     let mut cluster = Cluster::tuned(1, &tuning);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
+    let fixture = Fixture::new(&mut cluster, leader);
     let rescinded = |cluster: &Cluster, offer: OfferId| {
-        let told = |notice: &Notice| *notice == Notice::Rescind(offer);
-        cluster.notices.iter().any(|(_, _, notice)| told(notice))
+        let sent = |notice: &Notice| *notice == Notice::Rescind(offer);
+        cluster.notices.iter().any(|(_, _, notice)| sent(notice))
     };
-    stage.live(&mut cluster, 10);
-    assert!(rescinded(&cluster, stage.offer.id));
-    let again = offers_of(&cluster, &stage.framework);
+    fixture.live(&mut cluster, 10);
+    assert!(rescinded(&cluster, fixture.offer.id));
+    let again = offers_of(&cluster, &fixture.framework);
     assert_eq!(again.len(), 1, "it is offered again at once");
-    let accept = stage.accept(again[0]);
+    let accept = fixture.accept(again[0]);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
-    stage.live(&mut cluster, 6);
-    let rest = offers_of(&cluster, &stage.framework);
-    let decline = stage.call(Call::Decline {
+    fixture.live(&mut cluster, 6);
+    let rest = offers_of(&cluster, &fixture.framework);
+    let decline = fixture.call(Call::Decline {
         offers: rest.clone(),
         filters: Filters::default(),
     });
     assert!(matches!(cluster.ask(leader, decline), Answer::Done));
-    stage.live(&mut cluster, 10);
+    fixture.live(&mut cluster, 10);
     assert_eq!(rest.len(), 1, "what the task left is offered, too");
     assert!(!rescinded(&cluster, again[0]) && !rescinded(&cluster, rest[0]));
 }
 
 #[test]
-fn who_reconciles_is_told_what_the_checks_of_a_task_found() {
+fn reconciliation_includes_check_results() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
-    let stage = Stage::set(&mut cluster, leader);
-    let accept = stage.accept(stage.offer.id);
+    let fixture = Fixture::new(&mut cluster, leader);
+    let accept = fixture.accept(fixture.offer.id);
     assert!(matches!(cluster.ask(leader, accept), Answer::Done));
     let state = cluster.masters[&leader].state();
     let key = state.offers.tasks().next().expect("it is launched").key;
@@ -133,12 +133,12 @@ fn who_reconciles_is_told_what_the_checks_of_a_task_found() {
         source: Source::Checked(findings),
         ..cluster.status(&key.clone(), 1, TaskState::Running)
     };
-    let (conn, message) = (stage.agent_conn, AgentMessage::Update(checked));
+    let (conn, message) = (fixture.agent_conn, AgentMessage::Update(checked));
     cluster.step(leader, Input::Session { conn, message });
-    let ask = stage.call(Call::Reconcile(Vec::new()));
+    let ask = fixture.call(Call::Reconcile(Vec::new()));
     assert!(matches!(cluster.ask(leader, ask), Answer::Done));
     cluster.run(Duration::from_secs(1));
-    let told = cluster
+    let sent = cluster
         .notices
         .iter()
         .filter_map(|(_, _, notice)| match notice {
@@ -147,25 +147,25 @@ fn who_reconciles_is_told_what_the_checks_of_a_task_found() {
             }
             _ => None,
         });
-    assert_eq!(told.collect::<Vec<_>>(), [findings]);
+    assert_eq!(sent.collect::<Vec<_>>(), [findings]);
 }
 
 /// Mesos' SchedulerFailoverExecutorToFrameworkMessage.
 #[test]
-fn what_an_executor_says_reaches_the_instance_that_took_over() {
+fn an_executor_message_reaches_the_scheduler_after_a_failover() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader();
     let other = *cluster.masters.keys().find(|id| **id != leader).unwrap();
-    let stage = Stage::set(&mut cluster, leader);
-    let own = |info: &mut FrameworkInfo| info.id = Some(stage.framework.clone());
+    let fixture = Fixture::new(&mut cluster, leader);
+    let own = |info: &mut FrameworkInfo| info.id = Some(fixture.framework.clone());
     let (next, ..) = cluster.subscribe_as(other, own);
     let words = Words {
-        framework: stage.framework.clone(),
+        framework: fixture.framework.clone(),
         executor: ExecutorId::new("e").unwrap(),
         data: Bytes::from_static(b"hello"),
     };
-    let (conn, message) = (stage.agent_conn, AgentMessage::Words(words.clone()));
+    let (conn, message) = (fixture.agent_conn, AgentMessage::Words(words.clone()));
     cluster.step(leader, Input::Session { conn, message });
     cluster.run(Duration::from_secs(1));
     let heard: Vec<(Conn, &Words)> = cluster

@@ -8,7 +8,7 @@ use shoal_builtin::services::{Others, ServiceChange, Wanted};
 
 use super::*;
 
-pub(super) fn everywhere() -> ServiceSpec {
+pub(super) fn system_service() -> ServiceSpec {
     ServiceSpec {
         instances: 1,
         task: TaskTemplate {
@@ -63,7 +63,7 @@ fn deployed() -> (Cluster, RaftId, ServiceId) {
     let change = ServiceChange {
         service: service.clone(),
         known: None,
-        wanted: Wanted::Spec(Box::new(everywhere())),
+        wanted: Wanted::Spec(Box::new(system_service())),
     };
     let request = Request::ChangeServices(ServicesCommand::Change {
         changes: vec![change],
@@ -82,7 +82,7 @@ fn deployed() -> (Cluster, RaftId, ServiceId) {
 }
 
 #[test]
-fn a_new_one_wants_all_agents_at_once() {
+fn a_new_system_service_counts_all_agents_at_once() {
     let (cluster, leader, service) = deployed();
     let row = cluster.masters[&leader].state().services.service(&service);
     assert_eq!(row.expect("it is applied").goal.instances, 2);

@@ -21,7 +21,7 @@ impl Cluster {
 
     /// Three masters that are all upgraded, at the level of the given version.
     pub(super) fn upgraded_from(version: &str) -> Cluster {
-        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+        let mut cluster = Cluster::with_version(3, &Tuning::default(), version);
         cluster.run(Duration::from_secs(5));
         for id in 1..=3 {
             cluster.gossip(RaftId(id), NEW, Generation(1), MemberStatus::Alive);
@@ -202,7 +202,7 @@ fn a_new_cluster_starts_at_its_founders_lowest_level_and_can_be_finalized() {
         ("0.2.0", FormatLevel(2)),
         ("0.3.0", FormatLevel(3)),
     ] {
-        let mut cluster = Cluster::founded_by(3, &Tuning::default(), version);
+        let mut cluster = Cluster::with_version(3, &Tuning::default(), version);
         cluster.run(Duration::from_secs(5));
         assert_eq!(cluster.levels(), [level; 3]);
         let refusal = cluster.finalize().unwrap_err();

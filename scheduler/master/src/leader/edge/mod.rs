@@ -1,4 +1,4 @@
-//! The masters' part in sites and lanes: what the ledger delegates to agents in advance.
+//! The leader's part in sites and lanes: what the ledger delegates to agents in advance.
 //!
 //! Standbys and the slots of lanes are *pins*: tasks of a built-in framework that hold resources without a process.
 //! That framework has no rows of its own. The leader compares the wanted pins with its tasks.
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use shoal_api::{AgentId, FormatLevel, Instant};
 
 use super::scans::Deadlines;
-use super::scheduling::Round;
+use super::scheduling::Scheduler;
 use crate::replication::Replica;
 
 /// The leader's timers. A new leader restarts them.
@@ -32,10 +32,10 @@ pub(crate) struct EdgeSupervisor {
 
 impl EdgeSupervisor {
     /// Pauses the services of dark sites, and launches and kills pins.
-    pub(super) fn supervise_edge(
+    pub(super) fn supervise(
         &mut self,
         replica: &mut Replica,
-        scheduler: &mut Round,
+        scheduler: &mut Scheduler,
         deadlines: &mut Deadlines,
     ) {
         if replica.state.level() == FormatLevel::FIRST {
@@ -45,6 +45,6 @@ impl EdgeSupervisor {
         let sites = state.sites_with_work();
         self.mark_dark_sites(replica, &sites, deadlines);
         self.track_absent_members(replica, &sites);
-        self.keep_pins(replica, scheduler, &state, &sites, deadlines);
+        self.reconcile_pins(replica, scheduler, &state, &sites, deadlines);
     }
 }

@@ -14,7 +14,7 @@ use shoal_offers::OffersCommand;
 use super::{EdgeSupervisor, lanes, ports, standbys};
 use crate::leader::orphans::propose_kill;
 use crate::leader::scans::Deadlines;
-use crate::leader::scheduling::Round;
+use crate::leader::scheduling::Scheduler;
 use crate::ledger::built_in::is_built_in_at;
 use crate::ledger::built_in::pins::{PINS_STREAM, pins_framework};
 use crate::ledger::drains::DrainCommand;
@@ -125,10 +125,10 @@ impl Missing {
 
 impl EdgeSupervisor {
     /// Works out which pins are missing or surplus. Nothing changes while services are on hold after a restore.
-    pub(super) fn keep_pins(
+    pub(super) fn reconcile_pins(
         &mut self,
         replica: &mut Replica,
-        scheduler: &mut Round,
+        scheduler: &mut Scheduler,
         state: &State,
         sites: &BTreeMap<Arc<str>, Site<'_>>,
         deadlines: &mut Deadlines,

@@ -27,10 +27,10 @@ pub(crate) struct Allocation {
 }
 
 impl Allocation {
-    pub(crate) fn start(&mut self, config: &Config, state: &State, dice: Dice) {
+    pub(crate) fn start(&mut self, config: &Config, state: &State, rng: Dice) {
         debug_assert!(self.allocator.is_none(), "one allocator per term");
         let region = config.domain.as_ref().map(|it| Arc::clone(&it.region));
-        let allocator = Allocator::new(dice, &state.offers).in_region(region);
+        let allocator = Allocator::new(rng, &state.offers).in_region(region);
         let allocator = allocator.without_shares_of(&config.tuning.unshared);
         self.allocator = Some(allocator.with_plants(config.plants));
     }
@@ -209,7 +209,7 @@ fn rescind(replica: &mut Replica, offers: Vec<OfferId>, cause: RescindCause) {
 }
 
 /// Sends inverse offers to the frameworks that use machines with scheduled maintenance.
-pub(crate) fn ask_inverse(replica: &mut Replica, time: Instant) {
+pub(crate) fn send_inverse_offers(replica: &mut Replica, time: Instant) {
     let mut to = replica.state.offers.unasked(time);
     to.retain(|(_, framework)| !is_built_in(framework));
     if !to.is_empty() {

@@ -6,7 +6,7 @@
 //!
 //! A round plans all held offers. The plan of services is committed in *slices*, each with all tasks of some agents.
 //!
-//! A large plan takes several steps of the master, which all read one image of the ledger. Each slice is checked against
+//! A large plan takes several steps of the master, which all read one snapshot of the ledger. Each slice is checked against
 //! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
 
 pub(crate) mod allocation;
@@ -46,7 +46,7 @@ use crate::replication::proposals::Decision;
 /// - each agent is in at most one held offer, slice or command in flight, so the number of agents bounds them;
 /// - a round starts only when the ledger has applied all commands of the previous one.
 #[derive(Debug, Default)]
-pub(crate) struct Round {
+pub(crate) struct Scheduler {
     pub(crate) allocation: Allocation,
 
     /// Offers that wait for the next round.
@@ -73,19 +73,19 @@ struct Planning {
     planner: Planner,
     offers: Vec<Offer>,
     moment: Moment,
-    /// The ledger at the first step. A plan of one step needs no image.
-    image: Option<Box<State>>,
+    /// The ledger at the first step. A plan of one step needs no snapshot.
+    snapshot: Option<Box<State>>,
     resume_at: Instant,
     /// Whether services have asked for offers since the first step.
     is_revived: bool,
 }
 
-impl Round {
+impl Scheduler {
     /// The state of a new leader, which may find committed offers.
-    pub(crate) fn new() -> Round {
-        Round {
+    pub(crate) fn new() -> Scheduler {
+        Scheduler {
             is_due: true,
-            ..Round::default()
+            ..Scheduler::default()
         }
     }
     /// Whether tasks are planned that the ledger does not have yet.
@@ -93,7 +93,7 @@ impl Round {
         self.in_flight > 0 || self.planning.is_some() || !self.planned.is_empty()
     }
 
-    /// Makes a round due, because pins are missing.
+    /// Makes a round due, after the missing pins have been recomputed.
     pub(super) fn request_round(&mut self) {
         self.is_due = true;
     }
@@ -234,7 +234,7 @@ impl Round {
             planner: Planner::new(&replica.state.services, now.time, limit),
             offers,
             moment: now,
-            image: None,
+            snapshot: None,
             resume_at: replica.now,
             is_revived: false,
         });
@@ -252,26 +252,26 @@ impl Round {
         let Some(mut own) = self.planning.take_if(|it| it.resume_at <= replica.now) else {
             return;
         };
-        let state = own.image.as_deref().unwrap_or(&replica.state);
+        let state = own.snapshot.as_deref().unwrap_or(&replica.state);
         let fleet = state.fleet();
         let budget = PLANNING_WORK * replica.config.tuning.slice_tasks;
         let now = own.moment.with(&fleet);
         let Some((plan, backlog)) = own.planner.step(&state.services, now, &own.offers, budget)
         else {
-            own.image
+            own.snapshot
                 .get_or_insert_with(|| Box::new(replica.state.clone()));
             own.resume_at = replica.now + PLANNING_INTERVAL;
             self.planning = Some(own);
             return;
         };
         if own.is_revived {
-            // A decline would hide the unused offers from instances that the image lacks.
+            // A decline would hide the unused offers from instances that the snapshot lacks.
             let used = BTreeSet::from_iter(plan.placements.iter().map(|it| it.offer));
             let unused = Vec::from_iter(own.offers.extract_if(.., |it| !used.contains(&it.id)));
             self.postpone(unused);
         }
         let placements = self.decline_rest(replica, own.offers, plan);
-        let state = own.image.as_deref().unwrap_or(&replica.state);
+        let state = own.snapshot.as_deref().unwrap_or(&replica.state);
         let planned = placements.into_iter().map(|(offer, placement)| {
             let row = state
                 .offers

@@ -16,7 +16,7 @@ use super::pins::{PINS_STREAM, pins_framework};
 use super::{
     JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM, jobs_framework, runs_framework, services_framework,
 };
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::compat::{level1, level2};
 use crate::ledger::state::State;
 
@@ -115,7 +115,7 @@ impl State {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Changes the services module, and carries out the consequences.
     pub(crate) fn change_services<R>(
         &mut self,
@@ -134,7 +134,7 @@ impl Join<'_> {
             now.with(&fleet),
             &mut consequences,
         );
-        self.follow_up(consequences);
+        self.apply_consequences(consequences);
         result
     }
 
@@ -150,7 +150,7 @@ impl Join<'_> {
         };
         let (services, jobs) = (&mut self.state.services, &mut self.state.jobs);
         let has_acted = services.run_gate_jobs(jobs, now.with(&fleet), &mut consequences);
-        self.follow_up(consequences);
+        self.apply_consequences(consequences);
         has_acted
     }
 

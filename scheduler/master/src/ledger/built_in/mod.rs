@@ -28,8 +28,8 @@ use shoal_ledger::StateHash;
 use shoal_offers::{Effect, OffersCommand};
 
 use self::pins::PINS_STREAM;
-use super::apply::Join;
-use super::compat::system_services::brings_any;
+use super::apply::Applier;
+use super::compat::system_services::may_add_system_service;
 use super::compat::{level1, level2};
 use super::events::What;
 use super::state::Outcome;
@@ -77,9 +77,9 @@ pub(crate) fn stream_of(framework: &FrameworkId) -> StreamId {
 }
 
 /// The nominal holder of the built-in streams. No node has this id.
-pub const RUNS_HOLDER: NodeId = NodeId(0);
+pub const BUILT_IN_HOLDER: NodeId = NodeId(0);
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Assigns the tasks of an accept, which all run on one agent, to the rows that it claimed.
     pub(crate) fn place_launched(&mut self, claims: &Claims, launched: &[TaskKey]) {
         let row = launched.last().and_then(|key| self.state.offers.task(key));
@@ -109,10 +109,10 @@ impl Join<'_> {
                 };
                 let claim = claim.filter(|claim| waits(claim.instance));
                 if let (Some(claim), Some(host)) = (claim, self.host_of(agent)) {
-                    let (now, mut told) = (self.moment(), Vec::new());
+                    let (now, mut out) = (self.moment(), Vec::new());
                     let services = &mut self.state.services;
-                    services.placed(claim, agent, &host, now, &mut told);
-                    self.follow_up(told);
+                    services.placed(claim, agent, &host, now, &mut out);
+                    self.apply_consequences(out);
                 }
             }
             Claims::Runs(_) => {
@@ -146,7 +146,7 @@ impl Join<'_> {
         if let ServicesCommand::RemoveVolume(name) = command {
             return Outcome::Deployed(self.remove_named_volume(name));
         }
-        if level1::counts_instances(self.header.level()) && brings_any(&command) {
+        if level1::counts_instances(self.header.level()) && may_add_system_service(&command) {
             return self.apply_and_resize(command);
         }
         let outcome = self.change_services(|services, now, out| services.apply(now, command, out));
@@ -191,14 +191,14 @@ impl Join<'_> {
     }
 
     /// Applies the consequences of a change of services to the other modules.
-    pub(crate) fn follow_up(&mut self, consequences: Vec<Consequence>) {
+    pub(crate) fn apply_consequences(&mut self, consequences: Vec<Consequence>) {
         for consequence in consequences {
             match consequence {
                 Consequence::Told(story) => {
                     self.state.claim_hostnames(&story);
-                    self.tell(What::Deployment(Box::new(story)));
+                    self.emit(What::Deployment(Box::new(story)));
                 }
-                Consequence::Heard(news) => self.tell(What::Instance(Box::new(news))),
+                Consequence::Heard(news) => self.emit(What::Instance(Box::new(news))),
                 Consequence::Wipe(home, agent) => self.wipe(home, agent),
                 Consequence::EndSlot(slot) => self.end_slot(slot),
                 Consequence::Kill(task, grace) => self.kill(services_framework(), task, grace),
@@ -237,22 +237,22 @@ impl Join<'_> {
         let subscribe = Box::new(Subscribe { info, stream });
         self.offers(OffersCommand::Subscribed {
             subscribe,
-            holder: RUNS_HOLDER,
+            holder: BUILT_IN_HOLDER,
         })
         .expect("the built-in framework is well formed");
     }
 
     /// Delivers and acknowledges the notices of the built-in frameworks. An acknowledgement can release the next
     /// update, so this runs until no effect is left.
-    pub(crate) fn answer_for_built_in(&mut self) {
+    pub(crate) fn deliver_to_built_in(&mut self) {
         let (mut at, mut touched) = (0, std::mem::take(&mut self.state.unsettled));
-        let mut quiet = Vec::new();
+        let mut unchanged = Vec::new();
         loop {
             while let Some(effect) = self.applied.effects.get(at) {
                 at += 1;
                 if let Effect::AgentChanged { agent } | Effect::AgentGone { agent, .. } = effect {
                     let agent = *agent;
-                    self.follow_homes(agent);
+                    self.forget_lost_homes(agent);
                     self.follow_lost_machine(agent);
                     self.forget_drain(agent);
                     self.forget_removed(agent);
@@ -260,7 +260,7 @@ impl Join<'_> {
                     let agent = *agent;
                     self.follow_address(agent);
                     self.follow_returned_machine(agent);
-                    quiet.extend(self.take_report(agent));
+                    unchanged.extend(self.take_report(agent));
                 } else if let Effect::Notice {
                     framework, notice, ..
                 } = effect
@@ -268,7 +268,7 @@ impl Join<'_> {
                 {
                     if let Notice::Update(status) = &**notice {
                         let (framework, status) = (framework.clone(), status.clone());
-                        self.answer_update(framework, status, &mut touched);
+                        self.deliver_update(framework, status, &mut touched);
                     } else if let Notice::ExecutorEnded {
                         agent, executor, ..
                     } = &**notice
@@ -278,7 +278,7 @@ impl Join<'_> {
                     }
                 }
             }
-            self.finish_reports(std::mem::take(&mut quiet), &mut touched);
+            self.finish_reports(std::mem::take(&mut unchanged), &mut touched);
             self.follow_transfers();
             if at < self.applied.effects.len() {
                 continue;
@@ -301,7 +301,7 @@ impl Join<'_> {
     }
 
     /// Delivers and acknowledges one update. `touched` collects the services to reconcile.
-    fn answer_update(
+    fn deliver_update(
         &mut self,
         framework: FrameworkId,
         status: TaskStatus,
@@ -355,19 +355,19 @@ impl Join<'_> {
             message: &status.message,
             networks: &status.networks,
         };
-        let (now, mut told) = (self.moment(), Vec::new());
+        let (now, mut out) = (self.moment(), Vec::new());
         let services = &mut self.state.services;
         let trigger = services.trigger(instance, status.state);
         if status.reason == Some(Reason::HealthCheckStatusUpdated) {
-            services.examined(instance, &seen, now, &mut told);
+            services.examined(instance, &seen, now, &mut out);
         }
-        let why = services.condemned(instance, &seen, &mut told);
+        let why = services.condemned(instance, &seen, &mut out);
         let seen = Seen {
             message: why.as_ref().unwrap_or(&status.message),
             ..seen
         };
-        let matters = services.observe(instance, &seen, now, &mut told);
-        self.follow_up(told);
+        let matters = services.observe(instance, &seen, now, &mut out);
+        self.apply_consequences(out);
         matters.then_some((instance.service, trigger))
     }
 
@@ -418,25 +418,25 @@ impl Join<'_> {
 
     /// Requests offers exactly while slots are pending. For all built-in frameworks, new work revives offers, because
     /// it may fit those that were declined.
-    pub(crate) fn follow_runs(&mut self, before: usize) {
+    pub(crate) fn sync_run_demand(&mut self, before: usize) {
         let queued = self.state.runs.queued();
         if queued > before || (queued == 0 && before > 0) {
             let roles = self.state.runs.roles_waiting();
-            self.ask_in(runs_framework(), RUNS_STREAM, roles);
+            self.request_offers_in(runs_framework(), RUNS_STREAM, roles);
         }
     }
 
     /// Requests offers exactly while instances are ready for placement. The first such instance subscribes the
     /// framework.
-    pub(crate) fn follow_services(&mut self, before: u64, ticks: bool) {
+    pub(crate) fn sync_service_demand(&mut self, before: u64, ticks: bool) {
         let wants = self.state.services.wants_offers(self.header.time);
-        let anew = wants && (ticks || self.state.services.newest() > before);
-        if wants == self.state.services.asks() && !anew {
+        let has_new_work = wants && (ticks || self.state.services.newest() > before);
+        if wants == self.state.services.asks() && !has_new_work {
             return;
         }
         self.state.services.set_asking(wants);
         // Source: Marathon's framework name, by which other tools find its tasks.
-        self.ensure(services_framework(), "marathon", SERVICES_STREAM);
+        self.ensure_subscribed(services_framework(), "marathon", SERVICES_STREAM);
         match wants {
             true => self.want_by_role(),
             false => self.want_offers(services_framework(), SERVICES_STREAM, false),
@@ -444,7 +444,7 @@ impl Join<'_> {
     }
 
     /// The framework of jobs wants offers exactly while runs wait, in their roles.
-    pub(crate) fn follow_jobs(&mut self, before: usize, queue: Option<StateHash>) {
+    pub(crate) fn sync_job_demand(&mut self, before: usize, queue: Option<StateHash>) {
         let jobs = &self.state.jobs;
         let wants = jobs.is_waiting();
         // A run may take the place of another, or a waiting job may get another role.
@@ -456,18 +456,23 @@ impl Join<'_> {
                     !roles.is_subset(&row.info.roles) || !roles.is_disjoint(&row.suppressed)
                 })
         };
-        let anew = wants && (jobs.queued() > before || lacks_role());
-        if wants == jobs.asks() && !anew {
+        let has_new_work = wants && (jobs.queued() > before || lacks_role());
+        if wants == jobs.asks() && !has_new_work {
             return;
         }
         let roles = wants.then(|| jobs.roles_waiting());
         self.state.jobs.set_asking(wants);
-        self.ensure(jobs_framework(), "chronos", JOBS_STREAM);
-        self.ask_in(jobs_framework(), JOBS_STREAM, roles.unwrap_or_default());
+        self.ensure_subscribed(jobs_framework(), "chronos", JOBS_STREAM);
+        self.request_offers_in(jobs_framework(), JOBS_STREAM, roles.unwrap_or_default());
     }
 
     /// The framework of jobs or of runs asks for offers in exactly these roles.
-    fn ask_in(&mut self, framework: FrameworkId, stream: StreamId, roles: BTreeSet<Role>) {
+    fn request_offers_in(
+        &mut self,
+        framework: FrameworkId,
+        stream: StreamId,
+        roles: BTreeSet<Role>,
+    ) {
         if roles.is_empty() || level2::ignores_placement_demands(self.header.level()) {
             return self.want_offers(framework, stream, !roles.is_empty());
         }
@@ -477,7 +482,12 @@ impl Join<'_> {
         self.want_roles(framework, stream, roles.collect());
     }
 
-    pub(crate) fn ensure(&mut self, framework: FrameworkId, name: &str, stream: StreamId) {
+    pub(crate) fn ensure_subscribed(
+        &mut self,
+        framework: FrameworkId,
+        name: &str,
+        stream: StreamId,
+    ) {
         if self.state.offers.framework(&framework).is_none() {
             self.subscribe(framework, name, stream);
             self.enable_regions();
@@ -541,7 +551,7 @@ impl Claims {
 }
 
 /// Whether a submitted command would take over, change or end a built-in framework's subscription.
-pub(crate) fn of_built_in(level: FormatLevel, command: &OffersCommand) -> bool {
+pub(crate) fn targets_built_in(level: FormatLevel, command: &OffersCommand) -> bool {
     let is_built_in = |framework| is_built_in_at(level, framework);
     match command {
         OffersCommand::Subscribed { subscribe, .. }

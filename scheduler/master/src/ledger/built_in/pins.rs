@@ -8,10 +8,10 @@ use shoal_api::{FrameworkId, Role, StreamId};
 use shoal_ledger::ModuleNumber;
 use shoal_offers::TaskRef;
 
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::state::{Outcome, State};
 
-/// The module number of [`LedgerCommand::PinsWanted`]. The module has no tables.
+/// The module number of [`crate::LedgerCommand::PinsWanted`]. The module has no tables.
 pub(crate) const PINS_MODULE: ModuleNumber = ModuleNumber(9);
 
 /// The framework's stream.
@@ -22,10 +22,10 @@ pub fn pins_framework() -> FrameworkId {
     FrameworkId::new(PINS_FRAMEWORK).expect("the id is well formed")
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// The framework asks for offers in exactly these roles.
     pub(crate) fn want_pins(&mut self, roles: BTreeSet<Role>) -> Outcome {
-        self.ensure(pins_framework(), "pins", PINS_STREAM);
+        self.ensure_subscribed(pins_framework(), "pins", PINS_STREAM);
         match roles.is_empty() {
             true => self.want_offers(pins_framework(), PINS_STREAM, false),
             false => self.want_roles(pins_framework(), PINS_STREAM, roles),

@@ -9,9 +9,9 @@ use shoal_api::{FrameworkId, Role, StreamId};
 use shoal_offers::OffersCommand;
 
 use super::{SERVICES_STREAM, services_framework};
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Requests offers for services in exactly the roles that have pending instances.
     pub(crate) fn want_by_role(&mut self) {
         let waiting = self.state.services.roles_waiting(self.header.time);

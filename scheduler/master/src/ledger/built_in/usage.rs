@@ -24,7 +24,7 @@ pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
 }
 
 /// The resource usage of each schedulable agent.
-pub(crate) fn crowds(state: &State) -> Vec<Crowd<'_>> {
+pub(crate) fn usage_by_agent(state: &State) -> Vec<Crowd<'_>> {
     let offers = &state.offers;
     let agents = offers.agents();
     let agents = agents.filter(|(id, row)| row.has_room() && offers.orders(*id).is_none());

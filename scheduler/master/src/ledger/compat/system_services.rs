@@ -7,11 +7,11 @@ use shoal_api::{AgentId, InstanceId};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Fate, InstanceRow, Wanted, places};
 
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::state::{Outcome, State};
 
 /// The agent of an instance that is not being stopped.
-fn on((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
+fn agent_of((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
     let placed = row.placed().filter(|placed| placed.fate == Fate::Stays);
     placed.map(|placed| placed.agent)
 }
@@ -31,7 +31,7 @@ pub(crate) fn sizes(state: &State) -> Vec<(u64, u32)> {
         // Under `Unreachable::Wait`, an instance behind a partition still counts.
         let waits = row.spec.unreachable == Unreachable::Wait;
         let kept: BTreeSet<AgentId> = match waits && !away.is_empty() {
-            true => services.instances_of(number).filter_map(on).collect(),
+            true => services.instances_of(number).filter_map(agent_of).collect(),
             false => BTreeSet::new(),
         };
         let away = away.iter().filter(|(id, _)| kept.contains(id));
@@ -44,7 +44,7 @@ pub(crate) fn sizes(state: &State) -> Vec<(u64, u32)> {
 }
 
 /// Whether a command may create a system service, or restore its instances.
-pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
+pub(crate) fn may_add_system_service(command: &ServicesCommand) -> bool {
     let is_everywhere = |wanted: &Wanted| {
         let spec = wanted.spec();
         spec.is_some_and(|spec| spec.kind == ServiceKind::Everywhere)
@@ -76,7 +76,7 @@ pub(crate) fn brings_any(command: &ServicesCommand) -> bool {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Level 1: applies a command and counts agents at once, so that a deployment does not take its first
     /// instance for all of them.
     pub(crate) fn apply_and_resize(&mut self, command: ServicesCommand) -> Outcome {
@@ -88,7 +88,7 @@ impl Join<'_> {
             // A resize is never refused.
             let _ = self.state.services.apply(now, resize, &mut consequences);
         }
-        self.follow_up(consequences);
+        self.apply_consequences(consequences);
         Outcome::Deployed(outcome)
     }
 }

@@ -11,12 +11,12 @@ use shoal_offers::{AgentOrder, OffersCommand, Refusal};
 use super::progress::{Step, below_minimum, instances_on, pinned};
 use super::volumes::{awaits_volumes, volumes_on};
 use super::{DrainCommand, DrainOptions, DrainRow, Unmoved};
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::events::{Ordered, What};
 use crate::ledger::state::Outcome;
 use crate::limits::UNMOVED_INSTANCES;
 
-impl Join<'_> {
+impl Applier<'_> {
     pub(crate) fn apply_drains(&mut self, command: DrainCommand) -> Outcome {
         let mut result = Ok(());
         match command {
@@ -90,7 +90,7 @@ impl Join<'_> {
         };
         self.state.drains.rows.insert(agent, Proto(row));
         let order = Ordered::Migrate(options);
-        self.tell(What::AgentOrdered { agent, order });
+        self.emit(What::AgentOrdered { agent, order });
         self.migrate_from(agent);
         let instances = instances_on(self.state, agent);
         if !instances

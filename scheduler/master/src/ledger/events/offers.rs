@@ -17,23 +17,23 @@ use super::{Event, KilledBy, Ordered, Reported, What};
 use crate::ledger::built_in::{JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM};
 
 /// How many recently completed tasks are searched for one that this command ended.
-const COMPLETED_LOOK: usize = 64;
+const COMPLETED_SEARCH: usize = 64;
 
 /// Collects the events of one command.
-pub(crate) struct Story<'a> {
+pub(crate) struct EventSink<'a> {
     pub(crate) wall: Timestamp,
     pub(crate) events: &'a mut Vec<Event>,
 }
 
-impl Story<'_> {
-    pub(crate) fn tell(&mut self, what: What) {
+impl EventSink<'_> {
+    pub(crate) fn emit(&mut self, what: What) {
         let wall = Some(self.wall);
         self.events.push(Event { wall, what });
     }
 }
 
 /// The fields of a command that its events need. Apply consumes the command itself.
-pub(crate) enum Cue {
+pub(crate) enum Summary {
     /// The effects alone determine the events.
     Effects,
     SessionOpened {
@@ -83,63 +83,65 @@ fn killed_by(stream: Option<StreamId>) -> KilledBy {
     }
 }
 
-impl Cue {
+impl Summary {
     /// Summarizes a command before it is applied to `state`.
-    pub(crate) fn of(command: &OffersCommand, state: &Offers) -> Cue {
+    pub(crate) fn of(command: &OffersCommand, state: &Offers) -> Summary {
         match command {
             OffersCommand::OffersMade { .. }
             | OffersCommand::TaskStatus { .. }
             | OffersCommand::Room { .. }
             | OffersCommand::Dismissed(_)
             | OffersCommand::OperationAcknowledged { .. }
-            | OffersCommand::OperationsReconciled { .. } => Cue::Effects,
-            OffersCommand::AgentOrdered(order) => Cue::Ordered(order.clone()),
+            | OffersCommand::OperationsReconciled { .. } => Summary::Effects,
+            OffersCommand::AgentOrdered(order) => Summary::Ordered(order.clone()),
             OffersCommand::AgentOperated { .. }
             | OffersCommand::Lends(_)
             | OffersCommand::WeightsUpdated { .. }
             | OffersCommand::Maintenance(_)
-            | OffersCommand::QuotasChanged(_) => Cue::Rescinded {
+            | OffersCommand::QuotasChanged(_) => Summary::Rescinded {
                 cause: RescindCause::Wanted,
             },
-            OffersCommand::SessionOpened { master, .. } => Cue::SessionOpened { master: *master },
+            OffersCommand::SessionOpened { master, .. } => {
+                Summary::SessionOpened { master: *master }
+            }
             OffersCommand::SessionClosed {
                 agent, restarting, ..
-            } => Cue::BeforeEffects(What::AgentDisconnected {
+            } => Summary::BeforeEffects(What::AgentDisconnected {
                 agent: *agent,
                 restarting: *restarting,
             }),
             OffersCommand::LeaseEnded { agent, .. } => {
-                Cue::BeforeEffects(What::AgentUnreachable { agent: *agent })
+                Summary::BeforeEffects(What::AgentUnreachable { agent: *agent })
             }
             OffersCommand::Subscribed { subscribe, holder }
             | OffersCommand::SubscribedWith {
                 subscribe, holder, ..
-            } => Cue::Subscribed {
+            } => Summary::Subscribed {
                 name: Arc::clone(&subscribe.info.name),
                 holder: *holder,
             },
             OffersCommand::Disconnected {
                 framework, cause, ..
-            } => Cue::Only(What::FrameworkDisconnected {
+            } => Summary::Only(What::FrameworkDisconnected {
                 framework: framework.clone(),
                 cause: *cause,
             }),
-            OffersCommand::FrameworkRemoved { framework, cause } => Cue::Removed {
+            OffersCommand::FrameworkRemoved { framework, cause } => Summary::Removed {
                 framework: framework.clone(),
                 cause: *cause,
             },
-            OffersCommand::Rescinded { cause, .. } => Cue::Rescinded { cause: *cause },
+            OffersCommand::Rescinded { cause, .. } => Summary::Rescinded { cause: *cause },
             OffersCommand::Acknowledged {
                 framework,
                 task,
                 update,
                 ..
-            } => Cue::IfDone(What::TaskAcknowledged {
+            } => Summary::IfDone(What::TaskAcknowledged {
                 framework: framework.clone(),
                 task: Arc::clone(task),
                 update: *update,
             }),
-            OffersCommand::FrameworkUpdated { framework, .. } => Cue::Updated {
+            OffersCommand::FrameworkUpdated { framework, .. } => Summary::Updated {
                 framework: framework.clone(),
             },
             call @ (OffersCommand::Accepted { .. }
@@ -147,43 +149,36 @@ impl Cue {
             | OffersCommand::Declined { .. }
             | OffersCommand::Suppressed { .. }
             | OffersCommand::Revived { .. }
-            | OffersCommand::Kill { .. }) => Cue::of_call(call, state),
+            | OffersCommand::Kill { .. }) => Summary::of_call(call, state),
         }
     }
 
-    fn of_call(call: &OffersCommand, state: &Offers) -> Cue {
+    fn of_call(call: &OffersCommand, state: &Offers) -> Summary {
         match call {
             OffersCommand::Accepted {
                 framework, offers, ..
             }
             | OffersCommand::Operated {
                 framework, offers, ..
-            } => Cue::Accepted {
+            } => Summary::Accepted {
                 framework: framework.clone(),
-                offers: named(offers),
+                offers: offer_ids(offers),
             },
             OffersCommand::Declined {
                 framework,
                 offers,
                 filters,
                 ..
-            } => match own(offers, framework, state) {
-                offers if offers.is_empty() => Cue::Silent,
-                offers => Cue::IfDone(What::OffersDeclined {
-                    framework: framework.clone(),
-                    offers,
-                    refuse: filters.refuse,
-                }),
-            },
+            } => declined(offers, framework, filters.refuse, state),
             OffersCommand::Suppressed {
                 framework, roles, ..
-            } => Cue::IfDone(What::FrameworkSuppressed {
+            } => Summary::IfDone(What::FrameworkSuppressed {
                 framework: framework.clone(),
                 roles: roles.iter().cloned().collect(),
             }),
             OffersCommand::Revived {
                 framework, roles, ..
-            } => Cue::IfDone(What::FrameworkRevived {
+            } => Summary::IfDone(What::FrameworkRevived {
                 framework: framework.clone(),
                 roles: roles.iter().cloned().collect(),
             }),
@@ -193,7 +188,7 @@ impl Cue {
                 task,
                 grace,
                 agent: _,
-            } => Cue::Kill {
+            } => Summary::Kill {
                 framework: framework.clone(),
                 task: Arc::clone(task),
                 by: killed_by(*stream),
@@ -225,58 +220,58 @@ impl Cue {
     }
 
     /// Emits the events. `effects` are the command's own, and `offers` is the state after it.
-    pub(crate) fn tell(
+    pub(crate) fn emit(
         self,
         result: &Result<Outcome, Refusal>,
         effects: &[Effect],
         offers: &Offers,
-        story: &mut Story<'_>,
+        sink: &mut EventSink<'_>,
     ) {
         let Ok(outcome) = result else { return };
         match self {
-            Cue::Effects => tell_effects(effects, offers, None, story),
-            Cue::Rescinded { cause } => tell_effects(effects, offers, Some(cause), story),
-            Cue::SessionOpened { master } => {
+            Summary::Effects => emit_effects(effects, offers, None, sink),
+            Summary::Rescinded { cause } => emit_effects(effects, offers, Some(cause), sink),
+            Summary::SessionOpened { master } => {
                 if let Outcome::Session { agent, epoch } = outcome {
                     let (agent, again) = (*agent, *epoch > Epoch(1));
-                    story.tell(What::AgentConnected {
+                    sink.emit(What::AgentConnected {
                         agent,
                         master,
                         again,
                     });
                 }
-                tell_effects(effects, offers, None, story);
+                emit_effects(effects, offers, None, sink);
             }
-            Cue::BeforeEffects(what) => {
-                story.tell(what);
-                tell_effects(effects, offers, None, story);
+            Summary::BeforeEffects(what) => {
+                sink.emit(what);
+                emit_effects(effects, offers, None, sink);
             }
-            Cue::Subscribed { name, holder } => {
+            Summary::Subscribed { name, holder } => {
                 if let Outcome::Subscribed { framework } = outcome {
-                    story.tell(subscription(framework, name, holder, offers));
+                    sink.emit(subscription(framework, name, holder, offers));
                 }
             }
-            Cue::Only(what) => story.tell(what),
-            Cue::Removed { framework, cause } => {
-                story.tell(What::FrameworkRemoved { framework, cause });
-                tell_removal(effects, offers, KilledBy::Removal, story);
+            Summary::Only(what) => sink.emit(what),
+            Summary::Removed { framework, cause } => {
+                sink.emit(What::FrameworkRemoved { framework, cause });
+                emit_kills(effects, offers, KilledBy::Removal, sink);
             }
-            Cue::Ordered(order) => {
-                tell_order(order, effects, story);
-                tell_effects(effects, offers, Some(RescindCause::Wanted), story);
-                tell_removal(effects, offers, KilledBy::Drain, story);
+            Summary::Ordered(order) => {
+                emit_order(order, effects, sink);
+                emit_effects(effects, offers, Some(RescindCause::Wanted), sink);
+                emit_kills(effects, offers, KilledBy::Drain, sink);
             }
-            Cue::Accepted {
+            Summary::Accepted {
                 framework,
                 offers: used,
-            } => tell_accept(framework, used, outcome, effects, story),
-            Cue::Updated { framework } => {
-                tell_update(&framework, outcome, story);
+            } => emit_accept(framework, used, outcome, effects, sink),
+            Summary::Updated { framework } => {
+                emit_update(&framework, outcome, sink);
                 let cause = Some(RescindCause::RoleGivenUp);
-                tell_effects(effects, offers, cause, story);
+                emit_effects(effects, offers, cause, sink);
             }
-            Cue::IfDone(what) if *outcome == Outcome::Done => story.tell(what),
-            Cue::Kill {
+            Summary::IfDone(what) if *outcome == Outcome::Done => sink.emit(what),
+            Summary::Kill {
                 framework,
                 task,
                 by,
@@ -284,7 +279,7 @@ impl Cue {
             } if *outcome == Outcome::Done => {
                 let id = TaskId::new(&task).ok();
                 if let Some(found) = id.and_then(|id| offers.find_task(&framework, &id)) {
-                    story.tell(What::TaskKillOrdered {
+                    sink.emit(What::TaskKillOrdered {
                         task: found.key.clone(),
                         agent: found.row.assignment.agent,
                         by,
@@ -292,34 +287,42 @@ impl Cue {
                     });
                 }
             }
-            Cue::IfDone(_) | Cue::Kill { .. } | Cue::Silent => {}
+            Summary::IfDone(_) | Summary::Kill { .. } | Summary::Silent => {}
         }
     }
 }
 
 /// The well-formed offer ids of an accept. Most have exactly one.
-fn named(offers: &[Result<OfferId, Arc<str>>]) -> Arc<[OfferId]> {
+fn offer_ids(offers: &[Result<OfferId, Arc<str>>]) -> Arc<[OfferId]> {
     match offers {
         [Ok(offer)] => Arc::new([*offer]),
         _ => offers.iter().flatten().copied().collect(),
     }
 }
 
-/// Those of `offers` that are outstanding and belong to the framework.
-fn own(offers: &[OfferId], framework: &FrameworkId, state: &Offers) -> Arc<[OfferId]> {
+/// Reports those of `ids` that are outstanding and belong to the framework.
+fn declined(ids: &[OfferId], framework: &FrameworkId, refuse: Duration, state: &Offers) -> Summary {
     let own = |id: &&OfferId| {
         let row = state.offer(**id);
         row.is_some_and(|row| row.offer.framework == *framework)
     };
-    offers.iter().filter(own).copied().collect()
+    let offers: Arc<[OfferId]> = ids.iter().filter(own).copied().collect();
+    if offers.is_empty() {
+        return Summary::Silent;
+    }
+    Summary::IfDone(What::OffersDeclined {
+        framework: framework.clone(),
+        offers,
+        refuse,
+    })
 }
 
-fn tell_accept(
+fn emit_accept(
     framework: FrameworkId,
     used: Arc<[OfferId]>,
     outcome: &Outcome,
     effects: &[Effect],
-    story: &mut Story<'_>,
+    sink: &mut EventSink<'_>,
 ) {
     let Outcome::Accepted { launched, refused } = outcome else {
         return;
@@ -332,7 +335,7 @@ fn tell_accept(
             grouped += tasks;
         }
     }
-    story.tell(What::OffersAccepted {
+    sink.emit(What::OffersAccepted {
         framework,
         offers: Arc::clone(&used),
         launched,
@@ -342,10 +345,10 @@ fn tell_accept(
     });
     for effect in effects {
         if let Effect::Operated(operated) = effect {
-            story.tell(What::Operation(operated.clone()));
+            sink.emit(What::Operation(operated.clone()));
         }
         if let Effect::TaskChanged { task, agent, .. } = effect {
-            story.tell(What::TaskLaunched {
+            sink.emit(What::TaskLaunched {
                 task: task.clone(),
                 agent: *agent,
                 offers: Arc::clone(&used),
@@ -356,7 +359,7 @@ fn tell_accept(
         } = effect
             && let Notice::Update(status) = &**notice
         {
-            story.tell(What::TaskRefused {
+            sink.emit(What::TaskRefused {
                 framework: framework.clone(),
                 task: Arc::clone(&status.task),
                 state: status.state,
@@ -367,24 +370,24 @@ fn tell_accept(
     }
 }
 
-fn tell_update(framework: &FrameworkId, outcome: &Outcome, story: &mut Story<'_>) {
+fn emit_update(framework: &FrameworkId, outcome: &Outcome, sink: &mut EventSink<'_>) {
     let Outcome::Updated(updated) = outcome else {
         return;
     };
     let framework = || framework.clone();
     if updated.info {
-        story.tell(What::FrameworkUpdated {
+        sink.emit(What::FrameworkUpdated {
             framework: framework(),
         });
     }
     if !updated.suppressed.is_empty() {
-        story.tell(What::FrameworkSuppressed {
+        sink.emit(What::FrameworkSuppressed {
             framework: framework(),
             roles: updated.suppressed.clone(),
         });
     }
     if !updated.revived.is_empty() {
-        story.tell(What::FrameworkRevived {
+        sink.emit(What::FrameworkRevived {
             framework: framework(),
             roles: updated.revived.clone(),
         });
@@ -402,11 +405,11 @@ fn subscription(framework: &FrameworkId, name: Arc<str>, holder: NodeId, offers:
 }
 
 /// Emits the events that any command can cause, such as changes of offers and tasks.
-fn tell_effects(
+fn emit_effects(
     effects: &[Effect],
     offers: &Offers,
     cause: Option<RescindCause>,
-    story: &mut Story<'_>,
+    sink: &mut EventSink<'_>,
 ) {
     for effect in effects {
         match effect {
@@ -415,7 +418,7 @@ fn tell_effects(
                 agent,
                 state,
                 running,
-            } => story.tell(What::TaskStatus {
+            } => sink.emit(What::TaskStatus {
                 task: task.clone(),
                 agent: *agent,
                 state: *state,
@@ -426,16 +429,16 @@ fn tell_effects(
             }),
             Effect::Notice {
                 framework, notice, ..
-            } => tell_notice(framework, notice, cause, story),
+            } => emit_notice(framework, notice, cause, sink),
             Effect::AgentRoom { agent, room } => {
                 let (agent, room) = (*agent, *room);
-                story.tell(What::AgentRoom { agent, room });
+                sink.emit(What::AgentRoom { agent, room });
             }
-            Effect::AgentGone { agent, by } => story.tell(What::AgentRemoved {
+            Effect::AgentGone { agent, by } => sink.emit(What::AgentRemoved {
                 agent: *agent,
                 by: *by,
             }),
-            Effect::Operated(operated) => story.tell(What::Operation(operated.clone())),
+            Effect::Operated(operated) => sink.emit(What::Operation(operated.clone())),
             Effect::SessionChanged { .. }
             | Effect::AgentRunsChanged { .. }
             | Effect::UpdateDurable { .. }
@@ -455,20 +458,20 @@ fn tell_effects(
 }
 
 /// Emits the events for new and rescinded offers.
-fn tell_notice(
+fn emit_notice(
     framework: &FrameworkId,
     notice: &Notice,
     cause: Option<RescindCause>,
-    story: &mut Story<'_>,
+    sink: &mut EventSink<'_>,
 ) {
     if let Notice::Offers(made) = notice {
-        story.events.reserve(made.len());
+        sink.events.reserve(made.len());
         for offered in made {
-            story.tell(What::OfferMade(Arc::clone(&offered.offer)));
+            sink.emit(What::OfferMade(Arc::clone(&offered.offer)));
         }
     }
     if let Notice::Rescind(offer) = notice {
-        story.tell(What::OfferRescinded {
+        sink.emit(What::OfferRescinded {
             framework: framework.clone(),
             offer: *offer,
             cause,
@@ -477,13 +480,13 @@ fn tell_notice(
 }
 
 /// Emits the event for an operator's command, unless it changed nothing.
-fn tell_order(order: AgentOrder, effects: &[Effect], story: &mut Story<'_>) {
+fn emit_order(order: AgentOrder, effects: &[Effect], sink: &mut EventSink<'_>) {
     if effects.is_empty() {
         return;
     }
     let (agent, order) = match order {
         AgentOrder::Gone { agent } | AgentOrder::GoneDrained { agent } => {
-            story.tell(What::AgentGone { agent });
+            sink.emit(What::AgentGone { agent });
             return;
         }
         AgentOrder::Drain {
@@ -500,11 +503,11 @@ fn tell_order(order: AgentOrder, effects: &[Effect], story: &mut Story<'_>) {
             (agent, Ordered::Drain { grace, mark_gone })
         }
     };
-    story.tell(What::AgentOrdered { agent, order });
+    sink.emit(What::AgentOrdered { agent, order });
 }
 
 /// Emits the kills of the tasks of a removed framework or a draining agent.
-fn tell_removal(effects: &[Effect], offers: &Offers, by: KilledBy, story: &mut Story<'_>) {
+fn emit_kills(effects: &[Effect], offers: &Offers, by: KilledBy, sink: &mut EventSink<'_>) {
     for effect in effects {
         let Effect::AgentRunsChanged { agent, tasks } = effect else {
             continue;
@@ -512,7 +515,7 @@ fn tell_removal(effects: &[Effect], offers: &Offers, by: KilledBy, story: &mut S
         for task in tasks.iter().filter(|task| !task.task.is_executor()) {
             let kill = offers.task(task).and_then(|row| row.kill_order());
             if kill.is_some() {
-                story.tell(What::TaskKillOrdered {
+                sink.emit(What::TaskKillOrdered {
                     task: task.clone(),
                     agent: *agent,
                     by,
@@ -543,7 +546,7 @@ fn report_of(offers: &Offers, task: &TaskKey, state: TaskState) -> Option<Box<Re
     if let Some(row) = offers.task(task) {
         return of(&row.statuses);
     }
-    let mut ended = offers.completed_tasks().rev().take(COMPLETED_LOOK);
+    let mut ended = offers.completed_tasks().rev().take(COMPLETED_SEARCH);
     let ended = ended.find(|ended| ended.assignment.key == *task)?;
     of(&ended.statuses)
 }

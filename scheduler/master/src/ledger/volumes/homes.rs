@@ -5,11 +5,11 @@ use shoal_api::{AgentId, ExecutorId, InstanceId, Resources};
 use shoal_builtin::services::{Claim, kept};
 use shoal_offers::OffersCommand;
 
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 
-impl Join<'_> {
+impl Applier<'_> {
     /// Releases the homes that an accept created for instances that it did not launch.
-    pub(crate) fn leave_no_home(&mut self, claims: &[Claim], agent: AgentId) {
+    pub(crate) fn release_unused_homes(&mut self, claims: &[Claim], agent: AgentId) {
         for home in claims.iter().filter_map(|claim| claim.home) {
             if self.state.services.home(home).is_none() {
                 self.state.services.abandoned(home, agent);
@@ -19,7 +19,7 @@ impl Join<'_> {
     }
 
     /// Forgets the homes on a removed agent. Those on a machine that is down for maintenance are kept.
-    pub(crate) fn follow_homes(&mut self, agent: AgentId) {
+    pub(crate) fn forget_lost_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
         // This runs for every offer, so the cheap checks come first.
         if (!self.state.services.has_homes() && self.state.services.volumes.trash.is_idle())
@@ -29,9 +29,9 @@ impl Join<'_> {
             return;
         }
         self.state.services.volumes.trash.forget_agent(agent);
-        let mut told = Vec::new();
-        self.state.services.lose_homes_on(agent, &mut told);
-        self.follow_up(told);
+        let mut out = Vec::new();
+        self.state.services.lose_homes_on(agent, &mut out);
+        self.apply_consequences(out);
     }
 
     /// Releases the obsolete homes of a pod once its executor, which held their resources, has exited.
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_on_a_machine_that_is_down_is_taken_apart_when_that_is_back() {
+    fn a_home_is_released_when_its_machine_returns_from_maintenance() {
         let mut ledger = Ledger::new();
         ledger.take_down();
         ledger.pass(Duration::from_secs(60));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_a_home_whose_agent_never_comes_back() {
+    fn the_homes_of_a_gone_agent_are_forgotten() {
         for is_down in [false, true] {
             let mut ledger = Ledger::new();
             if is_down {

@@ -14,7 +14,7 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_builtin::services::{ServiceChange, ServicesCommand};
 use shoal_offers::{Effect, OffersCommand, Standing};
 
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::batch;
 use crate::ledger::state::{LedgerCommand, State};
 
@@ -129,7 +129,7 @@ impl State {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// The number of a volume that this command creates. Unlike a counter, it does not repeat after a restore.
     fn volume_number(&self) -> u64 {
         self.header.wall.as_nanos().unsigned_abs()
@@ -270,7 +270,7 @@ impl Join<'_> {
             services.apply(now, ServicesCommand::RemoveVolume(name), out)
         })?;
         if let Some(agent) = lost {
-            self.follow_homes(agent);
+            self.forget_lost_homes(agent);
             self.revive_volume_users();
         } else if let Some((agent, terms)) = agent.zip(volume.map(|it| it.terms)) {
             self.applied
@@ -282,7 +282,7 @@ impl Join<'_> {
 
     /// Asks again for the offers that services and jobs declined while a volume was unavailable.
     pub(crate) fn revive_volume_users(&mut self) {
-        self.follow_services(0, true);
-        self.follow_jobs(0, None);
+        self.sync_service_demand(0, true);
+        self.sync_job_demand(0, None);
     }
 }

@@ -21,7 +21,7 @@ use shoal_ledger::Proto;
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_offers::{Effect, OffersCommand};
 
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::built_in::services_framework;
 use crate::ledger::state::{Outcome, State};
 
@@ -260,7 +260,7 @@ impl State {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     pub(crate) fn apply_transfer(&mut self, command: TransferCommand) -> Outcome {
         if let Some(start) = command.as_start() {
             let started = self.start_transfer(start).map(|()| None);

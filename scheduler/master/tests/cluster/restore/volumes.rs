@@ -212,9 +212,9 @@ fn an_agent_with_a_resized_volume_waits_until_a_restored_level_2_is_finalized() 
         (env!("CARGO_PKG_VERSION"), SessionRefusal::NotFinalized),
     ] {
         world.connect_as(owner, version);
-        let told = std::mem::take(&mut world.cluster.to_agents);
-        let told = Vec::from_iter(told.into_iter().map(|(_, _, message)| message));
-        assert_eq!(told, [MasterMessage::Refused(refusal)]);
+        let sent = std::mem::take(&mut world.cluster.to_agents);
+        let sent = Vec::from_iter(sent.into_iter().map(|(_, _, message)| message));
+        assert_eq!(sent, [MasterMessage::Refused(refusal)]);
     }
 
     finalize(&mut world);

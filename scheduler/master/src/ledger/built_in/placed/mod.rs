@@ -17,7 +17,7 @@ use shoal_offers::allocator::NewOffer;
 use shoal_offers::{Effect, OffersCommand, Refusal};
 
 use super::is_built_in;
-use crate::ledger::apply::Join;
+use crate::ledger::apply::Applier;
 use crate::ledger::state::Outcome;
 
 /// The module number of [`Placed`]. The module has no tables.
@@ -30,7 +30,7 @@ pub struct Placed(pub Vec<(NewOffer, Accept)>);
 /// What a built-in framework does with one offer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accept {
-    /// The rows that get the tasks; see [`crate::ledger::state::claim_of`]. The accept is refused if one of them does not wait.
+    /// The rows that get the tasks; see [`crate::state::claim_of`]. The accept is refused if one of them does not wait.
     pub claim: Bytes,
     /// Reservations and volumes, which precede the launches.
     pub changes: Vec<Change>,
@@ -79,7 +79,7 @@ impl Accept {
     }
 }
 
-impl Join<'_> {
+impl Applier<'_> {
     /// An offer that no longer fits its agent or its role's quota is not made, and its rows keep waiting.
     pub(crate) fn apply_placed(&mut self, placed: Placed) -> Outcome {
         let (offers, accepts): (Vec<NewOffer>, Vec<Accept>) = placed.0.into_iter().unzip();
