@@ -1,4 +1,4 @@
-//! What one accept costs the masters, without sockets and disks: to be run under a profiler.
+//! Measures the masters' CPU cost of one accept, without sockets and disks. Run it under a profiler.
 //!
 //! `cargo run --release -p shoal-master --example accept_cost [ACCEPTS [IN_FLIGHT]]`: three masters
 //! are stepped in one thread as their nodes would, a client has IN_FLIGHT accepts of one task each
@@ -202,7 +202,7 @@ impl Cluster {
     }
 }
 
-/// What is measured: a forward arrives, and all masters work until it is applied everywhere.
+/// The measured section: the leader receives forwarded commands, and all masters apply them.
 #[inline(never)]
 fn round(cluster: &mut Cluster, leader: RaftId, bytes: &[u8]) {
     let message = postcard::from_bytes(bytes).expect("it was encoded");

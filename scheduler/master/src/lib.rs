@@ -5,8 +5,8 @@
 //! | Group | Main type | Job |
 //! | --- | --- | --- |
 //! | `master` | [`Master`] | Routes inputs, requests and the effects of apply; serves linearizable reads |
-//! | `leader` | `Leader` | Group commit, offers, placement, leases, job schedules, drains and standbys |
-//! | `frameworks` | `Frameworks` | The streams of external frameworks |
+//! | `leader` | `Leader` | Group commit, offers, placement, agent leases, job schedules, drains and standbys |
+//! | `frameworks` | `Frameworks` | The streams of external frameworks, and resends of their status updates |
 //! | `sessions` | `SessionManager` | The sessions of agents, their commands and their status updates |
 //! | `replication` | `Replica` | The Raft node, pending commands, membership, compaction and hash checks |
 //! | `ledger` | [`State`] | The replicated state, and the rules of apply that span its modules |
@@ -15,6 +15,8 @@
 //!
 //! A shell steps all pending inputs, and then polls until no output is left. The commands submitted between two polls
 //! share one entry and one sync.
+//!
+//! On a constant, "Ours" marks a value chosen for Shoal, and "Source" names the system that the value comes from.
 
 pub mod config;
 mod frameworks;

@@ -1,4 +1,7 @@
 //! The external frameworks whose streams this master holds: subscriptions, notices and reconciliation.
+//!
+//! An unacknowledged status update is resent after each subscription, and whenever its timer in `streams` expires.
+//! `repeats` concerns only declined offers.
 
 mod relay;
 mod repeats;

@@ -19,7 +19,7 @@ use crate::sessions::run_starts::REDIALS_WITHIN;
 
 /// The most jobs fired in one pass. The others follow in the next entry. Ours.
 const FIRED_AT_ONCE: usize = 1_000;
-/// The most scheduled times computed in one pass, after a long time without a leader. Ours.
+/// A pass fires no further job once it has computed this many scheduled times, such as after a long outage. Ours.
 const TIMES_AT_ONCE: u32 = 10_000;
 /// How long after its launch a run is moved at the earliest. It covers a report that its master cannot commit
 /// (`sessions::run_starts`), and then one dial that times out after 2 s.

@@ -1,5 +1,6 @@
 //! Expires the leases of disconnected agents, and closes the sessions and streams of failed masters.
 //!
+//! An agent whose lease expires is marked unreachable. This module calls that *removal*, as Mesos does.
 //! A new leader restarts every timer, which can only extend a lease.
 
 use std::collections::BTreeMap;

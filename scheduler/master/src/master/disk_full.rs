@@ -18,7 +18,8 @@ impl Master {
         self.retry_reads();
     }
 
-    /// Disconnects agents and frameworks, so that they fail over as if this master had died.
+    /// Refuses the pending requests. If the cluster has several voters, it also disconnects agents and frameworks, so
+    /// that they fail over as if this master had died.
     pub(super) fn on_disk_full(&mut self) {
         self.replica.disk_full = true;
         self.refuse_waiting(Arc::from(format!("master {}", self.replica.config.name)));

@@ -11,7 +11,7 @@ use crate::peer::{LedgerMessage, Via};
 use crate::replication::Replica;
 
 impl SessionManager {
-    /// Has an agent open a connection, if it has a session on any master.
+    /// Asks an agent to open a tunnel, if it has a session on any master.
     pub(crate) fn open_tunnel(
         &self,
         replica: &mut Replica,

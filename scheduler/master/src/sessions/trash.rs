@@ -47,7 +47,7 @@ impl SessionManager {
         }
     }
 
-    /// Has the agent delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
+    /// Asks the agent to delete a destroyed volume. If the session breaks first, the data stays on disk, but no later
     /// volume exposes it. The volume of a removed service moves to the trash.
     pub(crate) fn remove_volume(
         &mut self,

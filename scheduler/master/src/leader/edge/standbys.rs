@@ -58,8 +58,12 @@ pub(super) fn compare(
 
 /// Gives the connected members of a dark site a standby for each instance on the other members.
 ///
-/// Masters cannot tell dead members from members without an uplink, but the takeover rule can. Once the site is not
-/// dark, these standbys are surplus. Each call adds one for each service, so that services share scarce room.
+/// A site is dark while fewer than half of its members have a session. Masters cannot distinguish dead members from
+/// members without an uplink, so the site's agents decide whether a standby takes over. Once the site is not dark,
+/// these standbys are surplus.
+///
+/// Only services that may start on a minority qualify. Each call adds at most one standby for each, so that they share
+/// scarce capacity.
 pub(super) fn rescue(state: &State, site: &Site<'_>, changes: &mut Changes) {
     let is_connected = |agent: AgentId| {
         state

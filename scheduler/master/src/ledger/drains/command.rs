@@ -14,7 +14,8 @@ pub enum DrainCommand {
     Start(AgentId, DrainOptions),
     /// Marks the instances that reached a draining agent after the drain began.
     Refresh(AgentId),
-    /// Stops the remaining tasks, unless the drain is safe and a service would fall below its minimum.
+    /// Stops the remaining tasks. It has no effect if the drain waits for volumes, if `safe` is set and a service would
+    /// fall below its minimum, or if a replacement is placed and the deadline has not passed.
     Finish {
         /// The draining agent.
         agent: AgentId,

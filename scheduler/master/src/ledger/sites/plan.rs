@@ -82,7 +82,7 @@ impl State {
 
     fn plan_jobs(&self, site: &Site<'_>) -> Vec<Job> {
         let jobs = site.jobs.iter().map(|(name, row)| {
-            // A holder keeps its rank while its pin is being replaced.
+            // An agent keeps its position in the job's `holders` while its pin is being replaced.
             let pins = self.jobs.pins_of(row.number);
             let members =
                 pins.filter_map(|(agent, _)| site.members.iter().find(|(id, _)| *id == agent));

@@ -73,7 +73,7 @@ impl State {
             .collect()
     }
 
-    /// Whether the masters and all members of a site know generations.
+    /// Whether the ledger's format level and all members of a site support volume generations.
     pub(crate) fn delegates_volumes(&self, site: &Site<'_>) -> bool {
         self.level() >= LEVEL && site.members.iter().all(|(_, it)| is_upgraded(it))
     }
