@@ -10,7 +10,7 @@ use super::{InstanceRow, Stage};
 use crate::fleet::Fleet;
 use crate::spread::groups_of;
 
-/// How useful an instance is, and then its place by `killSelection`. The lowest rank stops first.
+/// How useful an instance is, and then its order by `killSelection`. The lowest rank stops first.
 pub(super) type Rank = (u8, Reverse<i64>);
 
 /// The rank of an index that has no instance.
@@ -36,7 +36,7 @@ pub(super) fn rank(row: &InstanceRow, spec: &ServiceSpec, serves: bool) -> Rank 
     (stage, Reverse(age))
 }
 
-/// Something that could be stopped.
+/// An instance or an index that could be stopped.
 pub(super) struct Candidate<T> {
     pub(super) rank: Rank,
     pub(super) agent: Option<AgentId>,

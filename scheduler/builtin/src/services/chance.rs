@@ -1,5 +1,4 @@
-//! Updates whose instances start, get healthy and end in any order: enough serve all the time, and there are never too
-//! many.
+//! Property test: an update respects its minimum healthy count and its surge limit in any order of status updates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,22 +10,22 @@ use shoal_api::{Dice, TaskState};
 use super::tests::{World, id, spec};
 use super::*;
 
-/// An update in a world where everything takes its time.
+/// A cluster that delays and interleaves status updates.
 struct Slow {
     world: World,
     dice: Dice,
-    /// What tasks will say, in any order but each its own.
+    /// Undelivered status updates.
     coming: VecDeque<(Arc<str>, TaskState)>,
 }
 
 impl Slow {
-    /// One thing happens.
+    /// Delivers a status update, places instances or advances the time.
     fn step(&mut self) {
         let mut out = Vec::new();
         if !self.coming.is_empty() && self.dice.chance(700) {
             let at = self.dice.below(self.coming.len() as u64) as usize;
             let task = Arc::clone(&self.coming[at].0);
-            // What a task says comes in order.
+            // The updates of one task stay in order.
             let first = self.coming.iter().position(|(other, _)| *other == task);
             let (task, state) = first.and_then(|at| self.coming.remove(at)).unwrap();
             let seen = Seen {
@@ -92,7 +91,7 @@ impl Slow {
         made.unwrap().unwrap().deployment
     }
 
-    /// How many serve, and how many there are.
+    /// The numbers of serving instances and of all instances.
     fn count(&self) -> (u32, u32) {
         let row = self.world.services.service(&id("/web")).unwrap();
         let all = self.world.services.instances_of(row.number);

@@ -1,4 +1,4 @@
-//! Changes of services: all of one command or none, by one deployment.
+//! Validates a change to services, writes it atomically, and starts its deployment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,15 +20,15 @@ use crate::limits::{
 };
 use crate::reasons::reason;
 
-/// Versions are told in milliseconds, so that is how far apart they are.
+/// The API shows versions in milliseconds, so they must differ by at least one.
 const MILLISECOND: i64 = 1_000_000;
 
-/// What somebody wants changed, by one deployment.
+/// The changes of one deployment.
 pub(super) struct Order {
     pub(super) changes: Vec<ServiceChange>,
     pub(super) groups: Vec<GroupChange>,
     pub(super) others: Others,
-    /// What failed before, if it undoes something.
+    /// The reason, if this is a rollback.
     pub(super) undoes: Option<Arc<str>>,
     pub(super) reach: Reach,
 }
@@ -50,7 +50,7 @@ impl Order {
     }
 }
 
-/// Why a deployment failed that another one replaced.
+/// The failure reason of a superseded deployment.
 fn superseded(level: shoal_api::FormatLevel) -> Arc<str> {
     let text = "it was superseded by a newer deployment";
     Arc::from(reason(level, text, "another one took its place"))
@@ -128,7 +128,7 @@ impl Services {
         })
     }
 
-    /// The deployments that a change ends, unless it is refused because of them.
+    /// The deployments that a change supersedes. Fails if they lock its services, or if too many are running.
     fn admit(
         &self,
         changes: &[ServiceChange],
@@ -149,7 +149,7 @@ impl Services {
         }
     }
 
-    /// The definitions of those that are there.
+    /// The definitions of those services in `ids` that exist.
     fn written(&self, ids: &[ServiceId]) -> Vec<(ServiceId, Arc<ServiceSpec>)> {
         let there = ids.iter().filter_map(|id| {
             let row = self.services.get(id)?;
@@ -203,7 +203,7 @@ impl Services {
         }
     }
 
-    /// Deployments under way that change one of these services, too.
+    /// The running deployments that change any of these services.
     pub(super) fn locked_by(&self, changes: &[ServiceChange]) -> Vec<DeploymentId> {
         let mut ids: Vec<&ServiceId> = changes.iter().map(|change| &change.service).collect();
         ids.sort_unstable();
@@ -215,7 +215,7 @@ impl Services {
         touching.map(|(id, _)| DeploymentId(*id)).collect()
     }
 
-    /// Later than every other version, and no two are the same when they are told.
+    /// A version that is later than all others, even at millisecond precision.
     fn new_version(&self, now: Context<'_>) -> Timestamp {
         let last = self.root_version().map(Timestamp::as_nanos);
         let last = last.unwrap_or(i64::MIN);
@@ -292,7 +292,7 @@ impl Services {
                     false => Renewal::All,
                 };
                 let kind = match (renewal, left) {
-                    // What an ended deployment left is replaced, and what it had done already stays.
+                    // Replace the instances that a cancelled deployment left outdated, and keep those that it updated.
                     (Renewal::All, _) | (Renewal::None, Left::Older) => Some(ActionKind::Restart),
                     (Renewal::None, Left::Count(count)) => {
                         (count != spec.instances).then_some(ActionKind::Scale)
@@ -371,7 +371,7 @@ impl Services {
                 row.scaled = version;
             }
             if renewal == Renewal::All {
-                // Who runs just this already stays, and counts as new.
+                // Instances that already run this configuration count as up to date.
                 let there = row.goal.time_of(spec.config).filter(|_| !is_restart);
                 row.configured = there.unwrap_or(version);
             }
@@ -389,7 +389,7 @@ impl Services {
         self.remember(id, &changed);
     }
 
-    /// Keeps this version of a service, and no more than so many.
+    /// Stores the newest version of a service, and prunes those beyond [`SERVICE_VERSIONS`].
     fn remember(&mut self, id: &ServiceId, row: &ServiceRow) {
         if row.spec.holding.role != Role::any() && self.counter(Counter::Roles) == 0 {
             self.set(Counter::Roles, 1);
@@ -408,7 +408,7 @@ impl Services {
         }
     }
 
-    /// The placed instances of a later `layer` linger.
+    /// Removes a service. If `layer` is above 0, its placed instances run until that step begins.
     fn remove(&mut self, id: &ServiceId, number: u64, layer: usize, out: &mut Vec<Consequence>) {
         let due = self
             .instances_of(number)
@@ -426,7 +426,7 @@ impl Services {
         self.remove_indexes(number);
     }
 
-    /// Ends a deployment that is not done: what it changes stays as it is at the moment.
+    /// Ends an unfinished deployment. Its services keep their current instances.
     pub(super) fn fail(
         &mut self,
         deployment: DeploymentId,
@@ -457,7 +457,7 @@ impl Services {
         self.forget_deployments();
     }
 
-    /// Ended deployments are remembered for a while.
+    /// Prunes the oldest ended deployments beyond [`ENDED_DEPLOYMENTS`].
     fn forget_deployments(&mut self) {
         let ended = self.deployments.iter().filter(|(_, row)| !row.runs());
         let ended: Vec<u64> = ended.map(|(number, _)| *number).collect();
@@ -467,7 +467,7 @@ impl Services {
         }
     }
 
-    /// Ends instances, and takes them off what their services want if these are to have fewer.
+    /// Kills instances. [`Scale::Down`] also starts a deployment that lowers the instance counts.
     pub(super) fn kill(
         &mut self,
         now: Context<'_>,
@@ -486,7 +486,7 @@ impl Services {
             let lost = self.instances.get(instance);
             let lost = lost.and_then(|row| row.placed()?.lost);
             match lost.filter(|_| scale == Scale::Wipe) {
-                // Its volumes may never be back, and the next one needs none of them.
+                // The agent may never return, and the replacement does not need its volumes.
                 Some(_) => self.forget(*instance, out),
                 None => self.end(*instance, out),
             }
@@ -512,7 +512,7 @@ impl Services {
         }
         match changes.is_empty() {
             true => None,
-            // Fewer of what is there are refused by no bound.
+            // A scale-down exceeds no limit.
             false => {
                 let order = Order::new(changes, Vec::new(), Others::Cancel);
                 self.change(now, order, out).ok()
@@ -520,7 +520,7 @@ impl Services {
         }
     }
 
-    /// An instance is to be no more: one that waits is gone at once.
+    /// Kills the tasks of a placed instance, or removes a pending one.
     pub(super) fn end(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         let Some(row) = self.instances.get(&id) else {
             return;
@@ -539,7 +539,7 @@ impl Services {
         }
     }
 
-    /// A deployment that was done a moment ago is shown among those under way no more.
+    /// Stops listing a successful deployment as running, and drops its rollback data.
     pub(super) fn forget_done(&mut self, number: u64) {
         self.deployments.update(&number, |row| {
             if row.done == Done::Now {
@@ -551,7 +551,7 @@ impl Services {
         self.forget_deployments();
     }
 
-    /// A deployment has come to its end.
+    /// Marks a deployment as successful.
     pub(super) fn succeed(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let told = self.deployments.update(&number, |row| {
             row.done = Done::Now;
@@ -568,8 +568,8 @@ impl Services {
         }
     }
 
-    /// Says how many instances services get whose author does not alone say it. What is on every agent keeps its
-    /// number, which only the agents change.
+    /// Resolves the instance counts that a definition alone does not determine. Finished instances stay finished, an
+    /// autoscaled service stays within its bounds, and a system service keeps its count, which follows the agents.
     pub fn count(&self, changes: &mut [ServiceChange]) {
         for change in changes {
             let is_kept = matches!(change.wanted, Wanted::Kept(_));
@@ -633,7 +633,7 @@ impl Services {
         spec
     }
 
-    /// There are so many agents for services that are on every one of them.
+    /// Sets the instance counts of system services to their numbers of matching agents.
     pub(super) fn resize(
         &mut self,
         sizes: Vec<(u64, u32)>,
@@ -655,9 +655,9 @@ impl Services {
 
 /// What an earlier deployment left to do.
 enum Left {
-    /// Instances are of another definition than the last one.
+    /// Outdated instances remain.
     Older,
-    /// Nothing, or that there are not so many so far.
+    /// No instance is outdated, and the goal covers this count.
     Count(u32),
 }
 
@@ -673,14 +673,14 @@ impl Left {
     }
 }
 
-/// Which instances of a service are replaced because it was changed.
+/// Which instances a change replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Renewal {
     None,
     All,
 }
 
-/// When an action comes among the others of its deployment.
+/// Sorts the actions of a deployment into steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Stop(usize),

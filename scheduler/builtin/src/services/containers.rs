@@ -1,7 +1,7 @@
-//! What is heard of the containers of a pod, and what that is of its instance as a whole.
+//! Aggregates the status updates of a pod's containers into the state of its instance.
 //!
-//! An instance has one state, as if it were one task: the rules of services look at that alone. It is there while all
-//! of its containers are, those apart that have done their work, and ends with the last of them.
+//! Reconciliation sees only that state, as if the pod were one task. The instance runs while all of its unfinished
+//! containers run, and terminates with the last one.
 
 use std::sync::Arc;
 
@@ -14,27 +14,26 @@ use super::{
     Consequence, HealthRow, Heard, InstanceRow, Moment, Part, Placed, Seen, Services, Stage,
 };
 
-/// What is known of one container of an instance.
+/// The state of one container of a pod instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerRow {
-    /// As its pod calls it.
     pub name: Arc<str>,
-    /// What the agent says of its task.
+    /// As last reported.
     pub state: TaskState,
-    /// Since when that is so.
+    /// When `state` last changed.
     pub since: Timestamp,
-    /// What was said with it, for people.
+    /// The message of that change.
     pub message: Arc<str>,
-    /// When it began to run.
+    /// When it started running.
     pub started: Option<Timestamp>,
-    /// What its health check says; absent before that counts, and without one.
+    /// `None` without a health check, and until its first result counts.
     pub healthy: Option<bool>,
-    /// What that said so far; absent without one.
+    /// `None` without a health check.
     pub health: Option<HealthRow>,
 }
 
 impl ContainerRow {
-    /// Of a container that has a task from now on.
+    /// A container that has just been launched.
     pub(super) fn new(container: &Container, now: Timestamp) -> ContainerRow {
         ContainerRow {
             name: Arc::clone(&container.name),
@@ -47,7 +46,7 @@ impl ContainerRow {
         }
     }
 
-    /// Takes in what is heard; whether its state is another.
+    /// Applies a status update. Returns whether the state changed.
     fn hear(&mut self, seen: &Seen<'_>, now: Timestamp) -> bool {
         self.healthy = seen.findings.healthy;
         if seen.state == TaskState::Running {
@@ -62,7 +61,7 @@ impl ContainerRow {
         is_other
     }
 
-    /// How much it says of the whole: the lowest stands for all.
+    /// The container with the lowest rank determines the state of the pod.
     fn rank(&self) -> u8 {
         match self.state {
             TaskState::Unreachable => 0,
@@ -72,7 +71,7 @@ impl ContainerRow {
             | TaskState::Dropped
             | TaskState::Gone
             | TaskState::GoneByOperator => 1,
-            // Its health check has ended it, and with it the others.
+            // Its failed health check is why the other containers were killed.
             TaskState::Killed if self.healthy == Some(false) => 2,
             TaskState::Killed => 3,
             TaskState::Killing => 4,
@@ -85,7 +84,6 @@ impl ContainerRow {
 }
 
 impl Placed {
-    /// Whether it has several tasks.
     pub fn is_pod(&self) -> bool {
         !self.containers.is_empty()
     }
@@ -102,26 +100,26 @@ impl Placed {
             .collect()
     }
 
-    /// The place of the container that a task is.
+    /// The position of a task's container.
     pub(super) fn container_of(&self, task: &str) -> Option<usize> {
         let name = InstanceId::container(task)?;
         self.containers.iter().position(|one| *one.name == *name)
     }
 
-    /// How news of a container are told, by its place; of the only task without.
+    /// The subject of an event about the container at this position, or about the only task.
     pub(super) fn part(&self, container: Option<usize>) -> Part {
         container.map_or(Part::Alone, |at| {
             Part::Container(Arc::clone(&self.containers[at].name))
         })
     }
 
-    /// The place of the container that says how the whole is, and how that is.
+    /// The position of the container that determines the pod's state, and that state.
     fn whole(&self) -> (usize, TaskState) {
         let ranked = self.containers.iter().enumerate();
         let worst = ranked.min_by_key(|(_, one)| one.rank());
         let (at, worst) = worst.expect("a pod has containers");
         let is_over = self.containers.iter().all(|one| one.state.is_terminal());
-        // One that did not finish well: its agent ends the others.
+        // After one container has failed, the agent kills the others.
         let state = match worst.state.is_terminal() && !is_over {
             true => TaskState::Killing,
             false => worst.state,
@@ -143,7 +141,7 @@ impl Placed {
         }
     }
 
-    /// Whether all containers with health checks are healthy; who is done needs to be no more.
+    /// Whether all containers with health checks are healthy. A finished container counts as healthy.
     fn all_healthy(&self) -> Option<bool> {
         let checked = self.containers.iter().filter(|one| one.health.is_some());
         let said = checked.map(|one| match one.state == TaskState::Finished {
@@ -159,7 +157,7 @@ impl Placed {
 }
 
 impl Services {
-    /// Something is heard of a container. Gives back whether its service is to be settled.
+    /// Applies the status update of a container. Returns whether the service needs reconciliation.
     pub(super) fn observe_container(
         &mut self,
         id: InstanceId,
@@ -266,7 +264,7 @@ mod tests {
     use super::super::{Others, ServiceChange, ServicesCommand, Wanted};
     use super::*;
 
-    /// A pod of a server and of what prepares its files.
+    /// A pod with a server, and a container that prepares its files.
     fn pod(instances: u32, config: u64) -> ServiceSpec {
         let mut spec = spec(instances, config);
         let container = |name: &str, ports: u16| Container {
@@ -321,7 +319,7 @@ mod tests {
         let tasks = world.place();
         assert_eq!(tasks.len(), 2, "{tasks:?}");
         assert_eq!(states(&world), [Some(TaskState::Running)]);
-        // Who has done its work leaves the others alone.
+        // A container that finishes does not affect the others.
         world.hear(&tasks[0], TaskState::Finished);
         assert_eq!(states(&world), [Some(TaskState::Running)]);
         world.hear(&tasks[1], TaskState::Failed);

@@ -6,7 +6,7 @@ use shoal_api::{AgentId, AgentInfo, FormatLevel, Instant, Plants, Timestamp};
 
 use crate::fleet::Fleet;
 
-/// When something happens, by both clocks of an entry.
+/// The ledger time, wall-clock time and format level at which an entry is applied.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     /// Ledger time, for deadlines.
@@ -49,7 +49,6 @@ impl Moment {
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     moment: Moment,
-    /// The agents.
     pub fleet: &'a dyn Fleet,
 }
 

@@ -150,7 +150,7 @@ impl Services {
                 let instance = pinned.get(&target.agent).copied().unwrap_or(next);
                 return filter.check(instance, target).err().unwrap_or_default();
             }
-            // An instance returns to its volumes whatever its constraints say, and has a reservation there.
+            // An instance returns to its volumes regardless of its constraints, and has a reservation there.
             let Some(home) = homes.get(&target.agent) else {
                 return vec![(Obstacle::VolumesElsewhere, Amount(0))];
             };

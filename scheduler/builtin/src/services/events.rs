@@ -8,96 +8,80 @@ use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, TaskState, Timestam
 
 use super::{Action, Consequence, DeploymentRow, MigrationEvent};
 
-/// What is heard of an instance.
+/// An event about an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
-    /// Of which service.
     pub service: ServiceId,
-    /// Which.
     pub instance: InstanceId,
-    /// Of which of its tasks.
     pub part: Part,
-    /// The version of its service that it was made for.
+    /// The version of the service that the instance was created for.
     pub version: Timestamp,
-    /// Where it is.
     pub agent: AgentId,
-    /// The name of that machine.
+    /// The agent's host name or address.
     pub host: Arc<str>,
-    /// Its ports there.
     pub ports: Vec<u16>,
-    /// The networks that it is in, if it has any of its own.
+    /// The container networks that it has joined.
     pub networks: Vec<Joined>,
-    /// What.
     pub what: Heard,
-    /// For people.
     pub message: Arc<str>,
-    /// What it runs, where a check of it failed that stands there.
+    /// The definition with the failed check. Set only for [`Heard::CheckFailed`].
     pub definition: Option<Arc<ServiceSpec>>,
 }
 
-/// Of which task of an instance something is heard.
+/// Which task of an instance an event is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Of the only one.
+    /// The only task.
     Alone,
-    /// Of all containers of a pod together.
+    /// The pod as a whole.
     Pod,
-    /// Of the container of that name.
+    /// The container with this name.
     Container(Arc<str>),
 }
 
-/// What is heard of an instance.
+/// The kind of an instance event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// Its task has another state.
+    /// The task changed its state.
     State(TaskState),
-    /// Its health is another.
-    Health {
-        /// Whether it is good.
-        healthy: bool,
-    },
-    /// A health check failed, and that counts.
+    /// Its health changed.
+    Health { healthy: bool },
+    /// A health check failed, and counts towards the limit.
     CheckFailed,
-    /// Its task was ended because its health checks failed too often.
+    /// The task was killed after too many failed health checks.
     Condemned,
     /// Its migration started or ended.
     Migration(MigrationEvent),
 }
 
-/// What happened to a deployment.
+/// An event about a deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Story {
-    /// Which.
     pub deployment: DeploymentId,
-    /// Of all that it changes.
+    /// The version that the deployment gives to every changed service.
     pub version: Timestamp,
-    /// Its steps.
     pub steps: Arc<Vec<Vec<Action>>>,
-    /// The definitions that it brings, once it begins.
+    /// The new definitions. Set only for [`Turn::Began`].
     pub written: Vec<(ServiceId, Arc<ServiceSpec>)>,
-    /// What there was of all that it changes, once it begins.
+    /// The previous definitions. Set only for [`Turn::Began`].
     pub before: Vec<(ServiceId, Option<Arc<ServiceSpec>>)>,
-    /// Which is under way, from 0.
+    /// The position of the running step in `steps`.
     pub current: u32,
-    /// What.
     pub turn: Turn,
 }
 
-/// A turn in the life of a deployment.
+/// The kind of a deployment event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// It began.
     Began,
-    /// A step is done.
     StepDone,
-    /// All of it is.
     Succeeded,
-    /// It was ended before.
+    /// It was cancelled, superseded or rolled back.
     Failed,
 }
 
 impl Turn {
-    /// For people.
+    /// Its name in events and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Turn::Began => "began",

@@ -1,7 +1,7 @@
-//! Groups of services, and what all of them were at earlier versions.
+//! Groups of services, as in Marathon, and their earlier versions.
 //!
-//! A group is a path with services or other groups below it, and may need others as a service may. Each change leaves
-//! what it replaced, so that a group can be shown, and made again, as it was.
+//! A group is a path with services or other groups below it, and can have dependencies. Each change stores an undo
+//! record, from which an earlier version of a group can be shown or restored.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,30 +14,27 @@ use super::row::{GroupRow, RootRow};
 use super::{ServiceRow, Services, VersionRow};
 use crate::limits::ROOT_VERSIONS;
 
-/// What somebody wants of one group, beside its services.
+/// A requested change to a group itself, apart from its services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupChange {
-    /// Which.
     pub group: ServiceId,
-    /// What.
     pub wanted: GroupWanted,
 }
 
-/// What somebody wants of one group.
+/// The desired state of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupWanted {
-    /// It is there, and its services are deployed after these.
+    /// The group exists, with these dependencies.
     There(Vec<Arc<str>>),
-    /// It is gone, unless something is left in it.
+    /// The group is removed if it is empty.
     Nothing,
 }
 
-/// What was below a group at a version.
+/// The contents of a group at an earlier version.
 #[derive(Clone, Debug, Default)]
 pub struct GroupPast<'a> {
-    /// The services, each as it was.
     pub services: BTreeMap<ServiceId, (Timestamp, &'a VersionRow)>,
-    /// The groups, the one that was asked for included, with what they needed.
+    /// The dependencies of the group and of each group below it.
     pub groups: BTreeMap<ServiceId, Vec<Arc<str>>>,
 }
 
@@ -47,22 +44,22 @@ impl Services {
         self.groups.get(id)
     }
 
-    /// The groups below a group, by their paths.
+    /// The groups below a group, ordered by path.
     pub fn groups_below(&self, group: &str) -> impl Iterator<Item = (&ServiceId, &GroupRow)> {
         self.groups.range(ServiceId::below(group))
     }
 
-    /// The services below a group, by their paths.
+    /// The services below a group, ordered by path.
     pub fn services_below(&self, group: &str) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
         self.services.range(ServiceId::below(group))
     }
 
-    /// When anything was changed last.
+    /// The version of the last change to any service or group.
     pub fn root_version(&self) -> Option<Timestamp> {
         self.roots.last().map(|(version, _)| *version)
     }
 
-    /// The remembered versions at which something of a group was changed, oldest first.
+    /// The retained versions that changed a group or its contents, oldest first.
     pub fn group_versions(&self, group: &str) -> Vec<Timestamp> {
         let is_of = |id: &ServiceId| id.is_below(group) || id.as_str() == group;
         let touches = |row: &RootRow| {
@@ -73,7 +70,7 @@ impl Services {
         touching.map(|(version, _)| *version).collect()
     }
 
-    /// What was below a group at a version of everything; `None` if that is not remembered.
+    /// The contents of a group at a root version. `None` if that version is not retained.
     pub fn at(&self, group: &str, version: Timestamp) -> Option<GroupPast<'_>> {
         self.roots.get(&version)?;
         let services = self.services_below(group);
@@ -119,13 +116,13 @@ impl Services {
         })
     }
 
-    /// Whether a path is that of a group with something in it, or one that needs others.
+    /// Whether any service or group lies below a path.
     pub(super) fn is_group(&self, id: &ServiceId) -> bool {
         let path = id.as_str();
         self.services_below(path).next().is_some() || self.groups_below(path).next().is_some()
     }
 
-    /// Makes groups what is wanted, once the services are; says how to take that back.
+    /// Applies group changes after the services have been written. Returns the changes that undo them.
     pub(super) fn write_groups(
         &mut self,
         version: Timestamp,
@@ -133,7 +130,7 @@ impl Services {
         mut changes: Vec<GroupChange>,
     ) -> Vec<GroupChange> {
         let mut undo = Vec::new();
-        // A service takes the path of a group that has nothing in it.
+        // A service replaces an empty group at the same path.
         for id in services.iter().filter(|id| self.services.contains(id)) {
             if let Some(row) = self.groups.remove(id) {
                 let (group, wanted) = (id.clone(), GroupWanted::There(row.dependencies));
@@ -145,7 +142,7 @@ impl Services {
         let mut touched: Vec<ServiceId> = touched.collect();
         touched.sort_unstable();
         touched.dedup();
-        // What is deeper goes first, so that nothing is left in what is above it.
+        // Children go first, so that their parent is empty when it is removed.
         changes.sort_by(|a, b| b.group.cmp(&a.group));
         for GroupChange { group, wanted } in changes {
             let was = self.groups.get(&group).map(|row| row.dependencies.clone());
@@ -179,7 +176,7 @@ impl Services {
         undo
     }
 
-    /// Remembers what a change replaced, and forgets the oldest.
+    /// Stores the undo record of a change, and prunes those beyond [`ROOT_VERSIONS`].
     pub(super) fn remember_root(&mut self, version: Timestamp, row: RootRow) {
         self.roots.insert(version, row);
         while self.roots.len() > ROOT_VERSIONS {
@@ -195,7 +192,7 @@ impl Services {
         }
     }
 
-    /// The versions of a service that was removed by then stand for nothing any more.
+    /// Drops the earlier versions of a service that the change at `by` removed.
     fn forget_versions(&mut self, id: &ServiceId, by: Timestamp) {
         if self.versions.contains(&(id.clone(), by)) {
             return;

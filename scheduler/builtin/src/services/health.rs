@@ -1,6 +1,6 @@
-//! What the health checks of instances said: since when, how often they failed in a row, and of whom they were the end.
+//! Records the history of health checks, and recognizes the tasks that they killed.
 //!
-//! What deliberately does not live here: whether an instance is healthy, which its own row says (`observe`).
+//! The current health of an instance is in its own row, which `status` maintains.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use shoal_api::{InstanceId, TaskState};
 use super::{Consequence, Fate, HealthRow, Heard, InstanceRow, Moment, Seen, Services, Stage};
 
 impl Services {
-    /// What its health checks said of an instance; nothing before they said what counts.
+    /// The health check history of an instance. `None` until a result counts.
     pub fn health(&self, id: InstanceId) -> Option<&HealthRow> {
         self.health.get(&id)
     }
 
-    /// The health checks of an instance say something: a success once, and again after failures; each failure.
+    /// Records a health check result. Agents report every failure, but only the first success in a row.
     pub fn examined(
         &mut self,
         id: InstanceId,
@@ -56,7 +56,7 @@ impl Services {
         });
     }
 
-    /// Why a task was killed, if its health checks did that: all that its agent says is how it ended.
+    /// The reason for a kill, if failed health checks caused it. The agent reports only how the process exited.
     pub fn condemned(
         &self,
         id: InstanceId,
@@ -72,7 +72,7 @@ impl Services {
             Some(at) => placed.containers[at].health.as_ref()?,
             None => self.health.get(&id)?,
         };
-        // Somebody else may have ended what was only ill.
+        // An unhealthy task may have been killed for another reason.
         let checks = spec.health_of(container).iter();
         let mut limits = checks.map(|check| {
             // Only the agent knows the limit of an image's check.

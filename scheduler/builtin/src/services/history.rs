@@ -64,7 +64,6 @@ pub struct Revision<'a> {
     pub version: Timestamp,
     /// Why it failed, if it did.
     pub failure: Option<&'a str>,
-    /// Its definition.
     pub spec: &'a ServiceSpec,
     /// The principal that wrote it.
     pub author: Option<&'a str>,

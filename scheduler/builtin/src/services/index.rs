@@ -1,7 +1,7 @@
 //! Instance indexes: the identity that an instance passes on to its replacement.
 //!
-//! A service has a set of *active* indexes, one per wanted instance. Every instance and every home (a
-//! reservation with volumes) belongs to one index. All tables here are empty at format level 1.
+//! A service has a set of *active* indexes, one per desired instance. Every instance and every home (a reservation with
+//! volumes) belongs to one index. Format level 1 has no indexes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

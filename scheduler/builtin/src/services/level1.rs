@@ -41,18 +41,17 @@ pub(super) fn ignores_restores(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
-/// The instances of one service, by what they are for its goal.
+/// The instances of one service, classified against its goal.
 #[derive(Default)]
 struct Census {
-    /// Of the goal's definition, with how soon each should go.
+    /// Those of the goal's configuration, each with its rank for stopping.
     new: Vec<(Rank, InstanceId)>,
-    /// Of another one.
+    /// The outdated ones.
     old: Vec<(Rank, InstanceId)>,
-    /// How many of all these serve.
+    /// How many of `new` and `old` are serving.
     serving: u32,
-    /// Of the old ones.
     old_serving: u32,
-    /// Told to end.
+    /// How many are stopping. They are in neither list.
     ending: u32,
 }
 
@@ -72,9 +71,9 @@ impl Services {
         let room = (most as usize).saturating_sub(new + old + census.ending as usize);
         if goal.pace == Pace::Held || (old == 0 && goal.newest() == goal.instances) {
             let there = new + old;
-            // The last ones that were replaced may not have ended.
+            // The last replaced instances may still be stopping.
             let replaces = goal.former.is_some() && goal.pace == Pace::Goes;
-            // Who has volumes waits until the last one has left them.
+            // An instance with persistent volumes starts only after its predecessor has stopped.
             let is_strict = goal.spec.upgrade.is_strict() || goal.spec.is_resident();
             let room = match replaces || is_strict {
                 true => room,
@@ -87,13 +86,13 @@ impl Services {
             self.end_first(all, there.saturating_sub(wanted), out);
             return;
         }
-        // For the time being so many are to be new, and the others what they were.
+        // At this stage of the update, `newest` instances are new and the others keep the former definition.
         let newest = goal.newest() as usize;
         let kept = match goal.former {
             Some(_) => wanted - newest,
             None => 0,
         };
-        // Old ones that serve nobody go at once, the others as far as enough are left.
+        // Old instances that are not serving stop immediately, and the others as the minimum healthy count allows.
         let idle = old - census.old_serving as usize;
         let spare = census.serving.saturating_sub(least).min(census.old_serving);
         let going = (idle + spare as usize).min(old.saturating_sub(kept));
@@ -116,7 +115,7 @@ impl Services {
                     census.ending += 1;
                     continue;
                 }
-                // Another one takes its place; should it come back, there is one too many.
+                // It is replaced. If it returns, the service has a surplus instance.
                 Stage::Placed(placed) if is_inactive(placed, spec, now) => continue,
                 Stage::Placed(placed) if is_new => placed.has_served(watch, now),
                 Stage::Placed(placed) => placed.serves(),
@@ -153,7 +152,7 @@ impl Services {
         }
     }
 
-    /// Whether a service has exactly the instances that it wants, and all of them serve.
+    /// Whether a service has exactly its desired instances, and all of them are serving.
     pub(super) fn is_count_reached(&self, row: &ServiceRow, now: Moment) -> bool {
         let watch = row.goal.spec.trial.watch;
         let mut serving = 0;
@@ -163,7 +162,7 @@ impl Services {
             };
             let is_new = instance.configured == row.goal.configured;
             match placed.fate {
-                // Nobody waits for the end of what cannot be reached.
+                // A deployment does not wait for an unreachable instance to stop.
                 Fate::Ends if is_new && placed.lost.is_some() => {}
                 Fate::Stays if is_new && placed.has_served(watch, now.time) => serving += 1,
                 Fate::Ends | Fate::Stays => return false,

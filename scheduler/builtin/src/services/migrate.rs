@@ -1,5 +1,5 @@
-//! Marks instances for migration. `rolling.rs` treats a marked instance as outdated: it starts a replacement with
-//! the same index on another agent, and stops the marked instance once the replacement serves.
+//! Marks instances for migration. Reconciliation treats a marked instance as outdated: it starts a replacement with the
+//! same index on another agent, and stops the marked instance once the replacement is serving.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ impl MigrationEvent {
 }
 
 impl Services {
-    /// Marks an instance for migration to `to`, or to any other agent. Returns false if it cannot move: it is
-    /// not running anywhere, has persistent volumes or belongs to a system service. Settle its service afterwards.
+    /// Marks an instance for migration to `to`, or to any other agent. Returns false if it cannot move: it is not
+    /// running anywhere, has persistent volumes or belongs to a system service. Reconcile its service afterwards.
     pub fn migrate(&mut self, instance: InstanceId, to: Option<AgentId>) -> bool {
         let spec = self.numbered(instance.service).map(|row| &row.goal.spec);
         let can_move =
@@ -42,7 +42,7 @@ impl Services {
         can_move && stays && self.set_migration(instance, true, to)
     }
 
-    /// Removes the mark. Settle the service afterwards, which stops the surplus instance of that index.
+    /// Removes the mark. Reconcile the service afterwards, which stops the surplus instance of that index.
     pub fn cancel_migration(&mut self, instance: InstanceId) {
         self.set_migration(instance, false, None);
     }

@@ -1,8 +1,7 @@
-//! The ledger module of services: what should run for ever, each instance of it, and deployments.
+//! The ledger module of long-running services, their instances and their deployments.
 //!
-//! All of it is worked out while an entry is applied: who changes a service, or tells of a task, is followed
-//! at once by what that makes necessary, the same on every replica. A leader only answers offers for what
-//! waits (`planner`), and says that time has passed (`Tick`).
+//! Reconciliation runs inside apply, so every replica reacts to a change or a status update in the same way. The leader
+//! only matches offers to pending instances ([`Planner`]) and reports that time has passed ([`ServicesCommand::Tick`]).
 
 mod avoid;
 mod balance;
@@ -124,69 +123,57 @@ use volumes::{homes, named, reserved, resize, trash};
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServicesCommand {
-    /// Change services, all or none of them, by one deployment.
+    /// Changes services atomically, in one deployment.
     Change {
-        /// Each service once.
+        /// At most one per service.
         changes: Vec<ServiceChange>,
-        /// Each group once; those that services are in come by themselves.
+        /// At most one per group. The parent groups of a service are created implicitly.
         groups: Vec<GroupChange>,
-        /// What to do about deployments of the same services.
         others: Others,
     },
-    /// End a deployment.
+    /// Cancels a running deployment.
     Cancel {
-        /// Which.
         deployment: DeploymentId,
-        /// What becomes of what it did.
         how: Cancel,
     },
-    /// Have a deployment stand still, or go on.
+    /// Pauses or resumes a deployment.
     Steer {
-        /// Which.
         deployment: DeploymentId,
-        /// How.
         how: Steer,
     },
-    /// So many agents could have an instance of these services, each by its number: those that are to be on every one.
+    /// Sets the instance counts of system services, by service number, to their numbers of matching agents.
     Resize(Vec<(u64, u32)>),
-    /// End instances; others take their places, or not.
+    /// Kills instances.
     Kill {
         /// Unknown ones are ignored.
         instances: Vec<InstanceId>,
-        /// Whether others follow.
         scale: Scale,
     },
-    /// Wait no longer after failures.
+    /// Resets the restart backoff of a service.
     EndDelay(ServiceId),
-    /// Time has passed.
+    /// Fires the timers that are due.
     Tick,
-    /// What was measured of services that scale themselves.
+    /// Reports the metrics of autoscaled services.
     Measured(Vec<Measurement>),
-    /// End instances for one of higher priority.
+    /// Preempts tasks for an instance of higher priority.
     MakeRoom(Eviction),
-    /// Match these system services, by their numbers, to the current agents. Any other service is only settled.
+    /// Matches these system services, by number, to the current agents. Any other service is only reconciled.
     SyncAgents(Vec<u64>),
-    /// Update only some instances of a service.
+    /// Updates only some instances of a service.
     ChangeIndexes {
         /// The new definition.
         change: ServiceChange,
-        /// What to do about a running deployment of the service.
         others: Others,
         /// Inclusive ranges of the indexes to update.
         indexes: Vec<(u32, u32)>,
     },
     /// An agent has moved a volume to its trash.
-    VolumeTrashed {
-        /// The agent.
-        agent: AgentId,
-        /// The volume.
-        volume: VolumeKey,
-    },
+    VolumeTrashed { agent: AgentId, volume: VolumeKey },
     /// For each of these services, by its number, whether its site is dark.
     SetDark(Vec<(u64, bool)>),
     /// Agents have downloaded what an update needs, or one has failed to.
     Prefetched(shoal_ledger::Proto<Prefetched>),
-    /// Move an unused named volume to the trash.
+    /// Moves an unused named volume to the trash.
     RemoveVolume(String),
     /// Starts or advances a move or a restore of volumes.
     Transfer(shoal_ledger::Proto<transfers::TransferCommand>),
@@ -200,27 +187,26 @@ pub enum ServicesCommand {
     AdoptGenerations(shoal_ledger::Proto<shoal_api::site_volumes::GenerationReport>),
 }
 
-/// What somebody wants of one service.
+/// A requested change to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceChange {
-    /// Which.
     pub service: ServiceId,
-    /// The version that this was made from; absent if there was none. Another one is there: refused.
+    /// The version that the change is based on, or `None` for a new service. Apply refuses the change if it is stale.
     pub known: Option<Timestamp>,
-    /// What.
     pub wanted: Wanted,
 }
 
-/// What somebody wants of one service.
+/// The desired state of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wanted {
-    /// This is its definition.
+    /// Create or update the service.
     Spec(Box<ServiceSpec>),
-    /// All instances are replaced.
+    /// Replace all instances.
     Restart,
-    /// It is gone.
+    /// Remove the service.
     Nothing,
-    /// This is its definition, and not said for the number of instances: one that scales itself keeps its own.
+    /// Like `Spec`, but the instance count is not an explicit request, so an autoscaled service keeps its current
+    /// count.
     Kept(Box<ServiceSpec>),
 }
 
@@ -242,60 +228,59 @@ impl Wanted {
     }
 }
 
-/// What to do about other deployments that are under way for the same services.
+/// How a change treats running deployments of the same services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Others {
-    /// Refuse, as long as there are some.
+    /// Refuse the change while there are any.
     Respect,
-    /// End them where they are.
+    /// Cancel them without a rollback.
     Cancel,
 }
 
-/// Whether a deployment goes on.
+/// An operator's control over a running deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Steer {
-    /// It stands still.
     Pause,
-    /// It goes on, to its next stop or to its end.
+    /// Continue to the next canary step, or to completion.
     Resume,
 }
 
-/// What becomes of what a deployment did.
+/// What happens to the changes of a cancelled deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cancel {
-    /// A new one undoes it.
+    /// A new deployment rolls them back.
     Revert,
-    /// It stays.
+    /// They stay in place.
     Stop,
 }
 
-/// Whether instances that are ended leave a place.
+/// Whether killed instances are replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scale {
-    /// Others take it.
+    /// Replace them.
     Keep,
-    /// The service has fewer from then on.
+    /// Lower the instance count.
     Down,
-    /// Others take it, and find nothing of what these had on their volumes.
+    /// Replace them, and delete the data of their volumes.
     Wipe,
 }
 
-/// What a change brings for others.
+/// A side effect of apply that the master carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Consequence {
-    /// The task of that id is to end.
+    /// Kill the task with this id, with an optional grace period.
     Kill(Arc<str>, Option<Duration>),
-    /// For people.
+    /// Publish a deployment event.
     Told(Story),
-    /// The same.
+    /// Publish an instance event.
     Heard(News),
-    /// What is kept for that home on an agent is to be taken apart, with its data.
+    /// Destroy the volumes of this home and release its reservation.
     Wipe(InstanceId, AgentId),
-    /// A task of a run is to end, as it is in the way.
+    /// Kill a preempted task of a run.
     EndSlot(Slot),
 }
 
-/// Of all sections of this module.
+/// The version of the snapshot sections of this module.
 const VERSION: u16 = 6;
 
 const fn section(table: u16) -> SectionId {
@@ -305,34 +290,32 @@ const fn section(table: u16) -> SectionId {
     }
 }
 
-/// A number that the module keeps.
+/// The key of a stored counter or flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Counter {
-    /// The last service's number.
     LastService,
-    /// The last instance's number.
     LastInstance,
-    /// The last deployment's number.
     LastDeployment,
-    /// Whether the framework of services asks for offers.
+    /// 1 while the services framework requests offers.
     Asks,
-    /// Whether there ever was a service with a role.
+    /// 1 once any service has had a role.
     Roles,
     /// Automatic rollbacks.
     Rollbacks,
 }
 
-/// The module's state; a clone is an image and shares all rows.
+/// The state of the module. A clone is cheap, because it shares all rows.
 ///
 /// # Invariants
-/// - `names` has exactly the numbers of `services`;
-/// - an instance is in `queue` exactly if its row says that it waits;
-/// - an instance that waits is of the goal of its service, or of what is being replaced;
-/// - whatever a service is in is a group;
-/// - `scales` has numbers of `services` only;
-/// - `health` has none but `instances`;
-/// - who is gone and has instances is in no table but `instances`, `health` and `homes`;
-/// - who is in a home is in `instances`.
+///
+/// Each part lists its own. [`Module::check`] also verifies those that span parts:
+///
+/// - a pending instance has the goal's definition, or the one that is being replaced;
+/// - the tenant of a home is an existing instance;
+/// - autoscaling state, indexes and layers belong to existing services;
+/// - gates and verifications belong to running deployments.
+///
+/// Instances and homes can outlive their service.
 #[derive(Clone, Debug)]
 pub struct Services {
     services: Table<ServiceId, ServiceRow>,
@@ -348,7 +331,6 @@ pub struct Services {
     roots: Table<Timestamp, RootRow>,
     scales: Table<u64, ScaleRow>,
     health: Table<InstanceId, HealthRow>,
-    /// Their volumes.
     pub volumes: Volumes,
     indexes: IndexTables,
     recovery: Recovery,
@@ -361,7 +343,7 @@ pub struct Services {
     kept_layers: layers::LayerTable,
     carries: carry::CarryTable,
     verifications: verify::Verifications,
-    /// See [`steady`].
+    /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
 }
 
@@ -403,17 +385,16 @@ impl Services {
         self.services.hash()
     }
 
-    /// One service.
     pub fn service(&self, id: &ServiceId) -> Option<&ServiceRow> {
         self.services.get(id)
     }
 
-    /// All services, by their paths.
+    /// All services, ordered by path.
     pub fn services(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
         self.services.iter()
     }
 
-    /// The service that an instance is of.
+    /// The service of an instance. `None` once the service is removed.
     pub fn service_of(&self, instance: InstanceId) -> Option<(&ServiceId, &ServiceRow)> {
         let Named(id) = self.names.get(&instance.service)?;
         self.services.get(id).map(|row| (id, row))
@@ -424,45 +405,43 @@ impl Services {
         self.services.get(&self.names.get(&service)?.0)
     }
 
-    /// The services that are to be on every agent, by their numbers.
+    /// The system services, each with its number.
     pub fn everywhere(&self) -> impl Iterator<Item = (u64, &ServiceRow)> {
         let all = self.services.iter().map(|(_, row)| row);
         let all = all.filter(|row| row.spec.kind == ServiceKind::Everywhere);
         all.map(|row| (row.number, row))
     }
 
-    /// One instance.
     pub fn instance(&self, id: InstanceId) -> Option<&InstanceRow> {
         self.instances.get(&id)
     }
 
-    /// The instances of the service of that number, oldest first.
+    /// The instances of a service, oldest first.
     pub fn instances_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &InstanceRow)> {
         let id = |number| InstanceId { service, number };
         let rows = self.instances.range(id(0)..=id(u64::MAX));
         rows.map(|(id, row)| (*id, row))
     }
 
-    /// The versions of a service that are remembered, oldest first.
+    /// The retained versions of a service, oldest first.
     pub fn versions(&self, id: &ServiceId) -> impl Iterator<Item = (Timestamp, &VersionRow)> {
         let key = |nanos| (id.clone(), Timestamp::from_nanos(nanos));
         let rows = self.versions.range(key(i64::MIN)..=key(i64::MAX));
         rows.map(|((_, version), row)| (*version, row))
     }
 
-    /// Deployments that are under way or were a moment ago, oldest first.
+    /// The deployments that are running or have just succeeded, oldest first.
     pub fn deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
         let all = self.all_deployments();
         all.filter(|(_, row)| matches!(row.done, Done::Not | Done::Now))
     }
 
-    /// The same with those that have ended and are remembered.
+    /// The running deployments and the retained ended ones, oldest first.
     pub fn all_deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
         let all = self.deployments.iter();
         all.map(|(id, row)| (DeploymentId(*id), row))
     }
 
-    /// One deployment.
     pub fn deployment(&self, id: DeploymentId) -> Option<&DeploymentRow> {
         self.deployments.get(&id.0)
     }
@@ -472,22 +451,22 @@ impl Services {
         self.due.first().map(|((at, _), _)| *at)
     }
 
-    /// Whether an instance waits that may be placed now.
+    /// Whether a pending instance is ready for placement.
     pub fn wants_offers(&self, now: Instant) -> bool {
         self.waiting(now).next().is_some()
     }
 
-    /// The number of the newest instance there ever was.
+    /// The last instance number that was allocated.
     pub fn newest(&self) -> u64 {
         self.counter(Counter::LastInstance)
     }
 
-    /// How many instances wait for a place.
+    /// The number of pending instances.
     pub fn queued(&self) -> usize {
         self.queue.len()
     }
 
-    /// Services with instances that may be placed now.
+    /// The services with pending instances that are ready for placement.
     pub fn waiting(&self, now: Instant) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
         let mut next = InstanceId {
             service: 0,
@@ -510,7 +489,7 @@ impl Services {
         })
     }
 
-    /// The roles of what may be placed now; empty where no service ever had one.
+    /// The roles of the instances that are ready for placement. Empty if no service has ever had a role.
     pub fn roles_waiting(&self, now: Instant) -> BTreeSet<Role> {
         if self.counter(Counter::Roles) == 0 {
             return BTreeSet::new();
@@ -521,18 +500,17 @@ impl Services {
             .collect()
     }
 
-    /// Whether the framework of services asks for offers at the moment.
+    /// Whether the services framework requests offers.
     pub fn asks(&self) -> bool {
         self.counter(Counter::Asks) != 0
     }
 
-    /// It asks for offers from here on, or does not.
     pub fn set_asking(&mut self, asks: bool) {
         self.set(Counter::Asks, u64::from(asks));
     }
 
-    /// Begins a new life of the cluster: numbers are above `last` at least, so that no instance has the
-    /// task of one that this ledger does not remember.
+    /// Raises all number counters to at least `last` for a new incarnation of the cluster, so that no new instance
+    /// reuses the task id of one that this ledger has lost.
     pub fn begin_life(&mut self, last: u64) {
         for counter in [
             Counter::LastService,
@@ -716,7 +694,7 @@ impl Module for Services {
 
     fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
         let services = match Table::read(section(1), VERSION, snapshot) {
-            // Snapshots of earlier builds know no services.
+            // Snapshots of early builds lack this module.
             Err(SnapshotError::Missing { .. }) => return Ok(Services::default()),
             read => read?,
         };
@@ -732,7 +710,7 @@ impl Module for Services {
             counters: Table::read(section(8), VERSION, snapshot)?,
             groups: Table::read(section(9), VERSION, snapshot)?,
             roots: Table::read(section(10), VERSION, snapshot)?,
-            // Earlier builds kept nothing of these.
+            // Snapshots of early builds lack these sections.
             scales: match Table::read(section(11), VERSION, snapshot) {
                 Err(SnapshotError::Missing { .. }) => Table::new(section(11)),
                 read => read?,

@@ -1,4 +1,4 @@
-//! Instances in networks of their own: which ports of their machine lead to them, and where they listen.
+//! Maps host ports to container ports for instances in container networks.
 
 use std::net::IpAddr;
 
@@ -9,20 +9,20 @@ use shoal_api::task::Demand;
 
 use super::Placed;
 
-/// Where an instance listens that got `port` for this one.
+/// The port on which an instance listens, given the `port` that was allocated for `wanted`.
 pub(super) fn inside(wanted: &ServicePort, port: u16) -> u16 {
     let mapping = wanted.mapping.as_ref();
     let listens = mapping.map(|mapping| mapping.inside);
     listens.filter(|port| *port != 0).unwrap_or(port)
 }
 
-/// Where an instance with these ports listens, in the order of the service.
+/// The container ports of an instance, in the order of the service's ports.
 pub(super) fn all_inside(spec: &ServiceSpec, ports: &[u16]) -> Vec<u16> {
     let both = spec.ports.iter().zip(ports);
     both.map(|(wanted, port)| inside(wanted, *port)).collect()
 }
 
-/// The networks that an instance with these ports asks its agent for.
+/// The networks and port mappings that an instance requests from its agent.
 pub(super) fn demand(spec: &ServiceSpec, ports: &[u16]) -> Option<Demand> {
     if spec.networks.is_empty() {
         return None;
@@ -49,8 +49,8 @@ pub(super) fn demand(spec: &ServiceSpec, ports: &[u16]) -> Option<Demand> {
 }
 
 impl Placed {
-    /// By which address and port others find it, for its port of that place: those of its machine where there is no
-    /// address, as only that knows the way to some networks. No port where that leads nowhere.
+    /// The address and the port at which clients reach the service's port at position `at`. Without a routed container
+    /// address, the address is `None` and the port is the host port, if there is one.
     pub fn place(&self, spec: &ServiceSpec, at: usize) -> (Option<IpAddr>, Option<u16>) {
         let (port, own) = (self.ports.get(at).copied(), routed(&self.networks));
         match (own, spec.ports.get(at)) {
@@ -60,7 +60,7 @@ impl Placed {
         }
     }
 
-    /// Its ports on its machine, without those that it has in its networks only.
+    /// Its host ports, without the ports that exist only in container networks.
     pub fn machine_ports(&self, spec: &ServiceSpec) -> Vec<u16> {
         let ports = self.ports.iter().enumerate();
         let is_there = |at: usize| spec.ports.get(at).is_none_or(ServicePort::is_of_machine);

@@ -1,4 +1,4 @@
-//! What is heard of instances: placed, running, healthy, failed.
+//! Applies placements and status updates to instances, and computes the restart backoff after failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,18 @@ use super::{
     Services, Stage,
 };
 
-/// What is heard of an instance's task.
+/// A status update of an instance's task.
 #[derive(Clone, Debug)]
 pub struct Seen<'a> {
-    /// Its id.
+    /// The task id.
     pub task: &'a Arc<str>,
-    /// How it is.
     pub state: TaskState,
     /// Why, if its agent or the master gave a reason.
     pub reason: Option<Reason>,
-    /// What its checks found last.
+    /// The latest results of its checks.
     pub findings: Findings,
-    /// For people.
     pub message: &'a Arc<str>,
-    /// The networks that it is in, if it has any of its own.
+    /// The container networks that it has joined.
     pub networks: &'a [Joined],
 }
 
@@ -56,7 +54,7 @@ impl Seen<'_> {
 }
 
 impl Services {
-    /// Whether all these instances wait, each named once: the check before an accept that claims them.
+    /// Validates the claims of an accept: each instance is pending, is claimed once and may use its home.
     pub fn can_claim(&self, claims: &[Claim]) -> bool {
         let mut seen: Vec<InstanceId> = claims.iter().map(|claim| claim.instance).collect();
         seen.sort_unstable();
@@ -66,7 +64,7 @@ impl Services {
             && claims.iter().all(|claim| self.can_move_in(claim))
     }
 
-    /// A claimed instance has a task.
+    /// Records the launch of a claimed instance.
     pub fn placed(
         &mut self,
         claim: &Claim,
@@ -107,14 +105,14 @@ impl Services {
             .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
     }
 
-    /// What an instance runs.
+    /// The definition that an instance runs.
     pub(super) fn definition_of(&self, id: InstanceId) -> Option<Arc<ServiceSpec>> {
         let (_, row) = self.service_of(id)?;
         let configured = self.instances.get(&id)?.configured;
         Some(Arc::clone(row.goal.definition(configured)))
     }
 
-    /// Says what is heard of an instance that is somewhere; `service` is for one whose service is gone.
+    /// Emits an event about a placed instance. `service` is the path to use if the service has been removed.
     pub(super) fn tell_of(
         &self,
         id: InstanceId,
@@ -130,7 +128,7 @@ impl Services {
         self.tell_of_part((id, part), placed, what, service, out);
     }
 
-    /// The same of one of its tasks.
+    /// Emits an event about one task of a placed instance.
     pub(super) fn tell_of_part(
         &self,
         (id, part): (InstanceId, Part),
@@ -163,8 +161,8 @@ impl Services {
         }));
     }
 
-    /// Something is heard of a task. One that belongs to no instance any more is ended. Gives back whether its
-    /// service is to be settled.
+    /// Applies a status update, and kills a live task that has no instance. Returns whether the service needs
+    /// reconciliation.
     pub fn observe(
         &mut self,
         id: InstanceId,
@@ -191,7 +189,7 @@ impl Services {
             Some(row) if row.placed().is_some_and(Placed::is_pod) => {
                 self.observe_container(id, row, seen, now, out)
             }
-            // Its offer was gone before it had a task: the next one does as well.
+            // The offer was gone before the launch, so the instance stays pending.
             Some(row) if seen.state == TaskState::Dropped && row.placed().is_none() => false,
             Some(row) if seen.state.is_terminal() => {
                 self.ended(id, &row, seen, now, out);
@@ -245,7 +243,7 @@ impl Services {
             self.record_layer(id);
         }
         if let Some(spec) = &spec {
-            // An update without a result, such as a sidecar's, says nothing about readiness.
+            // An update without a result, such as a sidecar's, does not affect readiness.
             let is_final = spec.supervision().readiness.is_none() || seen.findings.check.is_none();
             placed.ready = (placed.ready && is_final) || is_ready(spec, seen.findings.check);
             placed.found = seen.findings.check.filter(|_| spec.check.is_some());
@@ -278,7 +276,7 @@ impl Services {
             let what = (Heard::Health { healthy }, seen.message);
             self.tell_of(id, &placed, what, None, out);
         }
-        // What only began matters to nobody yet.
+        // A task that is still starting does not affect reconciliation.
         let matters = placed.state == TaskState::Running || placed.lost != was.lost;
         self.instances
             .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
@@ -315,7 +313,7 @@ impl Services {
             self.retire((id, index), row, now);
             return;
         }
-        // Who ended it wants another one at once; its health check is somebody, too.
+        // A killed instance is replaced without backoff. It counts as a failure only if it was unhealthy.
         let was_ill = seen.findings.healthy == Some(false);
         if was_wanted && (seen.state != TaskState::Killed || was_ill) {
             if seen.is_own_failure(now) {
@@ -325,7 +323,7 @@ impl Services {
         }
     }
 
-    /// An instance has done its work: its service has one fewer from then on.
+    /// Lowers the instance count of a service after an instance has finished successfully.
     fn retire(&mut self, (id, index): (InstanceId, Option<u32>), one: &InstanceRow, now: Moment) {
         let service = self.service_of(id).map(|(service, _)| service.clone());
         let Some(service) = service else { return };
@@ -338,7 +336,7 @@ impl Services {
         }
         self.services.update(&service, |row| {
             let goal = &mut row.goal;
-            // The place of what is being replaced belongs to a newer one.
+            // An outdated instance does not lower the goal, because its replacement must still run.
             if goal.configured == one.configured {
                 goal.instances = goal.instances.saturating_sub(1);
             }
@@ -369,7 +367,7 @@ impl Services {
             .restarts
             .limit
             .filter(|_| has_run || !spec.supervision().stays_finished);
-        // What was replaced already is no reason to wait with what replaces it.
+        // The failure of an outdated instance must not delay its replacement.
         let is_wanted = self.wants(known, configured)
             && seen.state != TaskState::Killed
             && !seen.is_interruption(now);
@@ -430,7 +428,7 @@ impl Delay {
     }
 }
 
-/// Whether a check's result says that an instance is ready.
+/// Whether a check result satisfies the readiness check.
 fn is_ready(spec: &ServiceSpec, found: Option<Found>) -> bool {
     let Some(readiness) = &spec.readiness else {
         return true;
@@ -469,7 +467,7 @@ mod tests {
         };
         let deployment = world.set(&[("/web", with(1, restarts))]);
         let deployment = deployment.unwrap().unwrap().deployment;
-        // The first is forgotten when the second comes.
+        // The first failure has left the window when the second occurs.
         for wait in [61, 5, 100_000] {
             let tasks = world.claim();
             world.hear(&tasks[0], TaskState::Failed);
@@ -608,7 +606,7 @@ mod tests {
         world.hear(&tasks[0], TaskState::Finished);
         let row = world.services.service(&id("/once")).unwrap();
         assert_eq!((row.spec.instances, row.goal.instances), (0, 0));
-        // It is done again for who wants that.
+        // Applying the definition again runs it again.
         world.pass(Duration::from_secs(1));
         world.set(&[("/once", with(2, restarts))]).unwrap();
         assert_eq!(world.place().len(), 2);

@@ -24,7 +24,6 @@ const UNKNOWN_DEFINITION: Timestamp = Timestamp::from_nanos(1);
 pub struct Orphan<'a> {
     /// The instance that the task ids name.
     pub instance: InstanceId,
-    /// Where they run.
     pub agent: AgentId,
     /// The address of that agent.
     pub host: &'a Arc<str>,
@@ -115,7 +114,8 @@ fn is_checked(task: &TaskSpec) -> bool {
 }
 
 impl Services {
-    /// Makes an orphan an outdated instance. The caller passes on the statuses of its tasks, then settles the service.
+    /// Makes an orphan an outdated instance. The caller passes on the statuses of its tasks, then reconciles the
+    /// service.
     pub fn adopt(&mut self, orphan: &Orphan<'_>, now: Context<'_>, out: &mut Vec<Consequence>) {
         let id = orphan.instance;
         let first = orphan.processes().next();
@@ -201,10 +201,10 @@ impl Services {
         self.instances.update(&id, |row| row.stage.end());
     }
 
-    /// Observes a task whose last status update went to the lost ledger. The caller settles its service.
+    /// Observes a task whose last status update went to the lost ledger. The caller reconciles its service.
     ///
-    /// An agent reports a passing check once and a failing health check every time. So a running task without a
-    /// known result counts as healthy and ready until its agent reports otherwise.
+    /// An agent reports a passing check once and a failing health check every time. So a running task without a known
+    /// result counts as healthy and ready until its agent reports otherwise.
     pub fn presume_well(
         &mut self,
         id: InstanceId,

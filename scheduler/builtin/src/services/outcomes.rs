@@ -128,8 +128,8 @@ impl Services {
         Some(format!("{subject} reached the restart limit"))
     }
 
-    /// Whether exhausted indexes pause the deployment now. An update pauses at once, to keep its old instances. Any
-    /// other deployment first waits for the other indexes.
+    /// Whether exhausted indexes pause the deployment. An update pauses at once, to keep its old instances. Any other
+    /// deployment first waits for the other indexes.
     pub(super) fn is_stalled(&self, row: &ServiceRow) -> bool {
         let (goal, exhausted) = (&row.goal, self.exhausted_indexes(row).len() as u32);
         exhausted > 0

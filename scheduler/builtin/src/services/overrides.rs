@@ -1,7 +1,7 @@
-//! The masters' copy of local overrides, and the releases that they refer to. From format level 3.
+//! The masters' copy of local overrides. From format level 3.
 //!
-//! Agents enforce an override on every task, replacements included. The ledger only refrains from judging and continuing
-//! an update meanwhile.
+//! Agents enforce an override on every task, replacements included. Meanwhile the ledger neither evaluates nor
+//! continues an update.
 
 use std::collections::BTreeMap;
 
@@ -171,7 +171,8 @@ impl Services {
                 .is_some_and(|it| it.0.launches_early)
     }
 
-    /// Decides that. A cut during the backoff would otherwise leave the site without a task to roll back.
+    /// Decides whether instances wait out their backoff on their agents. A partition during the backoff would otherwise
+    /// leave the site without a task to roll back.
     pub(super) fn delegate_backoff(&mut self, service: u64, now: Context<'_>) {
         let Some((id, row)) = self.service_of(InstanceId { service, number: 0 }) else {
             return;

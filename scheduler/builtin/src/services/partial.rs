@@ -88,7 +88,7 @@ impl Services {
         row.goal.wants(configured) || (is_former && self.range_of(row).is_some())
     }
 
-    /// Records the reach of a change that was just written. `before` has the definitions that it replaced.
+    /// Records which indexes a new change applies to. `before` has the definitions that it replaced.
     pub(super) fn limit_updates(
         &mut self,
         before: &[(ServiceId, Option<Arc<ServiceSpec>>)],
@@ -150,7 +150,7 @@ impl Services {
         })
     }
 
-    /// A deployment is done with a service. The former definition is dropped unless some indexes keep it.
+    /// Completes the update of a service. The former definition is dropped unless some indexes keep it.
     pub(super) fn finish_update(&mut self, id: &ServiceId) {
         let Some(row) = self.services.get(id) else {
             return;

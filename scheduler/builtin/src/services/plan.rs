@@ -1,4 +1,4 @@
-//! Finds the pending instances, and builds their tasks. Writes nothing.
+//! Builds the tasks of an instance from its definition: ports, checks and environment. Writes nothing.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,7 +20,7 @@ use crate::placement::FixedPorts;
 use crate::plan::Placement;
 use crate::spread::Spread;
 
-/// Where an agent finds its instances, if nothing else is said.
+/// The default address of checks.
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// The environment variable that holds the index of an instance.
@@ -29,11 +29,10 @@ pub const INDEX_VARIABLE: &str = "SHOAL_INSTANCE_INDEX";
 /// An instance that an accept claims, with the ports that it gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Which.
     pub instance: InstanceId,
-    /// On the agent's machine, in the order of the service.
+    /// In the order of the service's ports.
     pub ports: Vec<u16>,
-    /// Where its volumes are, if it has some: the instance that they were made for.
+    /// The home with its volumes, if it has any.
     pub home: Option<InstanceId>,
 }
 
@@ -47,10 +46,10 @@ impl Claim {
     }
 }
 
-/// An offer on its way through a plan.
+/// An offer with the placements that a plan has made on it.
 pub(super) type Open<'a> = crate::plan::Open<'a, Claim>;
 
-/// Builds the unbuilt tasks of a placement on `agent`. Returns false if it has dropped an instance that no longer waits.
+/// Builds the unbuilt tasks of a placement on `agent`. Returns false if it has dropped an instance that is not pending.
 pub fn build_tasks(
     services: &Services,
     now: Context<'_>,
@@ -73,7 +72,7 @@ pub fn build_tasks(
     is_current
 }
 
-/// What an instance that waits is to run.
+/// The definition that a pending instance will run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Definition<'a> {
     pub(super) spec: &'a ServiceSpec,
@@ -115,7 +114,7 @@ impl Services {
         })
     }
 
-    /// Services with instances that may be placed now, by what these are to run.
+    /// The newest and the former definition of each service with instances that are ready for placement.
     pub(super) fn definitions(
         &self,
         now: Instant,
@@ -158,7 +157,7 @@ pub(super) fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definitio
     })
 }
 
-/// The ports that an instance gets out of what is free, and which of these are of the machine.
+/// Allocates the ports of an instance from `free`. Returns all of them, and those that are host ports.
 pub(crate) fn choose_ports(
     free: &Resources,
     spec: &ServiceSpec,
@@ -183,7 +182,7 @@ pub(crate) fn choose_ports(
         return None;
     }
     let total: u64 = ranges.iter().map(|range| range.end - range.begin + 1).sum();
-    // Another place to begin for each instance, so that a port that was used just now is not used again at once.
+    // Each instance starts at another offset, so that a released port is not reused immediately.
     let start = instance.number.wrapping_mul(0x9e37_79b9) % total.max(1);
     let all = (0..total).filter_map(|at| nth(ranges, (start + at) % total));
     let is_preferred = |port: &u16| avoided.is_none_or(|it| !it.contains(*port));
@@ -197,14 +196,14 @@ pub(crate) fn choose_ports(
                 taken.push(chosen);
                 chosen
             }
-            // By the port that others find it by, if it does not say where it listens.
+            // Without a container port, it listens on the service port.
             Outside::Nothing => networks::inside(port, port.port),
         });
     }
     Some((ports, taken))
 }
 
-/// These resources, and these ports.
+/// Adds host ports to resources.
 pub(crate) fn with_ports(resources: &Resources, ports: &[u16]) -> Option<Resources> {
     let all = ports.iter().map(|port| {
         let number = u64::from(*port);
@@ -230,7 +229,7 @@ fn nth(ranges: &[Range], mut at: u64) -> Option<u16> {
     None
 }
 
-/// What is launched for an instance on an agent, with the name of its machine.
+/// The launch of an instance on an agent. That of a site service includes its previous release.
 pub(super) fn launch(
     service: &ServiceId,
     definition: Definition<'_>,
@@ -251,7 +250,7 @@ pub(super) fn launch(
     })
 }
 
-/// The same without the previous release.
+/// The launch of one definition, without a previous release.
 pub(super) fn build(
     service: &ServiceId,
     definition: Definition<'_>,
@@ -307,7 +306,7 @@ fn task_spec(
     demands.extend(spec.restart_demand());
     demands.extend(super::site::demand(service, definition, ports));
     demands.extend(networks::demand(spec, ports));
-    // Agents look at an instance from where it is.
+    // Checks run inside the instance's network.
     let inside = networks::all_inside(spec, ports);
     for health in &spec.health {
         demands.push(health_check(health, &inside)?);
@@ -349,14 +348,14 @@ fn task_spec(
     })
 }
 
-/// Source: Marathon, so that names in DNS read from the inside out.
+/// The task name: the path in reverse, as in DNS. Source: Marathon.
 pub(super) fn name_of(service: &ServiceId) -> String {
     let name = service.as_str().trim_start_matches('/').split('/').rev();
     let name: Vec<&str> = name.collect();
     name.join(".")
 }
 
-/// What a health check asks of the agent of an instance with these ports.
+/// The health check of an instance with these container ports.
 pub(super) fn health_check(health: &ServiceHealth, ports: &[u16]) -> Option<Demand> {
     Some(Demand::HealthCheck(HealthCheck {
         probe: probe(&health.probe, health.host, ports)?,
@@ -369,7 +368,7 @@ pub(super) fn health_check(health: &ServiceHealth, ports: &[u16]) -> Option<Dema
     }))
 }
 
-/// The same of a check.
+/// The informational check of an instance with these container ports.
 pub(super) fn check(check: &ServiceCheck, ports: &[u16]) -> Option<Demand> {
     Some(Demand::Check(Check {
         probe: probe(&check.probe, HERE, ports)?,
@@ -377,13 +376,13 @@ pub(super) fn check(check: &ServiceCheck, ports: &[u16]) -> Option<Demand> {
     }))
 }
 
-/// A port's name as part of a variable's.
+/// A port name in the form that environment variables use.
 pub(super) fn in_capitals(name: &str) -> String {
     name.to_ascii_uppercase()
         .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
-/// Source: facts of Marathon 8.1.
+/// The `PORT*` environment variables. Source: facts of Marathon 8.1.
 fn port_variables(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
     let mut variables = Vec::new();
     let mut push = |name: String, value: String| variables.push((name.into(), value.into()));
@@ -408,7 +407,7 @@ fn port_variables(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)
     variables
 }
 
-/// A probe of an instance with these ports; agents look at their own machine.
+/// Resolves the port of a probe against the ports of an instance.
 fn probe(probe: &ServiceProbe, host: IpAddr, ports: &[u16]) -> Option<Probe> {
     let at = |port: &ProbePort| {
         let number = match port {
@@ -434,7 +433,7 @@ fn probe(probe: &ServiceProbe, host: IpAddr, ports: &[u16]) -> Option<Probe> {
     })
 }
 
-/// How many of these agents could have an instance each of a service that is to be on every one.
+/// How many of these agents satisfy the constraints of a system service.
 pub fn places<'a>(spec: &ServiceSpec, agents: impl IntoIterator<Item = &'a AgentInfo>) -> u32 {
     let spread = Spread::new(&spec.task.constraints);
     let fit = agents.into_iter().filter(|agent| spread.allows(agent));

@@ -1,8 +1,7 @@
-//! What is launched for an instance of a pod: all of its containers as one group, under an executor that its agent
-//! stands for.
+//! Builds the launch of a pod instance: one task group, under an executor that the agent implements itself.
 //!
-//! What an instance has is shared out here: to each container what it asks for, on the terms on which that is there,
-//! and to the executor the rest, its volumes among it, which all containers may share.
+//! Each container gets the resources that it requests, with their reservation terms. The executor gets the rest,
+//! including the volumes, which all containers can share.
 
 use std::sync::Arc;
 
@@ -23,23 +22,21 @@ use super::plan::{Definition, check, health_check, in_capitals, name_of, with_po
 use super::reserved::on_their_terms;
 use super::{networks, site};
 
-/// An instance on its way to an agent.
+/// The launch parameters that all containers of an instance share.
 struct Instance<'a> {
     service: &'a ServiceId,
     id: InstanceId,
-    /// Where it listens, in the order of the service's ports.
+    /// The container ports, in the order of the service's ports.
     inside: Vec<u16>,
-    /// Those that all of its containers are in, if it has networks of its own.
     networks: Option<Demand>,
     restart: Option<Demand>,
-    /// What each of its containers is told.
+    /// The environment variables of every container.
     variables: Vec<(Arc<str>, Arc<str>)>,
     /// `PORT_NAME` for each endpoint. Marathon sets these only for apps, so a pod's own variables override them.
     port_variables: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// The group of an instance with these ports and `resources` on an agent; `None` if the
-/// pod makes no sense, which was refused when it was written.
+/// The task group of an instance. `None` if the pod is invalid, which validation of its definition rules out.
 pub(super) fn launch(
     service: &ServiceId,
     definition: Definition<'_>,
@@ -103,7 +100,7 @@ pub(super) fn launch(
     })))
 }
 
-/// The executor, which has no program: its agent does its work.
+/// The executor has no command, because the agent implements it.
 fn stand_in(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSpec {
     TaskSpec {
         id,
@@ -119,14 +116,14 @@ fn stand_in(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSp
     }
 }
 
-/// Which of these ports are of the machine.
+/// The host ports among `ports`.
 fn of_machine(wanted: &[ServicePort], ports: &[u16]) -> Vec<u16> {
     let all = wanted.iter().zip(ports);
     let held = all.filter(|(wanted, _)| wanted.is_of_machine());
     held.map(|(_, port)| *port).collect()
 }
 
-/// Takes so much out of what an instance has, on the terms on which that is there; `None` if it has less.
+/// Takes `wanted` from `left`, with its reservation terms. `None` if too little is left.
 fn take(left: &mut Resources, wanted: &Resources) -> Option<Resources> {
     let taken = on_their_terms(wanted, &left.filter(|one| !is_volume(one)))?;
     left.subtract(&taken).ok()?;
@@ -157,7 +154,7 @@ fn endpoints(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
     variables
 }
 
-/// One of its tasks, with what is its own.
+/// The task of one container.
 fn task(
     instance: &Instance<'_>,
     container: &Container,
@@ -173,14 +170,15 @@ fn task(
     demands.extend(template.image.clone().map(Demand::Image));
     demands.extend(instance.networks.clone());
     demands.extend(instance.restart.clone());
-    // Agents look at a container from where it is.
+    // Checks run inside the container's network.
     if let Some(health) = &container.health {
         demands.push(health_check(health, &instance.inside)?);
     }
     if let Some(own) = &container.check {
         demands.push(check(own, &instance.inside)?);
     }
-    // Source: Marathon, where what it says of a pod wins over what its author wrote. Of an app it is the other way round.
+    // As in Marathon, the scheduler's variables override those of a pod. An app's own variables override the
+    // scheduler's.
     let mut environment = instance.port_variables.clone();
     environment.extend(template.environment.iter().cloned());
     environment.extend(template.context.iter().cloned());
@@ -234,7 +232,7 @@ mod tests {
         spec
     }
 
-    /// What is launched of it with these ports, out of these resources.
+    /// The launch of a pod with these ports and resources.
     fn launched(spec: &ServiceSpec, ports: &[u16], resources: Resources) -> Option<Hosted> {
         let definition = Definition {
             index: Some(0),

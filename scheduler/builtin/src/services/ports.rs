@@ -1,4 +1,4 @@
-//! Ports by which others find services: who asks for any gets one that no other service has.
+//! Assigns service ports. A service that requests port 0 gets one that no other service has.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,14 +8,14 @@ use shoal_api::{ServiceRefusal, ServiceSpec};
 
 use super::{ServiceChange, Services};
 
-/// From which ports are given. Source: Marathon, `local_port_min` and `local_port_max`, which is 20000 there; ours goes
-/// on where these are all in use, so that more than 10 000 services have one each.
+/// The range of assigned service ports. Source: Marathon's `local_port_min` and `local_port_max`. Marathon's range ends
+/// at 20000; ours is larger, so that more than 10,000 services can have a port each.
 pub const PORTS: Range<u16> = 10_000..60_000;
 
 impl Services {
-    /// Gives a port to each that is 0; a service keeps those that it has.
+    /// Replaces each port 0. A service keeps the ports that it was assigned before.
     pub(super) fn give_ports(&self, changes: &mut [ServiceChange]) -> Result<(), ServiceRefusal> {
-        // Of a pod, others find the ports that its instances got.
+        // A pod has no service ports: clients use the ports of its instances.
         let asks =
             |spec: &ServiceSpec| !spec.is_pod() && spec.ports.iter().any(|port| port.port == 0);
         let asked = changes

@@ -1,9 +1,8 @@
-//! Priorities: an instance that has waited for a while has others end, where that makes room for it.
+//! Preemption: an instance that stays pending evicts tasks of lower priority, if that lets it fit.
 //!
-//! Only services and runs that were given a priority take part, and nobody ends for a run. The leader looks where room
-//! can be made ([`make_room`]), which writes nothing; applying what it found holds it against the rows again. What lives
-//! here does not place anybody: what becomes free is offered as ever, and kept for who it was made for from other
-//! services only.
+//! Only services and runs with a priority take part, and a run never preempts. The leader selects victims with
+//! [`make_room`], which writes nothing, and apply validates them again. Preemption places no instance. The freed
+//! resources are offered as usual, and withheld only from services of lower priority.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,64 +18,59 @@ use super::{
 };
 use crate::limits::{PREEMPTION_HOLD, PREEMPTION_LOOKS, PREEMPTION_WAIT};
 
-/// What an agent has for services.
+/// The resource usage of one agent, as preemption sees it.
 #[derive(Clone, Debug)]
 pub struct Crowd<'a> {
-    /// Which.
     pub agent: AgentId,
-    /// What it is.
     pub info: &'a AgentInfo,
-    /// What nobody holds, or holds for a moment only: what is offered, and what tasks have that were told to end.
+    /// Resources that are unallocated, offered, or held by stopping tasks.
     pub free: Resources,
-    /// What each instance has that is to stay.
+    /// The resources of each instance that is not stopping.
     pub held: BTreeMap<InstanceId, Resources>,
-    /// What each task of a run has that has a priority and is to stay, with that.
+    /// The priority and the resources of each task of a run that has a priority and is not stopping.
     pub runs: Vec<(Slot, i16, Resources)>,
 }
 
-/// Who ends for an instance.
+/// The victims on one agent that are preempted for an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eviction {
-    /// For whom.
+    /// The preemptor.
     pub instance: InstanceId,
-    /// Where.
     pub agent: AgentId,
-    /// Instances of services that end.
+    /// The victims among instances.
     pub ended: Vec<InstanceId>,
-    /// Tasks of runs that do, for good.
+    /// The victims among the tasks of runs. They are not restarted.
     pub slots: Vec<Slot>,
 }
 
-/// Room that was made for a service.
+/// A preemption in favour of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoomMade {
-    /// For which instance.
+    /// The preemptor.
     pub instance: InstanceId,
-    /// Where.
     pub agent: AgentId,
-    /// Until then services of lower priority leave it alone, and no more is made, as long as that instance waits.
+    /// Until this time, while the instance is pending, services of lower priority avoid the agent and this service
+    /// preempts nothing more.
     pub until: Instant,
-    /// So many instances and tasks of runs ended.
+    /// The number of victims.
     pub ended: u32,
-    /// When.
     pub at: Timestamp,
 }
 
-/// Room that a service made for another one.
+/// A preemption of a service's instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoomGiven {
-    /// For which.
+    /// The preempting service.
     pub to: ServiceId,
-    /// So many instances ended.
+    /// The number of victims.
     pub ended: u32,
-    /// When.
     pub at: Timestamp,
 }
 
-/// An instance that may have others end.
+/// A pending instance that may preempt.
 type Pressing<'a> = (&'a ServiceRow, Definition<'a>, InstanceId);
 
-/// Who may end. Among equals who comes back goes first.
+/// A task that may be preempted. At equal priority instances go first, because they are replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lower {
     Instance(InstanceId),
@@ -93,8 +87,8 @@ impl Lower {
     }
 }
 
-/// Finds room for one instance that has waited for long enough, where ending others makes some.
-/// `may_have` says whether the role of a service may have one more: if not, the room would be offered to others.
+/// Selects victims for one instance that has been pending for long enough. `may_have` returns whether the role's quota
+/// allows another instance. If it does not, the freed resources would be offered to other roles.
 pub fn make_room<'a>(
     services: &Services,
     now: Context<'_>,
@@ -116,7 +110,7 @@ pub fn make_room<'a>(
         let may =
             |crowd: &&Crowd<'_>| rules.allows(instance_on(crowd.agent), crowd.agent, crowd.info);
         let allowed: Vec<&Crowd<'_>> = crowds.iter().filter(may).collect();
-        // There is room: it waits for something else, which nobody's end would bring.
+        // The instance already fits, so preemption would not help.
         if allowed.iter().any(|crowd| fits(&crowd.free, one)) {
             return None;
         }
@@ -145,14 +139,14 @@ fn fits(free: &Resources, (_, definition, instance): Pressing<'_>) -> bool {
     reserved::fit(free, definition.spec, instance).is_some()
 }
 
-/// Whether an instance is somewhere and is to stay there.
+/// The placement of an instance that is not stopping.
 fn stays(row: &InstanceRow) -> Option<&Placed> {
     row.placed().filter(|placed| placed.fate == Fate::Stays)
 }
 
 impl Services {
-    /// One instance of each service that may have others end, the highest priority first, and so many at most. Where
-    /// there are more, others have their turn a second later.
+    /// One instance of each definition that may preempt, highest priority first. If there are more than
+    /// [`PREEMPTION_LOOKS`], the selection rotates every second.
     fn pressing(&self, now: Moment) -> Vec<Pressing<'_>> {
         let definitions = self.definitions(now.time).filter(|(_, row, definition)| {
             let spec = definition.spec;
@@ -176,20 +170,20 @@ impl Services {
         all
     }
 
-    /// Whether room was made for an instance of a service that has not taken it so far.
+    /// Whether an instance that has preempted is still pending, and its hold has not expired.
     fn has_room_coming(&self, row: &ServiceRow, now: Instant) -> bool {
         let made = row.room.as_ref().filter(|room| room.until > now);
         made.is_some_and(|room| self.queue.contains(&room.instance))
     }
 
-    /// The agent on which services of lower priority leave room for this one.
+    /// The agent that is held for this service after a preemption.
     pub(super) fn room_of(&self, row: &ServiceRow, now: Instant) -> Option<AgentId> {
         let made = row.room.as_ref();
         made.filter(|_| self.has_room_coming(row, now))
             .map(|room| room.agent)
     }
 
-    /// How many more instances of a service may end for others.
+    /// How many more instances of a service may be preempted.
     fn spare(&self, service: u64) -> u32 {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
@@ -204,17 +198,16 @@ impl Services {
         serving.saturating_sub(priority.keep.of(row.goal.instances))
     }
 
-    /// The priority of an instance that may end for others.
+    /// The priority of an instance, if it can be preempted.
     fn evictable(&self, instance: InstanceId) -> Option<i16> {
         let (_, row) = self.service_of(instance)?;
         let spec: &ServiceSpec = &row.goal.spec;
-        // What is kept for who has volumes is nobody else's, also while he is away.
+        // The resources of an instance with volumes stay reserved after it stops, so preempting it frees nothing.
         let priority = spec.priority.filter(|_| !spec.is_resident());
         priority.map(|priority| priority.level)
     }
 
-    /// Who has to end on an agent for an instance, with what that costs: the highest priority among them, and how many
-    /// they are.
+    /// The victims on one agent, and their cost: the highest priority among them, then their number.
     fn victims(&self, one: Pressing<'_>, crowd: &Crowd<'_>) -> Option<((i16, usize), Vec<Lower>)> {
         let level = one.1.spec.level();
         let instances = crowd.held.iter().filter_map(|(id, resources)| {
@@ -248,7 +241,7 @@ impl Services {
         if !fits(&free, one) {
             return None;
         }
-        // Whose end makes no difference stays, the highest priority first.
+        // Reprieve the victims that are not needed, highest priority first.
         for at in (0..chosen.len()).rev() {
             let mut without = free.clone();
             if without.subtract(chosen[at].2).is_ok() && fits(&without, one) {
@@ -262,7 +255,7 @@ impl Services {
         Some(((highest, ended.len()), ended))
     }
 
-    /// Ends instances for another one, all of them or none: what the leader saw may be over.
+    /// Kills all victims, or none if the leader's selection is stale.
     pub(super) fn evict(
         &mut self,
         eviction: Eviction,
@@ -335,12 +328,11 @@ fn has_waited(row: &InstanceRow, now: Timestamp) -> bool {
     (row.waits_since()).is_some_and(|since| crate::has_elapsed(since, PREEMPTION_WAIT, now))
 }
 
-/// Agents on which something is kept for services of that level.
+/// The agents that are held after a preemption, each with the preemptor's priority.
 #[derive(Debug)]
 pub(super) struct Kept(Vec<(AgentId, i16)>);
 
 impl Kept {
-    /// By those that wait.
     pub(super) fn new<'a>(
         services: &Services,
         waiting: impl Iterator<Item = &'a ServiceRow>,
@@ -370,7 +362,7 @@ mod tests {
     use super::super::tests::{World, id, spec};
     use super::*;
 
-    /// A service whose instances want so many cpus each.
+    /// A service with a priority.
     fn with(level: i16, keep: u32, instances: u32, cpus: u32) -> ServiceSpec {
         let mut spec = spec(instances, 1);
         spec.task.resources = Resources::parse(&format!("cpus:{cpus};mem:32")).unwrap();
@@ -385,7 +377,7 @@ mod tests {
         look_beside(world, &[])
     }
 
-    /// The only agent has nothing left but ports, and these tasks of runs.
+    /// Selects victims on a single agent that has only ports free, and also runs `runs`.
     fn look_beside(world: &World, runs: &[(Slot, i16, Resources)]) -> Option<Eviction> {
         let (agent, info) = &world.agents.list[0];
         let crowds = || {
@@ -432,10 +424,10 @@ mod tests {
         let order = ServicesCommand::MakeRoom(eviction.clone());
         world.apply(order.clone()).unwrap();
         assert_eq!(count(&world, "/batch"), 3);
-        // What was found before is no reason to end more.
+        // A repeated eviction kills nothing more.
         world.apply(order).unwrap();
         assert_eq!((count(&world, "/batch"), look(&world)), (3, None));
-        // Another one of /batch waits, too, and leaves the room to whom it was made for.
+        // The replacement of the victim is pending too, but must not take the freed resources.
         let placed = world.place();
         assert!(
             placed.len() == 1 && placed[0].starts_with("web"),

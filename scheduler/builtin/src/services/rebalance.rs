@@ -15,7 +15,6 @@ use crate::spread::groups_of;
 /// The migration of an instance to a given agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The instance.
     pub instance: InstanceId,
     /// The agent for its replacement.
     pub to: AgentId,

@@ -157,7 +157,8 @@ impl Services {
         }
     }
 
-    /// The removed services whose last instance stopped during the hold. Their deployments continue once they are settled.
+    /// The removed services whose last instance stopped during the hold. Their deployments continue once they are
+    /// reconciled.
     pub fn stalled_removals(&self, now: Moment) -> Vec<u64> {
         if !self.was_restored() || self.is_on_hold(now) {
             return Vec::new();

@@ -26,9 +26,9 @@ pub(super) enum Generation {
 pub(super) enum Progress {
     Stopping,
     Pending,
-    /// It has a task but does not serve.
+    /// It has a task but is not serving.
     Placed,
-    /// It serves, and is still within the watch time of a new instance.
+    /// It is serving, and is still within the watch time of a new instance.
     Watched,
     Available,
 }
@@ -133,7 +133,7 @@ impl<'a> Replica<'a> {
     }
 }
 
-/// What to do now.
+/// The result of one pass.
 #[derive(Debug, Default)]
 pub(super) struct Actions {
     pub(super) stop: Vec<InstanceId>,
@@ -141,8 +141,8 @@ pub(super) struct Actions {
 }
 
 impl Actions {
-    /// Keeps old instances that do not serve while a new one is still being judged. They may recover, and the update
-    /// may fail. Without such a new instance they stop, because it may need their resources.
+    /// Keeps old instances that are not serving while a new one is still being evaluated. They may recover, and the
+    /// update may fail. Without such a new instance they stop, because it may need their resources.
     pub(super) fn keep_until_replaced(&mut self, members: &[Member]) {
         let new = || {
             members
@@ -214,7 +214,7 @@ impl Rollout<'_> {
         }
     }
 
-    /// The `count` indexes that an update covers before its next stop. An index that already runs the newest
+    /// The `count` indexes that an update covers up to its next canary step. An index that already runs the newest
     /// definition keeps it.
     fn first_to_update<'r>(
         &self,

@@ -1,6 +1,6 @@
 //! Whether the newest definition of a service works, and what an automatic rollback restores if it does not.
 //!
-//! `trial.rs` decides when a deployment pauses or rolls back.
+//! `progress` decides when a deployment pauses or rolls back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -213,7 +213,7 @@ impl Services {
             else {
                 continue;
             };
-            // A later stage of a partial update goes back to the stage before it.
+            // A later stage of a partial update rolls back to the stage before it.
             if row.is_some_and(|row| row.spec.config == spec.config && self.range_of(row).is_some())
             {
                 continue;

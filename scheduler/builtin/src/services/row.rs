@@ -1,4 +1,4 @@
-//! Rows of the ledger about services.
+//! The stored rows of services, instances and deployments. Their encodings are frozen.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,28 +14,29 @@ use super::containers::ContainerRow;
 use super::groups::GroupChange;
 use super::preemption::{RoomGiven, RoomMade};
 
-/// A service.
+/// A service. A *version* is any write of its definition. A *configuration* is what its instances run, identified by
+/// the time `configured`; scaling creates a version but keeps the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceRow {
-    /// Never given twice; its instances are known by it.
+    /// Never reused. It is part of each instance id.
     pub number: u64,
-    /// What was wanted last.
+    /// The newest definition.
     pub spec: Arc<ServiceSpec>,
-    /// When that was written; no two versions of one service are the same.
+    /// When `spec` was written. Unique within the service.
     pub version: Timestamp,
-    /// When the number of instances was changed last.
+    /// When the instance count last changed.
     pub scaled: Timestamp,
-    /// When anything else was, or a restart was wanted. Where it went back to what instances still run: when that was.
+    /// The time of the last restart, or of the last change other than scaling. A rollback to a configuration that
+    /// instances still run restores its original time.
     pub configured: Timestamp,
-    /// What it is kept at: the last definition, once its deployment has come to it.
+    /// The target of reconciliation. It becomes `spec` when the deployment reaches this service.
     pub goal: Goal,
-    /// After failures.
     pub delay: Delay,
-    /// The last instance that failed.
+    /// The most recent instance failure.
     pub failure: Option<Arc<Failure>>,
-    /// The room that others made for it last.
+    /// The last preemption in favour of this service.
     pub room: Option<Box<RoomMade>>,
-    /// The room that it made last for another one.
+    /// The last preemption of this service's instances.
     pub gave: Option<Box<RoomGiven>>,
 }
 
@@ -46,40 +47,34 @@ impl ServiceRow {
     }
 }
 
-/// What instances there should be.
+/// The desired state that reconciliation converges on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goal {
-    /// What each runs.
     pub spec: Arc<ServiceSpec>,
-    /// Of the whole definition.
     pub version: Timestamp,
-    /// Instances of another time are replaced.
+    /// Instances with any other `configured` time are outdated.
     pub configured: Timestamp,
-    /// So many.
     pub instances: u32,
-    /// Whether older instances are replaced.
     pub pace: Pace,
-    /// What the service was kept at before; absent once nothing of it is left.
+    /// The previous goal, until the update that replaces it is complete.
     pub former: Option<Arc<Former>>,
-    /// Instances that failed since then, of what each runs now.
+    /// How many instances of this configuration have failed since `since`.
     pub failures: u32,
-    /// Since when it is kept at this.
+    /// When the goal was set, or its deadline last restarted.
     pub since: Instant,
 }
 
 /// A definition whose instances are being replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Former {
-    /// What each runs.
     pub spec: Arc<ServiceSpec>,
-    /// Of the whole definition.
     pub version: Timestamp,
-    /// Its instances are of this time.
+    /// Identifies its instances.
     pub configured: Timestamp,
 }
 
 impl Goal {
-    /// The definition of instances of that time; the newest stands for those that are older than both.
+    /// The definition of a configuration. Falls back to the newest one if it is neither that nor the former one.
     pub fn definition(&self, configured: Timestamp) -> &Arc<ServiceSpec> {
         match &self.former {
             Some(former) if former.configured == configured => &former.spec,
@@ -87,7 +82,7 @@ impl Goal {
         }
     }
 
-    /// How many instances are to be of the newest definition, for the time being.
+    /// How many instances should run the newest definition at this stage of the update.
     pub fn newest(&self) -> u32 {
         match self.pace {
             Pace::Goes | Pace::Held => self.instances,
@@ -95,7 +90,7 @@ impl Goal {
         }
     }
 
-    /// The time of the instances that run just what `config` stands for, if there are to be some.
+    /// The `configured` time of the newest or the former definition, whichever has the hash `config`.
     pub fn time_of(&self, config: u64) -> Option<Timestamp> {
         if self.spec.config == config {
             return Some(self.configured);
@@ -105,13 +100,13 @@ impl Goal {
         former.map(|former| former.configured)
     }
 
-    /// Whether it is what the service was kept at before an update that was not done.
+    /// Whether this goal rolls back an unfinished update.
     pub fn goes_back(&self) -> bool {
         let former = self.former.as_ref();
         former.is_some_and(|former| former.configured > self.configured)
     }
 
-    /// Whether an instance of that time may wait for a place.
+    /// Whether an instance of this configuration may be pending.
     pub(super) fn wants(&self, configured: Timestamp) -> bool {
         let is_kept = |former: &Arc<Former>| former.configured == configured;
         let keeps = self.pace != Pace::Goes;
@@ -119,46 +114,44 @@ impl Goal {
     }
 }
 
-/// Whether older instances are replaced.
+/// How far an update may replace outdated instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pace {
-    /// They are.
+    /// Replace all of them.
     Goes,
-    /// So many are to be new, and the others stay as they were.
+    /// Update this many instances and keep the others: a canary step, a batch or a pause.
     Upto(u32),
-    /// Their deployment was ended: they count as what is wanted.
+    /// The deployment was cancelled, so outdated instances count as up to date.
     Held,
 }
 
-/// How long a service waits after failures.
+/// The restart backoff of a service or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delay {
-    /// The last wait; zero if nothing failed for long.
+    /// The length of the last backoff. Zero before the first failure.
     pub wait: Duration,
-    /// Until then nothing is started; never again if it was given up.
+    /// No instance starts before this time. [`Instant::NEVER`] at the restart limit.
     pub until: Instant,
-    /// What counts towards that.
     pub tries: Tries,
 }
 
-/// Failures that a service may be given up for.
+/// The failures that count towards the restart limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tries {
-    /// The first of them.
+    /// The time of the first one.
     pub since: Instant,
-    /// So many.
     pub count: u32,
 }
 
 impl Delay {
-    /// Whether the service was given up.
+    /// Whether the restart limit has been reached.
     pub fn is_for_ever(self) -> bool {
         self.until == Instant::NEVER
     }
 }
 
 impl Tries {
-    /// One more instance failed.
+    /// Counts a failure. One outside the limit's window starts a new window.
     pub(super) fn and_one(self, limit: Attempts, now: Instant) -> Tries {
         match self.count > 0 && now.since(self.since) <= limit.within {
             true => Tries {
@@ -173,96 +166,84 @@ impl Tries {
     }
 }
 
-/// An instance that ended though nobody wanted that.
+/// An unexpected termination of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// Its task.
+    /// The task id.
     pub task: Arc<str>,
-    /// How it ended.
     pub state: TaskState,
-    /// For people.
     pub message: Arc<str>,
-    /// Where it was.
     pub host: Arc<str>,
-    /// The same.
     pub agent: Option<AgentId>,
-    /// When.
     pub at: Timestamp,
-    /// Of which version it was.
+    /// The version of the service that the instance was created for.
     pub version: Timestamp,
-    /// When it began to run, or else when it was placed.
+    /// When the task started running, or else when it was placed.
     pub began: Timestamp,
 }
 
-/// One instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceRow {
-    /// The version of its service that it was made for.
+    /// The version of the service that it was created for.
     pub version: Timestamp,
-    /// What it runs is that of this time.
+    /// Identifies the configuration that it runs.
     pub configured: Timestamp,
-    /// Where it stands.
     pub stage: Stage,
 }
 
-/// Where an instance stands.
+/// Whether an instance has a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// It has no task so far.
+    /// The instance is pending: it waits for placement.
     Waiting {
-        /// Since then.
         since: Timestamp,
     },
-    /// It has one.
     Placed(Box<Placed>),
 }
 
 /// An instance with a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    /// Where.
     pub agent: AgentId,
-    /// The name of that machine.
+    /// The agent's host name or address.
     pub host: Arc<str>,
-    /// Its ports there, in the order of the service.
+    /// In the order of the service's ports.
     pub ports: Vec<u16>,
-    /// What the task's agent says.
+    /// As last reported.
     pub state: TaskState,
-    /// What its health check says; absent before that counts, and without one.
+    /// `None` without a health check, and until its first result counts.
     pub healthy: Option<bool>,
     /// Whether it has health checks.
     pub checked: bool,
-    /// What its check found last, if it has one.
+    /// The last result of its informational check.
     pub found: Option<Found>,
-    /// Whether it has been ready once, or need not be.
+    /// Whether it has passed its readiness check, or has none.
     pub ready: bool,
-    /// Since when it serves without a break.
+    /// Since when it has been [serving](Placed::serves) without interruption.
     pub steady: Option<Instant>,
     /// When it was placed.
     pub staged: Timestamp,
-    /// When it began to run.
+    /// When it started running.
     pub started: Option<Timestamp>,
-    /// Since when its agent cannot be reached.
+    /// Since when it has been unreachable.
     pub lost: Option<Instant>,
-    /// What is to become of it.
     pub fate: Fate,
-    /// Of a pod, what is known of each container; the rest is so of all of them together.
+    /// The state of each container of a pod. The other fields aggregate them.
     pub containers: Box<[ContainerRow]>,
-    /// The networks that it is in, if it has any of its own.
+    /// The container networks that it has joined.
     pub networks: Vec<Joined>,
 }
 
-/// What is to become of an instance.
+/// Whether a placed instance should keep running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fate {
-    /// It stays.
     Stays,
-    /// It was told to end.
+    /// A kill has been requested.
     Ends,
 }
 
 impl InstanceRow {
-    /// Its place, if it has one.
+    /// `None` while the instance is pending.
     pub fn placed(&self) -> Option<&Placed> {
         match &self.stage {
             Stage::Waiting { .. } => None,
@@ -270,7 +251,7 @@ impl InstanceRow {
         }
     }
 
-    /// Since when it waits for a place, if it does.
+    /// Since when the instance has been pending.
     pub fn waits_since(&self) -> Option<Timestamp> {
         match self.stage {
             Stage::Waiting { since } => Some(since),
@@ -280,7 +261,7 @@ impl InstanceRow {
 }
 
 impl Stage {
-    /// It is to end; false if that is known.
+    /// Marks a placed instance as stopping. Returns false if it is pending or already stopping.
     pub(super) fn end(&mut self) -> bool {
         match self {
             Stage::Waiting { .. } => false,
@@ -290,159 +271,153 @@ impl Stage {
 }
 
 impl Placed {
-    /// Whether it serves: it runs, is ready and, with health checks, healthy.
+    /// Whether the instance is *serving*: running, not stopping, ready, and healthy if it has health checks.
     pub fn serves(&self) -> bool {
         let healthy = !self.checked || self.healthy == Some(true);
         self.state == TaskState::Running && self.fate == Fate::Stays && healthy && self.ready
     }
 
-    /// Whether it has served for that long.
+    /// Whether it has been serving for at least `watch`.
     pub(super) fn has_served(&self, watch: Duration, now: Instant) -> bool {
         self.steady.is_some_and(|since| since + watch <= now)
     }
 }
 
-/// What the health checks of an instance said.
+/// The health check history of an instance or a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthRow {
-    /// When they were good for the first time.
+    /// When it first became healthy.
     pub first_good: Option<Timestamp>,
-    /// When they became good for the last time.
+    /// When it last became healthy.
     pub last_good: Option<Timestamp>,
-    /// When one failed last.
+    /// When a check last failed.
     pub last_bad: Option<Timestamp>,
-    /// What was wrong then, for people.
+    /// The message of that failure.
     pub cause: Arc<str>,
-    /// So many failed since they were good.
+    /// The number of consecutive failures.
     pub failures: u32,
 }
 
-/// The definition that a service had.
+/// One retained version of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRow {
-    /// It.
     pub spec: Arc<ServiceSpec>,
-    /// When the number of instances had been changed last.
+    /// [`ServiceRow::scaled`] at this version.
     pub scaled: Timestamp,
-    /// When anything else had.
+    /// [`ServiceRow::configured`] at this version.
     pub configured: Timestamp,
 }
 
 /// What a step of a deployment does to one service. Source: Marathon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ActionKind {
-    /// It is new, with no instance so far.
+    /// Create the service, without instances.
     Start,
-    /// It is gone.
+    /// Remove the service.
     Stop,
-    /// It gets another number of instances.
+    /// Change its instance count.
     Scale,
-    /// Its instances are replaced.
+    /// Replace its instances.
     Restart,
 }
 
 /// One action of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
-    /// What.
     pub kind: ActionKind,
-    /// To which service.
     pub service: ServiceId,
-    /// The same.
+    /// The number of the service.
     pub number: u64,
-    /// Whether that is a pod.
+    /// Whether the service is a pod.
     pub pod: bool,
 }
 
 /// A group of services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupRow {
-    /// Services, and groups of them, that are deployed before all of its own.
+    /// The services and groups that are deployed before any service of this group.
     pub dependencies: Vec<Arc<str>>,
-    /// When anything in it was changed last.
+    /// When anything in the group last changed.
     pub version: Timestamp,
 }
 
-/// What a change of services replaced.
+/// The undo record of one change: a version of the root group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootRow {
-    /// The versions that they had; absent where there was none.
+    /// The previous version of each changed service. `None` if the change created it.
     pub services: Vec<(ServiceId, Option<Timestamp>)>,
-    /// What makes the groups what they were.
+    /// The changes that restore the groups.
     pub groups: Vec<GroupChange>,
 }
 
-/// How services get from one definition to another.
+/// The plan and the progress of one change to services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentRow {
-    /// Of everything that it changes.
+    /// The version that it gives to every changed service.
     pub version: Timestamp,
-    /// Done one after the other; the actions of one at the same time.
+    /// Steps run in sequence, and the actions of one step concurrently.
     pub steps: Arc<Vec<Vec<Action>>>,
-    /// Which is under way, from 0.
+    /// The position of the running step in `steps`.
     pub current: u32,
-    /// What the services were before; absent where there was none.
+    /// The previous definition of each changed service. `None` if the deployment created it.
     pub before: Vec<(ServiceId, Option<Arc<ServiceSpec>>)>,
-    /// What makes the groups what they were before.
+    /// The changes that restore the groups in a rollback.
     pub groups: Vec<GroupChange>,
-    /// When it began.
     pub began: Instant,
-    /// Why it stands still, if it does.
+    /// The reason, while it is paused.
     pub paused: Option<Arc<str>>,
-    /// What failed before, where it undoes something. It is judged by nothing, so that no two undo each other.
+    /// The reason, if this is a rollback. A rollback is never rolled back automatically, so two cannot undo each other.
     pub undoes: Option<Arc<str>>,
-    /// Whether all is done.
     pub done: Done,
 }
 
-/// Whether a deployment is done.
+/// The outcome of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// Not so far.
+    /// Running or paused.
     Not,
-    /// It is: it is shown among those under way for a moment more.
+    /// Succeeded, and briefly still listed among the running deployments.
     Now,
-    /// It is.
+    /// Succeeded.
     All,
-    /// It was ended before, for this reason.
+    /// Cancelled, superseded or rolled back, for this reason.
     Failed(Arc<str>),
 }
 
 impl DeploymentRow {
-    /// Whether it is under way.
+    /// Whether it has not ended. A paused deployment counts as running.
     pub fn runs(&self) -> bool {
         self.done == Done::Not
     }
 
-    /// The actions that are under way.
+    /// The actions of the current step. Empty once the deployment has ended.
     pub fn step(&self) -> &[Action] {
         let step = self.steps.get(self.current as usize);
         step.filter(|_| self.runs()).map_or(&[], Vec::as_slice)
     }
 }
 
-/// A row that says all by being there.
+/// The value of a table that is a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark;
 
-/// Which service has a number.
+/// The path of the service with a given number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named(pub ServiceId);
 
-/// Something to look at again at a time.
+/// What happens when a timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Due {
-    /// A service, by its number.
+    /// Reconcile the service with this number.
     Service(u64),
-    /// A deployment.
+    /// Stop listing a successful deployment as running.
     Deployment(u64),
-    /// Volumes that are to be removed.
+    /// Retry the destruction of a home's volumes.
     Home(InstanceId),
-    /// The end of the hold after a restore.
+    /// End the hold after a restore.
     Hold,
 }
 
-/// A counter's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count(pub u64);
 

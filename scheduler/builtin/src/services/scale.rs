@@ -1,7 +1,7 @@
-//! Services that scale themselves: what was measured becomes another number of instances, once it has been so for long
-//! enough, and never while something else changes the service.
+//! Autoscaling: changes the instance count once metrics have recommended it for a whole stabilization window, and never
+//! during a deployment of the service.
 //!
-//! No deployment does that, so that nobody's change has to wait for it, and no version is left behind.
+//! It creates no deployment and no version, so it never blocks a user's change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,65 +14,60 @@ use shoal_ledger::Row;
 use super::{Consequence, Context, ServiceRow, Services};
 use crate::limits::SERVICE_INSTANCES;
 
-/// What was measured of a service.
+/// The metrics of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Measurement {
-    /// Which, by its number.
+    /// The number of the service.
     pub service: u64,
-    /// By which definition; by another one it says nothing.
+    /// The version that was measured. Apply ignores a measurement of any but the newest.
     pub version: Timestamp,
-    /// What each of its measures said, in their order.
+    /// One result for each metric of the scaling policy, in its order.
     pub measured: Vec<Measured>,
 }
 
-/// How a service scales itself at the moment.
+/// The autoscaling state of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaleRow {
-    /// The last measurement.
     pub last: Measurement,
-    /// When that was.
+    /// When `last` was applied.
     pub at: Timestamp,
-    /// Another number is needed, and has not been for long enough.
     pub leaning: Option<Leaning>,
     /// The last change.
     pub changed: Option<Resized>,
 }
 
-/// Another number of instances is needed.
+/// A recommended instance count whose stabilization window has not passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaning {
-    /// Without a break since then.
+    /// Since when all recommendations have had this direction.
     pub since: Instant,
-    /// The mildest of the numbers that were needed.
+    /// The recommendation in that time that is closest to the current count.
     pub to: u32,
 }
 
-/// A service gave itself another number of instances.
+/// A change of the instance count by the autoscaler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resized {
-    /// So many it had.
     pub from: u32,
-    /// So many it got.
     pub to: u32,
-    /// When.
     pub at: Timestamp,
 }
 
 impl Row for ScaleRow {}
 
 impl Services {
-    /// Services that scale themselves, by their paths.
+    /// The autoscaled services, ordered by path.
     pub fn scaled(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow, &Arc<Scaling>)> {
         let all = self.services.iter();
         all.filter_map(|(id, row)| Some((id, row, row.spec.kind.scaling()?)))
     }
 
-    /// How the service of that number scales itself; `None` before it was measured.
+    /// The autoscaling state of a service. `None` before its first measurement.
     pub fn scale(&self, service: u64) -> Option<&ScaleRow> {
         self.scales.get(&service)
     }
 
-    /// Takes in what was measured.
+    /// Records measurements, and scales the services whose stabilization window has passed.
     pub(super) fn measured(
         &mut self,
         all: Vec<Measurement>,
@@ -95,7 +90,7 @@ impl Services {
             let has = row.spec.instances;
             let is_settled = !deployed.contains(&service) && row.goal.configured == row.configured;
             let wanted = scaling.wanted(has, &one.measured).filter(|to| {
-                // Where instances are missing those that are there say little of what all would do.
+                // While instances are missing, the metrics of the others do not justify a scale-down.
                 let may = *to > has || self.is_reached(row, now);
                 has > 0 && is_settled && may && self.has_room(has, *to)
             });
@@ -128,7 +123,7 @@ impl Services {
         self.instances.len() as u64 + more <= SERVICE_INSTANCES
     }
 
-    /// A service has so many instances from here on, without a deployment: that is its own to say.
+    /// Sets the instance count of a service without a deployment.
     pub(super) fn give(
         &mut self,
         service: u64,
@@ -160,7 +155,7 @@ impl Services {
 }
 
 impl Leaning {
-    /// So many are needed by a service that has another number.
+    /// Merges the recommendation `to` for a service that has `has` instances.
     fn of(before: Option<Leaning>, has: u32, to: u32, now: Instant) -> Leaning {
         match before {
             Some(old) if to > has && old.to > has => Leaning {
@@ -224,7 +219,7 @@ mod tests {
         row.spec.instances
     }
 
-    /// So many instances are needed for so long; gives how many there are then.
+    /// Recommends `instances` in `looks` measurements, and returns the resulting count.
     fn need(world: &mut World, instances: u64, looks: u32) -> u32 {
         for _ in 0..looks {
             world.pass(LOOK);
@@ -255,7 +250,7 @@ mod tests {
         assert_eq!(need(&mut world, 3, 6), 2);
         assert_eq!(need(&mut world, 2, 1), 2, "it was over for a moment");
         assert_eq!(need(&mut world, 9, 6), 2);
-        // After a whole window it goes to the mildest number that was needed.
+        // After a whole window, it scales to the most conservative recommendation.
         assert_eq!(need(&mut world, 3, 1), 3);
         assert_eq!(need(&mut world, 9, 7), 6);
         assert_eq!(need(&mut world, 99, 7), 9, "there is a ceiling");
@@ -275,7 +270,7 @@ mod tests {
         world.place();
         world.pass(LOOK);
         assert_eq!(need(&mut world, 4, 7), 4);
-        // While it is being deployed it stays as it is.
+        // It does not scale during a deployment.
         set(&mut world, Wanted::Kept(Box::new(scaled(2, 2))));
         assert_eq!(count(&world), 4);
         let row = world.services.service(&id("/web")).unwrap();
@@ -297,7 +292,7 @@ mod tests {
         assert!(world.services.scale(service).unwrap().leaning.is_none());
         while !world.place().is_empty() {}
         world.pass(LOOK);
-        // Who says a number means it, within the bounds; none is none.
+        // An explicit count applies within the bounds, and 0 suspends the service.
         set(&mut world, Wanted::Spec(Box::new(scaled(3, 2))));
         assert_eq!(count(&world), 3);
         world.pass(LOOK);

@@ -16,7 +16,7 @@ use super::{
 };
 
 impl Services {
-    /// Brings a service to where it should be, and the deployments that wait for it on.
+    /// Reconciles a service with its goal, and advances the deployments that wait for it.
     pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         self.settle_after(Trigger::Other, service, now, out);
     }
@@ -43,7 +43,7 @@ impl Services {
         self.advance_with(service, now, out);
     }
 
-    /// Starts, ends and replaces instances of one service.
+    /// Starts, stops and replaces instances of one service.
     pub(super) fn keep(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self.numbered(service).filter(|_| !self.is_on_hold(*now));
         let Some(goal) = row.map(|row| row.goal.clone()) else {
@@ -119,7 +119,7 @@ impl Services {
         }
     }
 
-    /// The instances that a rollout would start and stop now.
+    /// The instances that a rollout would start and stop next.
     pub(super) fn next_actions(
         &self,
         row: &ServiceRow,
@@ -227,7 +227,7 @@ impl Services {
         members
     }
 
-    /// Whether a service has exactly the instances that it wants, and all of them serve.
+    /// Whether a service has exactly its desired instances, and all of them are serving.
     pub(super) fn is_reached(&self, row: &ServiceRow, now: Context<'_>) -> bool {
         if level1::counts_instances(now.level) {
             return self.is_count_reached(row, *now);
@@ -266,7 +266,7 @@ impl Services {
         all.all(|(_, row)| is_lost(row) && !level1::counts_instances(now.level))
     }
 
-    /// Instances that nobody has reached for too long are forgotten; should one come back, it is ended.
+    /// Expunges the instances that are unreachable beyond `expungeAfterSeconds`. One that returns is killed.
     fn give_up(
         &mut self,
         service: u64,
@@ -287,7 +287,7 @@ impl Services {
         }
     }
 
-    /// Nobody waits for an instance any more.
+    /// Kills and removes an instance without waiting for its terminal status.
     pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         self.end(id, out);
         self.remove_instance(id);
@@ -303,7 +303,7 @@ impl Services {
         self.indexes.moving.remove(&id);
     }
 
-    /// Drops pending instances whose definition is no longer wanted.
+    /// Drops pending instances whose definition is outdated.
     fn drop_outdated(&mut self, service: u64) {
         let Some(row) = self.numbered(service) else {
             return;
@@ -341,7 +341,7 @@ impl Services {
         Some(id)
     }
 
-    /// A service is looked at again when an instance that cannot be reached is to be replaced.
+    /// Schedules reconciliations for when an unreachable instance becomes inactive and is expunged.
     pub(super) fn remind_of_lost(&mut self, service: u64, since: Instant, spec: &ServiceSpec) {
         if let Unreachable::Replace { inactive, expunge } = spec.unreachable
             && since != Instant::NEVER
@@ -353,8 +353,8 @@ impl Services {
 }
 
 impl Goal {
-    /// At least so many serve, and at most so many are there, while instances are replaced. Where each agent has one, or
-    /// each has volumes, the old one has to make room first.
+    /// The minimum healthy count and the maximum count during an update. There is no surge if a replacement needs the
+    /// agent, the volumes or the files of its predecessor.
     pub fn bounds(&self) -> (u32, u32) {
         let (least, most) = self.spec.upgrade.bounds(self.instances);
         if self.spec.kind == ServiceKind::Everywhere

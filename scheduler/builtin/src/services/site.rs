@@ -1,4 +1,4 @@
-//! Site services: their pause while the site is dark, and the tasks of their standbys.
+//! Site services, which pause while their site is *dark*: disconnected from the masters.
 //!
 //! The instances of a dark site most likely still run. Its services therefore neither replace them nor update them.
 
@@ -77,7 +77,7 @@ impl Services {
         self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark)
     }
 
-    /// When the timers start for an instance that becomes unreachable now.
+    /// When the timers start for an instance that becomes unreachable at `now`.
     pub(super) fn lost_since(&self, service: u64, now: Moment) -> Instant {
         match self.are_timers_paused(service, now) {
             true => Instant::NEVER,
@@ -192,7 +192,6 @@ pub(super) fn demand(
 /// A standby that is to be launched.
 #[derive(Clone, Copy, Debug)]
 pub struct Standby<'a> {
-    /// Its service.
     pub service: (&'a ServiceId, &'a ServiceRow),
     /// Its value of `SHOAL_INSTANCE_INDEX`.
     pub index: u32,

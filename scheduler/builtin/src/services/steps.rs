@@ -1,4 +1,4 @@
-//! In which order services are deployed, and when a step is done.
+//! Runs the steps of a deployment: sets the goals of each step, and advances once they are reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,8 +14,8 @@ use super::{
     ServiceRow, Services, Turn, Wanted, level1,
 };
 
-/// What is visited on the way through the graph of dependencies. Whoever needs a path needs all that it means, so
-/// that two large groups are no square of edges.
+/// A node of the dependency graph. A service depends on paths, and a path on the services at or below it, so a
+/// dependency between two groups needs only a linear number of edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Node<'a> {
     Service(&'a ServiceId),
@@ -31,14 +31,14 @@ impl fmt::Display for Node<'_> {
     }
 }
 
-/// Who is visited: under way, or with how many others come before.
+/// The state of a node in the depth-first search: on the stack, or finished with its depth.
 #[derive(Clone, Copy)]
 enum Mark {
     Open,
     Layer(usize),
 }
 
-/// Services and groups as they are once a change is made.
+/// The dependency graph of services and groups as it would be after a change.
 struct Future<'a> {
     services: &'a Services,
     changed: BTreeMap<&'a ServiceId, Option<&'a ServiceSpec>>,
@@ -94,8 +94,7 @@ impl<'a> Future<'a> {
         }
     }
 
-    /// What must be there before something else: what a service and the groups that it is in need, or all that a path
-    /// means.
+    /// The edges of a node: the dependencies of a service and of its groups, or the services of a path.
     fn needs(&self, node: Node<'a>) -> Vec<Node<'a>> {
         match node {
             Node::Service(id) => {
@@ -124,7 +123,7 @@ impl<'a> Future<'a> {
         }
     }
 
-    /// A service and a group of others cannot have one path.
+    /// Refuses a service and a group at the same path.
     fn check_names(&self) -> Result<(), ServiceRefusal> {
         let there = self.changed.iter().filter(|(_, spec)| spec.is_some());
         for (id, _) in there {
@@ -150,7 +149,7 @@ impl Services {
         self.services.get(id).map(|row| &*row.spec)
     }
 
-    /// Whether these services and groups, and no others, can be deployed one after the other.
+    /// Checks that these services and groups, taken alone, have a deployment order.
     ///
     /// # Errors
     /// [`ServiceRefusal::Cycle`] and [`ServiceRefusal::Clash`].
@@ -193,7 +192,7 @@ impl Services {
         all
     }
 
-    /// How many others must come before each service that is changed.
+    /// The depth of each changed service in the dependency graph, which determines its deployment step.
     pub(super) fn layers(
         &self,
         changes: &[ServiceChange],
@@ -202,7 +201,7 @@ impl Services {
         let future = Future::new(self, changes, groups);
         future.check_names()?;
         let mut marks: BTreeMap<Node<'_>, Mark> = BTreeMap::new();
-        // Each with whether all that it needs was visited.
+        // The flag of a stack entry is set if its dependencies were pushed above it.
         let starts = future.changed.iter().filter(|(_, spec)| spec.is_some());
         let starts = starts.map(|(id, _)| Node::Service(id));
         let groups = future.groups.keys().map(|id| Node::Path(id.as_str()));
@@ -248,7 +247,7 @@ impl Services {
         Ok(layers.collect())
     }
 
-    /// The services of a step are kept at what they were changed to.
+    /// Begins the actions of the current step, except those that wait at a gate.
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self.deployments.get(&number);
         for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
@@ -296,7 +295,7 @@ impl Services {
         self.keep(action.number, now, out);
     }
 
-    /// Goes on to the next step, and to the end, as far as what is there allows.
+    /// Advances a deployment past all steps that are done.
     pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         loop {
             self.release_dependents(number, now, out);
@@ -308,7 +307,7 @@ impl Services {
                 self.succeed(number, now, out);
                 return;
             }
-            // Who is placed last is done last: of thousands it is the first one here that says no.
+            // The last service is placed last, so a reverse scan of a large step finds an unfinished action soonest.
             let mut step = row.step().iter().rev();
             if !step.all(|action| self.is_done(action, now)) {
                 return;
@@ -345,7 +344,7 @@ impl Services {
         }
     }
 
-    /// Deployments that wait for this service go on if they can.
+    /// Advances the deployments that wait for this service.
     pub(super) fn advance_with(
         &mut self,
         service: u64,
@@ -379,11 +378,11 @@ impl Services {
     }
 }
 
-/// Says which service needs what needs it, by all that is visited and what the last of them needs.
+/// Describes the cycle that the edge to `need` closes on the search stack.
 fn cycle<'a>(visits: &[(Node<'a>, bool)], need: Node<'a>) -> ServiceRefusal {
     let open = visits.iter().rev().filter(|(_, is_open)| *is_open);
     let chain = once(need).chain(open.map(|(node, _)| *node));
-    // Services need paths, and a path means services.
+    // Services and paths alternate along a cycle.
     let mut chain = chain.skip_while(|node| matches!(node, Node::Service(_)));
     let path = chain.next().unwrap_or(need);
     let service = chain.next().unwrap_or(need);
@@ -391,7 +390,7 @@ fn cycle<'a>(visits: &[(Node<'a>, bool)], need: Node<'a>) -> ServiceRefusal {
     ServiceRefusal::Cycle(Arc::from(told))
 }
 
-/// A service is kept at its newest definition from here on.
+/// Makes the newest definition the goal, and selects the former definition.
 fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
     let old = &row.goal;
     let former = match kind {
@@ -403,7 +402,7 @@ fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
                     configured: old.configured,
                 })
             });
-            // What was never reached is nothing to go back to.
+            // A goal that was never reached is no rollback target.
             let both = match old.goes_back() {
                 true => [last, old.former.clone()],
                 false => [old.former.clone(), last],
@@ -428,8 +427,8 @@ fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
     };
 }
 
-/// Where an update stops first; a service that is new or only scaled has nothing to be compared with, and what it goes back
-/// to has proved itself.
+/// The size of the first canary step or batch. A new or scaled service has none, as there is nothing to compare with.
+/// Neither has a rollback, whose target is known to work.
 fn first_stop(row: &ServiceRow, kind: ActionKind) -> Option<u32> {
     let is_update = row.goal.former.is_some() && !row.goal.goes_back();
     let replaces = kind == ActionKind::Restart && is_update && !row.goal.spec.is_indexed_batch();

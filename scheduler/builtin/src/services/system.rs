@@ -38,7 +38,7 @@ pub(super) fn has_room(
             .is_some()
 }
 
-/// The same for a system service, which may have volumes on the agent or need a newer agent.
+/// As [`has_room`] for a system service, which may have volumes on the agent or need a newer agent.
 pub(super) fn can_start(
     fleet: &dyn Fleet,
     agent: AgentId,
@@ -114,7 +114,7 @@ impl Services {
         }
     }
 
-    /// Stores the layout of a system service, and stops the instances on agents that no longer match.
+    /// Stores the layout of a system service, and stops the instances on agents outside it.
     pub(super) fn sync_agents(
         &mut self,
         service: u64,
@@ -284,7 +284,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// `None` if the agent must not run the service. `member` is the instance that it runs now.
+    /// `None` if the agent must not run the service. `member` is its current instance.
     fn readiness(&mut self, agent: AgentId, member: Option<&Member>) -> Option<Readiness> {
         let info = self.fleet.agent(agent)?;
         let generation = member.map(|member| member.generation);

@@ -1,4 +1,4 @@
-//! Services in a world whose agents start at once whatever is placed there.
+//! Tests of services in a simulated cluster.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ mod system;
 use super::*;
 use crate::Fleet;
 
-/// Services with agents that start at once whatever is placed.
+/// A cluster whose agents start and kill tasks instantly.
 pub(super) struct World {
     pub(super) services: Services,
     pub(super) now: Moment,
@@ -193,7 +193,7 @@ impl World {
         result
     }
 
-    /// Tasks that are killed end at once.
+    /// Carries out side effects. Killed tasks terminate immediately.
     pub(super) fn follow(&mut self, out: Vec<Consequence>) {
         self.services.check().unwrap();
         for consequence in out {
@@ -275,7 +275,7 @@ impl World {
         (services.collect(), groups.collect())
     }
 
-    /// Places what waits; what is placed runs.
+    /// Places the pending instances and reports them as running.
     pub(super) fn place(&mut self) -> Vec<Arc<str>> {
         let tasks = self.claim();
         self.most = self.most.max(self.services.instances.len());
@@ -318,7 +318,7 @@ impl World {
         plan
     }
 
-    /// Places what waits, each agent offering all it has once.
+    /// Places the pending instances on one round of offers.
     pub(super) fn claim(&mut self) -> Vec<Arc<str>> {
         let offers = self.offers();
         let agents = self.agents.clone();
@@ -379,7 +379,7 @@ fn a_service_is_brought_up_and_kept() {
     );
     world.pass(Duration::from_secs(1));
     assert_eq!(world.services.deployments().count(), 0);
-    // One that fails is replaced after a while, one that somebody killed at once.
+    // A failed instance is replaced after a backoff, and a killed one immediately.
     world.hear(&tasks[0], TaskState::Failed);
     assert!(!world.services.wants_offers(world.now.time));
     let row = world.services.service(&id("/web")).unwrap();
@@ -388,7 +388,7 @@ fn a_service_is_brought_up_and_kept() {
     assert_eq!(world.place().len(), 1);
     world.hear(&tasks[1], TaskState::Killed);
     assert_eq!(world.place().len(), 1);
-    // One that nobody reaches is replaced at once, and ended when it is back.
+    // An unreachable instance is replaced immediately, and killed when it returns.
     world.hear(&tasks[2], TaskState::Unreachable);
     assert_eq!(world.place().len(), 1);
     assert_eq!(world.running("/web").len(), 3);
@@ -527,7 +527,7 @@ fn fewer_instances_are_reached_once_the_others_have_ended() {
 }
 
 impl World {
-    /// How many instances are of each `config`, the lowest first.
+    /// The number of serving instances of each `config`, in ascending order of `config`.
     fn configs(&self, path: &str) -> Vec<(u64, usize)> {
         let row = self.services.service(&id(path)).unwrap();
         let mut counts = std::collections::BTreeMap::new();
@@ -545,7 +545,7 @@ impl World {
             .map(|_| ())
     }
 
-    /// Places what waits until nothing does.
+    /// Places instances until no more can be placed.
     fn settle(&mut self) -> Vec<Arc<str>> {
         let mut all = Vec::new();
         loop {
@@ -595,7 +595,7 @@ fn an_update_that_fails_is_undone_once() {
     assert_eq!(world.configs("/web"), [(1, 4)]);
     assert_eq!(world.configs("/db"), [(1, 1)]);
     assert_eq!(world.told.last(), Some(&Turn::Succeeded));
-    // What is new is not removed with what it says of itself: it stands still, and goes on when somebody says so.
+    // A rollback would remove a new service, so its deployment pauses until it is resumed.
     world.pass(Duration::from_secs(2));
     let trial = Trial {
         failures: Some(0),
@@ -637,7 +637,7 @@ fn an_update_stops_until_somebody_says_more() {
     let tasks = world.settle();
     assert_eq!(world.configs("/web"), [(1, 3), (2, 1)]);
     assert!(world.services.waits_for_word(deployment));
-    // What is lost meanwhile is replaced by what it was.
+    // During the pause, a lost instance is replaced with the same definition.
     let row = world.services.service(&id("/web")).unwrap();
     let old = world.services.instances_of(row.number);
     let old = old.filter(|(_, one)| one.configured != row.configured);
@@ -716,7 +716,7 @@ fn an_instance_counts_once_it_was_watched() {
     world.settle();
     world.pass(Duration::from_secs(9));
     assert_eq!(world.configs("/web"), [(1, 4), (2, 4)]);
-    // One that breaks is watched from the beginning, and at last there is no time left.
+    // Each replacement restarts the watch time, until the deadline passes.
     while world
         .services
         .deployment(deployment)
@@ -758,7 +758,7 @@ fn at_level_1_a_system_service_is_a_count() {
     };
     assert_eq!(agents(&world), [0, 1, 2]);
     world.pass(Duration::from_secs(2));
-    // A change keeps their number, and replaces one after the other at its own place.
+    // An update keeps the count, and replaces the instances one by one on their agents.
     world.set(&[("/log", with(2, 1))]).unwrap();
     world.settle();
     assert_eq!(
@@ -786,7 +786,7 @@ fn groups_need_others_and_share_no_name() {
     world.pass(Duration::from_secs(2));
     let needs = GroupWanted::There(vec![Arc::from("/shop/a")]);
     let refused = world.group("/data", needs).unwrap_err();
-    // Nothing is deployed, but the next change of either would wait for itself.
+    // This change deploys nothing, but the next deployment of either group would deadlock.
     assert!(matches!(refused, ServiceRefusal::Cycle(_)), "{refused:?}");
     for path in ["/shop", "/shop/a", "/data/db/x"] {
         let refused = world.set(&[(path, spec(1, 1))]);
@@ -795,7 +795,7 @@ fn groups_need_others_and_share_no_name() {
     }
     let refused = world.group("/data/db", GroupWanted::There(Vec::new()));
     assert!(matches!(refused, Err(ServiceRefusal::Clash(_))));
-    // What is not empty stays.
+    // A group that is not empty is not removed.
     world.group("/shop/a", GroupWanted::Nothing).unwrap();
     assert!(world.services.group(&id("/shop/a")).is_some());
     world
@@ -845,7 +845,7 @@ fn groups_are_remembered_as_they_were() {
     assert_eq!(world.services.group_versions("/a"), versions[..3]);
     assert_eq!(world.services.group_versions("/a/b").len(), 2);
     assert_eq!(world.services.group_versions("").len(), 4);
-    // In the end nothing is left of what was removed.
+    // Pruning eventually drops all versions of a removed service.
     for config in 0..crate::limits::ROOT_VERSIONS as u64 {
         world.pass(Duration::from_secs(2));
         world.set(&[("/c/z", spec(0, config))]).unwrap();

@@ -1,4 +1,4 @@
-//! Updates that are judged, and those that stop: what becomes of one that failed, and how one goes on.
+//! Controls the progress of a deployment: canary steps, batches, pauses, failures and cancellation.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ enum Created {
 }
 
 impl Services {
-    /// Has a deployment stand still, or go on.
+    /// Pauses or resumes a deployment for an operator.
     pub(super) fn steer(
         &mut self,
         now: Context<'_>,
@@ -62,14 +62,14 @@ impl Services {
         }
     }
 
-    /// Whether a deployment has come to a stop of an update, and goes on when somebody says so.
+    /// Whether a deployment has completed a canary step and waits for promotion.
     pub fn waits_for_word(&self, deployment: DeploymentId) -> bool {
         let row = self.deployments.get(&deployment.0);
         let step = row.map_or(&[][..], |row| row.step());
         step.iter().any(|action| self.is_at_stop(action.number))
     }
 
-    /// Whether as many instances of a service are new as there are to be, and more will follow.
+    /// Whether all canaries of a service's current step are serving, and more instances remain to update.
     pub fn is_at_stop(&self, service: u64) -> bool {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
@@ -84,7 +84,7 @@ impl Services {
         self.proved(service) >= count
     }
 
-    /// Instances of the newest definition that serve.
+    /// The number of serving instances of the goal's configuration.
     pub(super) fn proved(&self, service: u64) -> u32 {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
@@ -96,7 +96,7 @@ impl Services {
         u32::try_from(serving.count()).unwrap_or(u32::MAX)
     }
 
-    /// A deployment stands still: what is new stays, and what is old, too.
+    /// Pauses a deployment. Both its new and its old instances stay.
     pub(super) fn pause(
         &mut self,
         deployment: u64,
@@ -122,7 +122,7 @@ impl Services {
         }
     }
 
-    /// Instances of the newest definition that are somewhere.
+    /// The number of placed instances of the goal's configuration that are not stopping.
     fn placed_newest(&self, service: u64) -> u32 {
         let any = InstanceId { service, number: 0 };
         let configured = self.service_of(any).map(|(_, row)| row.goal.configured);
@@ -133,7 +133,7 @@ impl Services {
         u32::try_from(placed.count()).unwrap_or(u32::MAX)
     }
 
-    /// A deployment goes on, to its next stop or to its end.
+    /// Resumes a deployment, up to its next canary step or to completion.
     fn resume(&mut self, deployment: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let step = self.deployments.update(&deployment, |row| {
             row.paused = None;
@@ -161,7 +161,7 @@ impl Services {
         self.advance(deployment, now, out);
     }
 
-    /// The next batch of an update begins once all before it have proved themselves.
+    /// Begins the next batch of an update once all earlier ones have passed their watch time.
     pub(super) fn begin_batch(&mut self, service: u64, now: Context<'_>) {
         let any = InstanceId { service, number: 0 };
         let Some((id, row)) = self.service_of(any) else {
@@ -176,7 +176,7 @@ impl Services {
         let new = new.filter(|(_, one)| one.configured == goal.configured);
         let placed = new.filter_map(|(_, one)| one.placed());
         let proved = placed.filter(|one| one.has_served(goal.watch(), now.time));
-        // Some may have done their work meanwhile, so that there are to be fewer.
+        // Instances that have finished may have lowered the goal.
         let is_missing = proved.count() < count.min(goal.instances) as usize;
         let mut running = self.deployments.iter().filter(|(_, row)| {
             let mut step = row.step().iter();
@@ -192,7 +192,7 @@ impl Services {
         });
     }
 
-    /// An update that takes too long is looked at when it does.
+    /// Schedules reconciliations at the deadline of an update, and at the end of its watch time.
     pub(super) fn remind_of_limit(&mut self, service: u64) {
         let any = InstanceId { service, number: 0 };
         let goal = self.service_of(any).map(|(_, row)| &row.goal);
@@ -204,7 +204,7 @@ impl Services {
         }
     }
 
-    /// Whether the update of a service under way has failed; then it is undone, or stands still.
+    /// Rolls back or pauses the update of a service if it has too many failures or has missed its deadline.
     pub(super) fn judge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         if self.gates.contains(&service) {
             return self.judge_gate(service, now, out);
@@ -296,7 +296,7 @@ impl Services {
         }
     }
 
-    /// Whether all instances that a service wants are there, whatever else has still to end.
+    /// Whether all desired instances have passed their watch time, even if others are still stopping.
     fn all_serve(&self, service: u64, now: Context<'_>) -> bool {
         let any = InstanceId { service, number: 0 };
         let Some((_, row)) = self.service_of(any) else {
@@ -311,7 +311,7 @@ impl Services {
             && (goal.instances == 0 || !goal.spec.supervision().is_oneshot)
     }
 
-    /// The deployment of a service that was given up stands still.
+    /// Pauses the deployment of a service that has reached its restart limit.
     fn halt(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let any = InstanceId { service, number: 0 };
         let found = self.service_of(any);
@@ -337,7 +337,7 @@ impl Services {
         }
     }
 
-    /// Ends a deployment, as somebody wants.
+    /// Cancels a deployment for an operator.
     pub(super) fn cancel(
         &mut self,
         now: Context<'_>,
@@ -373,7 +373,7 @@ impl Services {
         }
     }
 
-    /// Makes everything that a deployment changes what it was.
+    /// Starts a deployment that restores everything that `deployment` changed.
     fn revert(
         &mut self,
         now: Context<'_>,

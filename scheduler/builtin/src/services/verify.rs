@@ -71,9 +71,7 @@ pub struct Defect {
 pub struct JudgedUpdate<'a> {
     /// The number of its deployment.
     pub deployment: u64,
-    /// The service.
     pub id: &'a ServiceId,
-    /// Its row.
     pub row: &'a ServiceRow,
     /// Whether the deployment is paused, so that it cannot fail.
     pub is_paused: bool,

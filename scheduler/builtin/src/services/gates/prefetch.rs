@@ -42,7 +42,6 @@ pub struct Prefetch {
     pub version: Timestamp,
     /// What each agent downloads. A file is listed once for each container that fetches it.
     pub downloads: Vec<Download>,
-    /// The agents.
     pub agents: BTreeMap<AgentId, Recipient>,
 }
 
@@ -139,7 +138,7 @@ impl Services {
                 && !missing(row).is_empty()
     }
 
-    /// The old instances that serve, or may serve out of reach.
+    /// The old instances that are serving, or are unreachable and may be.
     fn at_stake<'a>(&'a self, row: &'a ServiceRow) -> impl Iterator<Item = &'a Placed> {
         let old = self
             .instances_of(row.number)

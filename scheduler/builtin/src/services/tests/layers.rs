@@ -164,7 +164,7 @@ fn a_carry_over_survives_a_refusal_and_a_rollback() {
         world.place();
         assert_eq!(world.services.carries.len(), 0);
 
-        // The volume now has data of its own, which no later update may replace.
+        // The volume has data of its own, which no later update may replace.
         world.set(&[("/web", old)]).unwrap();
         world.place();
         world.set(&[("/web", with_volume(3))]).unwrap();

@@ -14,7 +14,6 @@ use crate::services::{Consequence, Orphan, Services, homes};
 /// One volume that a transfer copies.
 #[derive(Clone, Debug)]
 pub struct VolumePair {
-    /// What it belongs to.
     pub subject: Subject,
     /// Absent in a restore.
     pub source: Option<OwnedVolume>,

@@ -1,10 +1,11 @@
 //! Transfers: moves of volumes to another agent, and restores from a snapshot.
 //!
-//! A home's row, or a named volume's binding, alone says which copy is authoritative. A transfer fills a second copy, and
-//! one entry then switches to it. The other copy becomes *superseded*, and goes to its agent's trash once no task uses it.
+//! Only a home's row, or a named volume's binding, defines which copy is authoritative. A transfer fills a second copy,
+//! and one entry then switches to it. The other copy becomes *superseded*, and goes to its agent's trash once no task
+//! uses it.
 //!
-//! This file holds the tables. `admit` validates a target and `phases` advances a transfer. `scheduler/master` joins them
-//! with the agents' resources, and a controller on the leader runs the passes that copy the data.
+//! This file holds the tables. `admit` validates a target and `phases` advances a transfer. `scheduler/master` joins
+//! them with the agents' resources, and a controller on the leader runs the passes that copy the data.
 
 mod admit;
 mod command;

@@ -242,7 +242,7 @@ impl Services {
         self.replace_pending(services, now, out);
     }
 
-    /// Voids the placements that the leader has made on an old copy, and settles the services.
+    /// Voids the placements that the leader has made on an old copy, and reconciles the services.
     pub(super) fn replace_pending(
         &mut self,
         services: BTreeSet<u64>,

@@ -154,7 +154,6 @@ impl Transfer {
         self.sender.into()
     }
 
-    /// When it began.
     pub fn started(&self) -> Timestamp {
         Timestamp::from_nanos(self.started_nanos)
     }
@@ -164,7 +163,6 @@ impl Transfer {
         self.stopped_nanos.map(Timestamp::from_nanos)
     }
 
-    /// When it ended.
     pub fn ended(&self) -> Option<Timestamp> {
         self.ended_nanos.map(Timestamp::from_nanos)
     }
@@ -212,7 +210,6 @@ impl VolumeCopy {
         }
     }
 
-    /// Its volumes.
     pub fn volumes(&self) -> Vec<OwnedVolume> {
         postcard::from_bytes(&self.volumes).unwrap_or_default()
     }

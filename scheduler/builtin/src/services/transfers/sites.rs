@@ -11,7 +11,7 @@ use crate::services::{Consequence, Context, Services};
 const OVERRULED: &str = "the site started the service by itself meanwhile; start again";
 
 impl Services {
-    /// The owner's agent, if the ledger lacks this generation and can adopt it now.
+    /// The owner's agent, if the ledger lacks this generation and can adopt it.
     pub fn adopter(&self, new: &VolumeGeneration, fleet: &dyn Fleet) -> Option<AgentId> {
         let known = self.generation_of(&Subject::parse(&new.subject), fleet)?;
         let is_owner = |agent: &AgentId| {

@@ -10,7 +10,7 @@ use crate::services::{Services, section};
 const TABLE: u16 = 71;
 const VERSION: u16 = 1;
 
-/// By the key of the subject. The home or the binding, and not the row, says where the copy is.
+/// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
 #[derive(Clone, Debug)]
 pub(in crate::services) struct Generations {
     rows: Table<String, Proto<VolumeGeneration>>,

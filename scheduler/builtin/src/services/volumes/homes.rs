@@ -1,8 +1,8 @@
-//! Where instances with persistent volumes are at home: what was reserved and made on an agent for one of them waits
-//! for the next.
+//! The Mesos resources of a home: the dynamic reservation and the persistent volumes that an instance leaves to its
+//! replacement.
 //!
-//! Reservations carry the name of their home, so that it is known by what its agent has: who takes that apart makes
-//! room for a new home elsewhere.
+//! Each reservation is labelled with its home, so the agent's resources show whether the home still exists. If an
+//! operator destroys it, the instance can get a new home on another agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,12 +27,12 @@ use crate::services::plan::{Claim, Definition, Open, choose_ports, launch, with_
 use crate::services::row::Due;
 use crate::services::{Consequence, Context, Moment, ServiceRow, Services};
 
-/// What reservations for a home are labelled with.
+/// The key of the reservation label that names a home.
 const LABEL: &str = "shoal_home";
-/// How long nothing is tried after volumes could not be removed, as their agent is away. Ours.
+/// The delay before retrying to destroy volumes whose agent is unavailable. Source: ours.
 const WIPE_AGAIN: Duration = Duration::from_secs(30);
 
-/// What of these resources is kept for a home.
+/// The resources that are reserved for a home.
 pub fn kept(resources: &Resources, home: InstanceId) -> Resources {
     let name = name_of(home);
     resources.filter(|resource| {
@@ -50,13 +50,13 @@ pub(in crate::services) fn held_by<'a>(
     Some(InstanceId { service, number })
 }
 
-/// Whether something is kept for any.
+/// Whether the terms reserve a resource for any home.
 pub(in crate::services) fn is_home(terms: &Terms) -> bool {
     label_of(terms).is_some()
 }
 
 fn label_of(terms: &Terms) -> Option<&str> {
-    // Who says a name to the master has it on all that it reserves, and so cannot pass that off as a home.
+    // An authenticated client's reservations all carry its principal, so it cannot forge a home.
     let top = terms.reservations.last();
     let top = top.filter(|top| top.principal.is_none())?;
     let (_, value) = top.labels.iter().find(|(key, _)| &**key == LABEL)?;
@@ -67,7 +67,7 @@ fn name_of(home: InstanceId) -> String {
     uuid(home.service, home.number)
 }
 
-/// The id of a volume on its agent, by its home and its place among those of the service.
+/// The id of the volume at position `at` of a home.
 pub fn volume_id(home: InstanceId, at: usize) -> String {
     format!("{}-{at}", name_of(home))
 }
@@ -84,7 +84,7 @@ fn has_data(resources: &Resources, home: InstanceId) -> bool {
     kept(resources, home).iter().any(is_volume)
 }
 
-/// The terms of what is reserved for a home.
+/// The reservation terms of a home.
 pub(in crate::services) fn terms_of(home: InstanceId, spec: &ServiceSpec) -> Terms {
     let label = (Arc::from(LABEL), Some(Arc::from(name_of(home))));
     Terms {
@@ -141,15 +141,15 @@ pub(in crate::services) fn new_volumes(
     Resources::from_list(volumes).ok()
 }
 
-/// What a new home is made of.
+/// The resources of a new home.
 pub(in crate::services) struct Plot {
-    /// What is reserved, as it is afterwards.
+    /// The operand of RESERVE.
     pub(in crate::services) reserved: Resources,
-    /// Which part of it becomes volumes.
+    /// The operand of CREATE.
     pub(in crate::services) volumes: Resources,
-    /// The whole with its volumes.
+    /// All resources after both operations.
     whole: Resources,
-    /// The whole as it is before.
+    /// All resources before them.
     pub(in crate::services) plain: Resources,
 }
 
@@ -258,8 +258,8 @@ pub(in crate::services) fn place(
     placed
 }
 
-/// The homes that wait for somebody, as far as their agents still have them. An agent that is not known is down with its
-/// machine: nothing is left of the homes of those that never come back.
+/// The vacant homes whose volumes still exist. An unregistered agent is assumed to return, because the homes on a
+/// permanently removed one are dropped.
 pub(in crate::services) fn waiting_homes(
     services: &Services,
     row: &ServiceRow,
@@ -289,7 +289,7 @@ pub(in crate::services) fn pending_homes(
     own.map(|(home, agent)| (agent, home)).collect()
 }
 
-/// Which of these homes are offered, each with the offer: no two have the same volume.
+/// The offered homes, each with the position of its offer. A volume is in at most one offer.
 fn offered(
     homes: &[(InstanceId, AgentId)],
     open: &[Open<'_>],
@@ -346,7 +346,7 @@ fn come_back<'a>(
     Some(open.target.info)
 }
 
-/// An instance gets a home of its own, if there is room.
+/// Creates a home for an instance, if the offer has enough resources.
 fn settle_in<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     open: &mut Open<'a>,
@@ -360,7 +360,7 @@ fn settle_in<'a>(
     let wanted = host_ports::draw(with_ports(&plot.whole, &taken)?, &open.target.free)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
-    // Nothing else is taken of this offer: what is left of it is offered again at once.
+    // No other instance uses this offer. Its remainder is offered again immediately.
     open.placement.changes = vec![Change::Reserve(plot.reserved), Change::Create(plot.volumes)];
     open.placement.launches.push(launch);
     open.placement.claims.push(Claim {
@@ -372,12 +372,11 @@ fn settle_in<'a>(
 }
 
 impl Services {
-    /// The homes of the service of that number.
     pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
         self.volumes.homes.of_service(service)
     }
 
-    /// Those that nobody is in.
+    /// The homes without a tenant that are not marked for removal.
     fn vacant(&self, service: u64) -> impl Iterator<Item = (InstanceId, AgentId)> {
         let all = self.homes_of(service);
         let vacant = all.filter(|(_, row)| row.tenant.is_none() && !row.doomed);
@@ -399,7 +398,7 @@ impl Services {
         (homes.filter_map(|(home, _)| self.index_of_home(home))).collect()
     }
 
-    /// Whether the home that a claim names is there for it, or is to be made.
+    /// Whether the home of a claim is new, or is vacant, unlocked and of the instance's index.
     pub(in crate::services) fn can_move_in(&self, claim: &Claim) -> bool {
         let home = claim.home.and_then(|home| self.volumes.homes.get(&home));
         let index = claim.home.and_then(|home| self.index_of_home(home));
@@ -424,7 +423,7 @@ impl Services {
         }
     }
 
-    /// An instance is gone; its home waits for the next one.
+    /// Vacates the home of a removed instance, and destroys it if it is marked for removal.
     pub(in crate::services) fn move_out(
         &mut self,
         instance: InstanceId,
@@ -438,21 +437,21 @@ impl Services {
         out.extend(left.map(|row| Consequence::Wipe(home, row.agent)));
     }
 
-    /// Where an instance is at home, if it has volumes.
+    /// The home that an instance occupies.
     pub fn home_of(&self, instance: InstanceId) -> Option<InstanceId> {
         let mut all = self.homes_of(instance.service);
         let own = all.find(|(_, row)| row.tenant == Some(instance));
         own.map(|(home, _)| home)
     }
 
-    /// The home of an instance is taken apart when that is gone.
+    /// Marks the home of an instance for removal once the instance has stopped.
     pub(in crate::services) fn doom_home_of(&mut self, instance: InstanceId) {
         if let Some(home) = self.home_of(instance) {
             self.volumes.homes.retire(home);
         }
     }
 
-    /// All homes of a service are taken apart, each when nobody is there.
+    /// Destroys all homes of a service, each as soon as it is vacant.
     pub(in crate::services) fn doom_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
         let all: Vec<InstanceId> = self.homes_of(service).map(|(home, _)| home).collect();
         for home in all {
@@ -477,14 +476,14 @@ impl Services {
         }
     }
 
-    /// What is to be taken apart is, if nobody is there.
+    /// Requests the destruction of a home, if it is vacant and marked for removal.
     pub(in crate::services) fn wipe_home(&mut self, home: InstanceId, out: &mut Vec<Consequence>) {
         let row = self.volumes.homes.get(&home);
         let empty = row.filter(|row| row.doomed && row.tenant.is_none());
         out.extend(empty.map(|row| Consequence::Wipe(home, row.agent)));
     }
 
-    /// A home was made, or a part of it, and nobody moved in.
+    /// Marks for removal a home that was created, perhaps in part, for a launch that failed.
     pub fn abandoned(&mut self, home: InstanceId, agent: AgentId) {
         let row = HomeRow {
             agent,
@@ -494,23 +493,21 @@ impl Services {
         self.volumes.homes.insert(home, row);
     }
 
-    /// Whether anything is kept for any instance.
     pub fn has_homes(&self) -> bool {
         self.volumes.homes.count() > 0
     }
 
-    /// One home.
     pub fn home(&self, home: InstanceId) -> Option<&HomeRow> {
         self.volumes.homes.get(&home)
     }
 
-    /// Nothing is left of a home.
+    /// Drops the rows of a home whose volumes and reservation are gone.
     pub fn wiped(&mut self, home: InstanceId) {
         self.volumes.forget_home(home);
         self.indexes.homes.remove(&home);
     }
 
-    /// A home could not be taken apart; it is tried again.
+    /// Schedules another attempt to destroy a home.
     pub fn wipe_later(&mut self, home: InstanceId, now: Moment) {
         self.remind(now.time + WIPE_AGAIN, Due::Home(home));
     }
@@ -566,7 +563,7 @@ mod tests {
         (agent, info)
     }
 
-    /// All that a machine has.
+    /// An offer of all resources of an agent.
     fn all_of((agent, info): &(AgentId, AgentInfo)) -> Offer {
         Offer {
             id: OfferId {
@@ -580,7 +577,7 @@ mod tests {
         }
     }
 
-    /// The machine offers all it has, and what waits runs there; gives back what that claimed.
+    /// Offers the whole agent, runs one pending instance there, and returns its claim.
     fn run(world: &mut World, machine: &mut (AgentId, AgentInfo)) -> Claim {
         let offer = all_of(machine);
         let (agent, info) = machine;
@@ -665,7 +662,7 @@ mod tests {
         let second = run(&mut world, &mut machine);
         assert_ne!(second.instance, first.instance);
         assert_eq!(second.home, first.home);
-        // The old one leaves its volume before the new one comes.
+        // The old instance releases the volume before the new one starts.
         world.pass(Duration::from_secs(2));
         world.set(&[("/db", database(2))]).unwrap();
         let third = run(&mut world, &mut machine);
@@ -719,7 +716,7 @@ mod tests {
         for (scale, wants) in [(Scale::Keep, false), (Scale::Wipe, true)] {
             let instances = vec![one];
             let kill = ServicesCommand::Kill { instances, scale };
-            // What is killed there does not end.
+            // An unreachable agent does not confirm the kill.
             let mut out = Vec::new();
             world
                 .services

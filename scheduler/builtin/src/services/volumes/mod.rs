@@ -31,7 +31,6 @@ use super::transfers::{Subject, Transfers};
 pub struct Volumes {
     pub(super) homes: Homes,
     pub(super) generations: Generations,
-    /// The named volumes.
     pub named: NamedVolumes,
     /// Moves and restores.
     pub transfers: Transfers,

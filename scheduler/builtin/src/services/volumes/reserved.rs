@@ -1,7 +1,6 @@
-//! What instances with a role take of an offer: what is reserved for their role first, then what is reserved for
-//! nobody.
+//! Selects the offered resources for an instance with a role: those reserved for the role first, then unreserved ones.
 //!
-//! They are fitted as if nothing were reserved, and what they take gets its terms afterwards.
+//! The fit ignores reservations. Their terms are applied to its result.
 
 use shoal_api::holding::{Accepts, Holding};
 use shoal_api::{Amount, InstanceId, Range, Resource, Resources, ServiceSpec, Value};
@@ -9,7 +8,7 @@ use shoal_api::{Amount, InstanceId, Range, Resource, Resources, ServiceSpec, Val
 use super::homes;
 use crate::placement::Needs;
 
-/// The ports that an instance gets out of what is free, and all that it takes with them.
+/// The ports and the resources that an instance would take from `free`.
 pub(in crate::services) fn fit(
     free: &Resources,
     spec: &ServiceSpec,
@@ -29,7 +28,7 @@ pub(crate) fn is_open(resource: &Resource, holding: &Holding) -> bool {
     is_theirs && holding.accepts != Accepts::Unreserved
 }
 
-/// So much of what is open, on the terms on which it is there.
+/// Takes the amounts in `wanted` from `open`, with the reservation terms that they have there.
 pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Resources> {
     let mut taken = Vec::new();
     for resource in wanted {
@@ -37,7 +36,7 @@ pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Res
             Value::Scalar(amount) => amount.0,
             Value::Ranges(_) | Value::Set(_) => 0,
         };
-        // What is reserved stands behind what is not.
+        // Reserved resources sort after unreserved ones.
         let all: Vec<&Resource> = open.named(&resource.name).collect();
         for have in all.into_iter().rev() {
             let value = match (&resource.value, &have.value) {
@@ -62,7 +61,7 @@ pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Res
     Resources::from_list(taken).ok()
 }
 
-/// The numbers that are in both.
+/// The intersection of two sets of ranges.
 fn common(some: &[Range], others: &[Range]) -> Vec<Range> {
     let pairs = some
         .iter()
