@@ -6,7 +6,7 @@ use shoal_api::network::Joined;
 use shoal_api::service::DeploymentId;
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, TaskState, Timestamp};
 
-use super::{Action, Consequence, DeploymentRow, MigrationEvent};
+use super::{Action, Consequence, DeploymentRow};
 
 /// An event about an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +106,28 @@ impl DeploymentRow {
             before: Vec::new(),
             current: self.current,
             turn,
+        }
+    }
+}
+
+/// A change in the migration of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationEvent {
+    /// The instance is marked for migration.
+    Started,
+    /// The instance stays.
+    Cancelled,
+    /// A drain stops the instance without a healthy replacement.
+    Stopped,
+}
+
+impl MigrationEvent {
+    /// Its name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            MigrationEvent::Started => "started",
+            MigrationEvent::Cancelled => "cancelled",
+            MigrationEvent::Stopped => "stopped",
         }
     }
 }

@@ -3,282 +3,89 @@
 //! Reconciliation runs inside apply, so every replica reacts to a change or a status update in the same way. The leader
 //! only matches offers to pending instances ([`Planner`]) and reports that time has passed ([`ServicesCommand::Tick`]).
 
-mod avoid;
-mod balance;
-mod carry;
-#[cfg(test)]
-mod chance;
-mod change;
-mod check_target;
+mod command;
+mod compat;
 mod consistency;
-mod containers;
 mod context;
-mod docker_rules;
-mod eligible;
+mod definitions;
+mod deployment;
 mod events;
-mod fallback;
-mod forecast;
-mod gates;
-mod groups;
-mod health;
-mod history;
-mod index;
-mod layers;
-mod level1;
-pub mod level2;
-mod level3;
-mod migrate;
-mod networks;
-mod observe;
-mod order;
-mod orphans;
-mod outcomes;
-mod overrides;
-mod partial;
-mod plan;
-mod planner;
-mod pods;
-mod ports;
-mod preemption;
-mod rebalance;
+mod instances;
+mod launch;
+mod reconcile;
 mod recovery;
-mod rolling;
-mod rollout;
 mod row;
-mod scale;
-mod secret_fallback;
-mod settle;
-mod site;
-mod steady;
-mod steps;
-mod system;
+mod scheduling;
+mod sites;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod transfers;
-mod trial;
-mod unknown;
-mod verify;
 mod volumes;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
-use shoal_api::trash::VolumeKey;
-use shoal_api::{
-    AgentId, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Slot, Timestamp,
-};
+use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, Timestamp};
 use shoal_ledger::{
     Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
     Violation, Writer,
 };
 
-pub use avoid::AgentFailures;
-use change::Order;
-pub use containers::ContainerRow;
+pub use command::{
+    Cancel, Claim, Consequence, GroupChange, GroupWanted, Others, Scale, Seen, ServiceChange,
+    ServicesCommand, Steer, Wanted,
+};
+pub use compat::level2;
+pub(crate) use compat::supports_level;
 pub use context::{Context, Moment};
-pub use eligible::obstacles;
-pub(crate) use eligible::supports_level;
-pub use events::{Heard, News, Part, Story, Turn};
-pub use fallback::Delegation;
-pub use forecast::{Forecast, NoPlacement};
-pub use gates::{Download, Prefetch, Prefetched, Recipient, downloads, job_named};
-pub use groups::{GroupChange, GroupPast, GroupWanted};
-pub use history::{Attribution, Revision};
-pub(crate) use homes::needs as needs_with_volumes;
-pub use homes::{kept, volume_id};
-use index::IndexTables;
-pub use layers::keeps_layers;
-pub use migrate::MigrationEvent;
-pub use named::NamedVolumes;
-pub use observe::Seen;
-pub use orphans::Orphan;
-use partial::Reach;
-pub use plan::{Claim, INDEX_VARIABLE, build_tasks, places};
-pub(crate) use plan::{choose_ports, with_ports};
-pub use planner::{Backlog, Planner};
-pub use ports::PORTS;
-pub use preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
-pub use rebalance::Move;
+pub use definitions::dependencies::job_named;
+pub use definitions::groups::GroupPast;
+use definitions::history::VersionRecord;
+pub use definitions::history::{Attribution, Revision};
+pub use definitions::ports::PORTS;
+pub use definitions::secret_fallback::{SecretFallback, secrets_of};
+pub use deployment::autoscale::{Leaning, Measurement, Resized, ScaleRow};
+use deployment::change::Order;
+pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient, downloads};
+use deployment::gates::{GateRuns, Gates};
+use deployment::verify::Verifications;
+pub use deployment::verify::{Defect, JudgedUpdate, Path, Verified};
+pub use events::{Heard, MigrationEvent, News, Part, Story, Turn};
+pub use instances::containers::ContainerRow;
+pub use instances::failures::AgentFailures;
+use instances::failures::FailureTable;
+use instances::indexes::IndexTables;
+use instances::indexes::partial::Reach;
+pub use instances::migrate::Move;
+pub use launch::fallback::Delegation;
+pub use launch::standby::Standby;
+pub use launch::{INDEX_VARIABLE, build_tasks, places};
+pub(crate) use launch::{choose_ports, with_ports};
+pub use reconcile::steady::Trigger;
 pub use recovery::Hold;
 use recovery::Recovery;
-pub(crate) use reserved::{is_open, on_their_terms};
+pub use recovery::orphans::Orphan;
+pub use recovery::unknown::Unmanaged;
 pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
 };
 use row::{Count, Due, Mark, Named, RootRow};
-pub use scale::{Leaning, Measurement, Resized, ScaleRow};
-pub use secret_fallback::{SecretFallback, secrets_of};
-pub use site::Standby;
-pub use steady::Trigger;
-pub use trash::TrashMoves;
-pub use unknown::Unmanaged;
-pub use verify::{Defect, JudgedUpdate, Path, Verified};
-pub use volumes::{HomeRow, Volumes};
-use volumes::{homes, named, reserved, resize, trash};
-
-/// A command to this module.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ServicesCommand {
-    /// Changes services atomically, in one deployment.
-    Change {
-        /// At most one per service.
-        changes: Vec<ServiceChange>,
-        /// At most one per group. The parent groups of a service are created implicitly.
-        groups: Vec<GroupChange>,
-        others: Others,
-    },
-    /// Cancels a running deployment.
-    Cancel {
-        deployment: DeploymentId,
-        how: Cancel,
-    },
-    /// Pauses or resumes a deployment.
-    Steer {
-        deployment: DeploymentId,
-        how: Steer,
-    },
-    /// Sets the instance counts of system services, by service number, to their numbers of matching agents.
-    Resize(Vec<(u64, u32)>),
-    /// Kills instances.
-    Kill {
-        /// Unknown ones are ignored.
-        instances: Vec<InstanceId>,
-        scale: Scale,
-    },
-    /// Resets the restart backoff of a service.
-    EndDelay(ServiceId),
-    /// Fires the timers that are due.
-    Tick,
-    /// Reports the metrics of autoscaled services.
-    Measured(Vec<Measurement>),
-    /// Preempts tasks for an instance of higher priority.
-    MakeRoom(Eviction),
-    /// Matches these system services, by number, to the current agents. Any other service is only reconciled.
-    SyncAgents(Vec<u64>),
-    /// Updates only some instances of a service.
-    ChangeIndexes {
-        /// The new definition.
-        change: ServiceChange,
-        others: Others,
-        /// Inclusive ranges of the indexes to update.
-        indexes: Vec<(u32, u32)>,
-    },
-    /// An agent has moved a volume to its trash.
-    VolumeTrashed { agent: AgentId, volume: VolumeKey },
-    /// For each of these services, by its number, whether its site is dark.
-    SetDark(Vec<(u64, bool)>),
-    /// Agents have downloaded what an update needs, or one has failed to.
-    Prefetched(shoal_ledger::Proto<Prefetched>),
-    /// Moves an unused named volume to the trash.
-    RemoveVolume(String),
-    /// Starts or advances a move or a restore of volumes.
-    Transfer(shoal_ledger::Proto<transfers::TransferCommand>),
-    /// Merges a local override of a site service.
-    Override(shoal_ledger::Proto<shoal_api::overrides::Override>),
-    /// Records the author of versions.
-    Attribute(shoal_ledger::Proto<Attribution>),
-    /// The leader has checked the instances of an update.
-    Verified(shoal_ledger::Proto<Verified>),
-    /// A site has newer generations of volumes than the ledger.
-    AdoptGenerations(shoal_ledger::Proto<shoal_api::site_volumes::GenerationReport>),
-}
-
-/// A requested change to one service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceChange {
-    pub service: ServiceId,
-    /// The version that the change is based on, or `None` for a new service. Apply refuses the change if it is stale.
-    pub known: Option<Timestamp>,
-    pub wanted: Wanted,
-}
-
-/// The desired state of one service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
-    /// Create or update the service.
-    Spec(Box<ServiceSpec>),
-    /// Replace all instances.
-    Restart,
-    /// Remove the service.
-    Nothing,
-    /// Like `Spec`, but the instance count is not an explicit request, so an autoscaled service keeps its current
-    /// count.
-    Kept(Box<ServiceSpec>),
-}
-
-impl Wanted {
-    /// The new definition, if there is one.
-    pub fn spec(&self) -> Option<&ServiceSpec> {
-        match self {
-            Wanted::Spec(spec) | Wanted::Kept(spec) => Some(spec),
-            Wanted::Restart | Wanted::Nothing => None,
-        }
-    }
-
-    /// The definition, for changing it before it is proposed.
-    pub fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
-        match self {
-            Wanted::Spec(spec) | Wanted::Kept(spec) => Some(spec),
-            Wanted::Restart | Wanted::Nothing => None,
-        }
-    }
-}
-
-/// How a change treats running deployments of the same services.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Others {
-    /// Refuse the change while there are any.
-    Respect,
-    /// Cancel them without a rollback.
-    Cancel,
-}
-
-/// An operator's control over a running deployment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Steer {
-    Pause,
-    /// Continue to the next canary step, or to completion.
-    Resume,
-}
-
-/// What happens to the changes of a cancelled deployment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cancel {
-    /// A new deployment rolls them back.
-    Revert,
-    /// They stay in place.
-    Stop,
-}
-
-/// Whether killed instances are replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Scale {
-    /// Replace them.
-    Keep,
-    /// Lower the instance count.
-    Down,
-    /// Replace them, and delete the data of their volumes.
-    Wipe,
-}
-
-/// A side effect of apply that the master carries out.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Consequence {
-    /// Kill the task with this id, with an optional grace period.
-    Kill(Arc<str>, Option<Duration>),
-    /// Publish a deployment event.
-    Told(Story),
-    /// Publish an instance event.
-    Heard(News),
-    /// Destroy the volumes of this home and release its reservation.
-    Wipe(InstanceId, AgentId),
-    /// Kill a preempted task of a run.
-    EndSlot(Slot),
-}
+pub use scheduling::filter::obstacles;
+pub use scheduling::forecast::{Forecast, NoPlacement};
+pub use scheduling::planner::{Backlog, Planner};
+pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
+use sites::overrides::OverrideRow;
+use volumes::carry::CarryTable;
+pub use volumes::homes::HomeRow;
+use volumes::layers::LayerTable;
+pub use volumes::layers::keeps_layers;
+pub use volumes::named::NamedVolumes;
+pub(crate) use volumes::reservations::needs as needs_with_volumes;
+pub use volumes::reservations::{kept, volume_id};
+pub(crate) use volumes::reserved::{is_open, on_their_terms};
+pub use volumes::trash::TrashMoves;
+pub use volumes::{Volumes, transfers};
 
 /// The version of the snapshot sections of this module.
 const VERSION: u16 = 6;
@@ -323,7 +130,7 @@ pub struct Services {
     instances: Table<InstanceId, InstanceRow>,
     queue: Table<InstanceId, Mark>,
     versions: Table<(ServiceId, Timestamp), VersionRow>,
-    version_records: Table<(ServiceId, Timestamp), shoal_ledger::Proto<history::VersionRecord>>,
+    version_records: Table<(ServiceId, Timestamp), shoal_ledger::Proto<VersionRecord>>,
     deployments: Table<u64, DeploymentRow>,
     due: Table<(Instant, Due), Mark>,
     counters: Table<Counter, Count>,
@@ -336,13 +143,13 @@ pub struct Services {
     recovery: Recovery,
     /// The services that are paused because their site is dark.
     dark: Table<u64, Mark>,
-    overrides: Table<u64, shoal_ledger::Proto<overrides::OverrideRow>>,
-    gates: gates::Gates,
-    gate_runs: gates::GateRuns,
-    failures: avoid::FailureTable,
-    kept_layers: layers::LayerTable,
-    carries: carry::CarryTable,
-    verifications: verify::Verifications,
+    overrides: Table<u64, shoal_ledger::Proto<OverrideRow>>,
+    gates: Gates,
+    gate_runs: GateRuns,
+    failures: FailureTable,
+    kept_layers: LayerTable,
+    carries: CarryTable,
+    verifications: Verifications,
     /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
 }

@@ -1,5 +1,6 @@
 //! The stored rows of services, instances and deployments. Their encodings are frozen.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use shoal_api::check::Found;
 use shoal_api::network::Joined;
 use shoal_api::standing::Attempts;
-use shoal_api::{AgentId, InstanceId, Instant, ServiceId, ServiceSpec, TaskState, Timestamp};
+use shoal_api::{
+    AgentId, InstanceId, Instant, Origin, ServiceId, ServiceSpec, TaskState, Timestamp,
+};
 use shoal_ledger::Row;
 
-use super::containers::ContainerRow;
-use super::groups::GroupChange;
-use super::preemption::{RoomGiven, RoomMade};
+use super::{ContainerRow, GroupChange, RoomGiven, RoomMade};
 
 /// A service. A *version* is any write of its definition. A *configuration* is what its instances run, identified by
 /// the time `configured`; scaling creates a version but keeps the configuration.
@@ -431,3 +432,39 @@ impl Row for RootRow {}
 impl Row for Mark {}
 impl Row for Named {}
 impl Row for Count {}
+
+/// An [`AgentId`] in a protobuf row.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct AgentRef {
+    #[prost(fixed64, tag = "1")]
+    origin_high: u64,
+    #[prost(fixed64, tag = "2")]
+    origin_low: u64,
+    #[prost(uint64, tag = "3")]
+    number: u64,
+}
+
+impl From<AgentId> for AgentRef {
+    fn from(id: AgentId) -> AgentRef {
+        AgentRef {
+            origin_high: (id.origin.0 >> 64) as u64,
+            origin_low: id.origin.0 as u64,
+            number: id.number,
+        }
+    }
+}
+
+impl From<AgentRef> for AgentId {
+    fn from(id: AgentRef) -> AgentId {
+        AgentId {
+            origin: Origin((u128::from(id.origin_high) << 64) | u128::from(id.origin_low)),
+            number: id.number,
+        }
+    }
+}
+
+/// All instance ids of a service.
+pub(super) fn ids_of(service: u64) -> RangeInclusive<InstanceId> {
+    let id = |number| InstanceId { service, number };
+    id(0)..=id(u64::MAX)
+}

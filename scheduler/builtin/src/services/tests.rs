@@ -1,5 +1,6 @@
 //! Tests of services in a simulated cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::check::Findings;
@@ -13,16 +14,18 @@ use shoal_api::service::{
 use shoal_api::standing::Restarts;
 use shoal_api::{
     AgentId, AgentInfo, Command, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin,
-    Resources, Role, TaskState, Terms,
+    Resources, Role, ServiceSpec, TaskState, Terms,
 };
+
+use super::scheduling::planner;
+use super::*;
+use crate::Fleet;
 
 mod indexes;
 mod layers;
 pub(super) mod sidecars;
 mod system;
-
-use super::*;
-use crate::Fleet;
+mod update_bounds;
 
 /// A cluster whose agents start and kill tasks instantly.
 pub(super) struct World {

@@ -7,6 +7,7 @@ use shoal_api::task::Demand;
 use shoal_ledger::Proto;
 
 use super::*;
+use crate::services::launch::fallback;
 
 fn old_rules(instances: u32, config: u64) -> ServiceSpec {
     let mut spec = spec(instances, config);

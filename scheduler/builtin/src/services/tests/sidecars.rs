@@ -43,7 +43,7 @@ pub(super) fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
-pub(in crate::services) fn readiness() -> Readiness {
+pub(crate) fn readiness() -> Readiness {
     Readiness {
         probe: ServiceProbe::Http {
             port: ProbePort::Index(0),
@@ -58,7 +58,7 @@ pub(in crate::services) fn readiness() -> Readiness {
     }
 }
 
-pub(in crate::services) fn in_site() -> Demand {
+pub(crate) fn in_site() -> Demand {
     Demand::Site(Arc::new(SitePolicy {
         site: Arc::from("shop"),
         standby: 0,

@@ -8,19 +8,16 @@ use shoal_api::{Amount, DiskKind, DiskSource, Resource, Resources, Value};
 
 /// Where one volume is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::services) struct Allocation {
+pub(crate) struct Allocation {
     /// `None` is the root disk.
-    pub(in crate::services) source: Option<DiskSource>,
+    pub(crate) source: Option<DiskSource>,
     /// The requested size, or that of the whole disk for a MOUNT disk.
-    pub(in crate::services) size: Amount,
+    pub(crate) size: Amount,
 }
 
 /// One allocation for each volume, or `None` if `free` has no matching disk for one of them. The caller checks the
 /// space on the root disk.
-pub(in crate::services) fn allocate(
-    holding: &Holding,
-    free: &Resources,
-) -> Option<Vec<Allocation>> {
+pub(super) fn allocate(holding: &Holding, free: &Resources) -> Option<Vec<Allocation>> {
     let volumes = holding.volumes.iter();
     let all = volumes.map(|volume| Allocation {
         source: None,
@@ -73,7 +70,7 @@ fn matches(selector: &DiskSelector, source: &DiskSource, size: Amount) -> bool {
 }
 
 #[cfg(test)]
-pub(in crate::services) mod tests {
+pub(crate) mod tests {
     use std::sync::Arc;
 
     use shoal_api::holding::{Accepts, KeptVolume, PathRule};

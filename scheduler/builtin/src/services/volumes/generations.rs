@@ -3,8 +3,8 @@
 use shoal_api::site_volumes::VolumeGeneration;
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
+use super::transfers::Subject;
 use crate::Fleet;
-use crate::services::transfers::Subject;
 use crate::services::{Services, section};
 
 const TABLE: u16 = 71;
@@ -12,7 +12,7 @@ const VERSION: u16 = 1;
 
 /// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
 #[derive(Clone, Debug)]
-pub(in crate::services) struct Generations {
+pub(crate) struct Generations {
     rows: Table<String, Proto<VolumeGeneration>>,
 }
 

@@ -1,12 +1,15 @@
 //! The volumes of services: where they are, how they are placed and resized, and how they reach a trash.
 
+pub(super) mod carry;
 mod disks;
 mod generations;
-mod home_table;
 pub(super) mod homes;
+pub(super) mod layers;
 pub(super) mod named;
+pub(super) mod reservations;
 pub(super) mod reserved;
 pub(super) mod resize;
+pub mod transfers;
 pub(super) mod trash;
 
 use std::collections::BTreeSet;
@@ -14,12 +17,11 @@ use std::collections::BTreeSet;
 use shoal_api::InstanceId;
 use shoal_ledger::{Snapshot, SnapshotError, StateHash};
 
-use self::generations::Generations;
-pub use self::home_table::HomeRow;
-use self::home_table::Homes;
-use self::named::NamedVolumes;
-use self::trash::TrashMoves;
-use super::transfers::{Subject, Transfers};
+use generations::Generations;
+use homes::Homes;
+use named::NamedVolumes;
+use transfers::{Subject, Transfers};
+use trash::TrashMoves;
 
 /// All tables about volumes. `Services` writes them, because snapshots interleave them with its other tables.
 ///

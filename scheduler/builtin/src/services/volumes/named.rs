@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::container::Settings;
-use shoal_api::named::{self, Binding};
+use shoal_api::named::Binding;
 use shoal_api::service::ServiceKind;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
-use shoal_api::{AgentId, ServiceRefusal, ServiceSpec};
+use shoal_api::{AgentId, ServiceRefusal, ServiceSpec, named};
 use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
 
+use super::transfers::Subject;
 use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
-use crate::services::index::AgentRef;
+use crate::services::row::AgentRef;
 use crate::services::{ServiceRow, Services, section};
 use crate::spread::Spread;
 
@@ -137,17 +138,15 @@ impl NamedVolumes {
             .update(&name.to_owned(), |row| row.0.is_locked = is_locked);
     }
 
-    pub(in crate::services) fn hash(&self) -> StateHash {
+    pub(crate) fn hash(&self) -> StateHash {
         self.rows.hash()
     }
 
-    pub(in crate::services) fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         self.rows.write_unless_empty(VERSION, writer);
     }
 
-    pub(in crate::services) fn read(
-        snapshot: &mut Snapshot,
-    ) -> Result<NamedVolumes, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<NamedVolumes, SnapshotError> {
         let rows = Table::read_or_empty(section(TABLE), VERSION, snapshot)?;
         Ok(NamedVolumes { rows })
     }
@@ -175,7 +174,7 @@ fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
 
 impl Services {
     /// Moves a volume to its agent's trash. The caller has checked that no service, job or task uses it.
-    pub(in crate::services) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
+    pub(crate) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
         let refuse = |why| {
             Err(ServiceRefusal::Volume(
                 format!("volume {name} {why}").into(),
@@ -193,7 +192,7 @@ impl Services {
             return refuse("is being moved or restored; wait until that has finished");
         }
         self.volumes.named.rows.remove(&name.to_owned());
-        let subject = crate::services::transfers::Subject::Named(name.to_owned());
+        let subject = Subject::Named(name.to_owned());
         self.volumes.transfers.forget(&subject);
         self.volumes.generations.forget(&subject);
         self.volumes.trash.discard(binding.agent, volume);
@@ -201,7 +200,7 @@ impl Services {
     }
 
     /// Checks that one agent has all volumes of a definition with named volumes, and satisfies its constraints.
-    pub(in crate::services) fn check_named(
+    pub(super) fn check_named(
         &self,
         row: Option<&ServiceRow>,
         new: &ServiceSpec,

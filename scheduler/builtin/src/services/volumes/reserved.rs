@@ -5,11 +5,11 @@
 use shoal_api::holding::{Accepts, Holding};
 use shoal_api::{Amount, InstanceId, Range, Resource, Resources, ServiceSpec, Value};
 
-use super::homes;
+use super::reservations::is_home;
 use crate::placement::Needs;
 
 /// The ports and the resources that an instance would take from `free`.
-pub(in crate::services) fn fit(
+pub(crate) fn fit(
     free: &Resources,
     spec: &ServiceSpec,
     instance: InstanceId,
@@ -24,7 +24,7 @@ pub(crate) fn is_open(resource: &Resource, holding: &Holding) -> bool {
         return holding.accepts != Accepts::Reserved;
     };
     let is_bare = terms.disk.is_none() && !terms.revocable && terms.provider.is_none();
-    let is_theirs = is_bare && terms.is_for(&holding.role) && !homes::is_home(terms);
+    let is_theirs = is_bare && terms.is_for(&holding.role) && !is_home(terms);
     is_theirs && holding.accepts != Accepts::Unreserved
 }
 

@@ -3,6 +3,8 @@
 //! A volume is identified by its path in the sandbox. Nothing here destroys a volume: after a rollback, a home keeps
 //! the volumes that its definition lacks.
 
+use std::collections::BTreeMap;
+
 use shoal_api::holding::{Accepts, DiskSelector, Holding};
 use shoal_api::operation::Change;
 use shoal_api::service::ServiceKind;
@@ -10,26 +12,27 @@ use shoal_api::{
     AgentId, Amount, FormatLevel, InstanceId, Resource, Resources, ServiceId, ServiceRefusal,
     ServiceSpec, Terms, Value, Volume,
 };
-use std::collections::BTreeMap;
 
-use super::homes::{is_volume, kept, new_volumes, terms_of, volume_id};
+use super::reservations::{is_volume, new_volumes, terms_of};
 use crate::extension::WORKLOAD_PREFIX;
 use crate::fleet::Fleet;
 use crate::placement::{Filter, Needs, Target};
-use crate::services::{Consequence, Context, ServiceChange, ServiceRow, Services, level2};
+use crate::services::{
+    Consequence, Context, ServiceChange, ServiceRow, Services, kept, level2, volume_id,
+};
 
 /// The operations that bring a home in line with a definition.
-pub(in crate::services) struct Resize {
-    pub(in crate::services) changes: Vec<Change>,
+pub(crate) struct Resize {
+    pub(crate) changes: Vec<Change>,
     /// The unreserved resources that the operations consume.
-    pub(in crate::services) growth: Resources,
+    pub(crate) growth: Resources,
     /// What the instance uses. `None` if a volume changes its size, because it can be used only from the next offer.
-    pub(in crate::services) launch: Option<Resources>,
+    pub(crate) launch: Option<Resources>,
 }
 
 impl Resize {
     /// Plans the change of a home among an agent's `total` resources. `None` if a volume has no disk that can hold it.
-    pub(in crate::services) fn of(
+    pub(crate) fn of(
         home: InstanceId,
         spec: &ServiceSpec,
         total: &Resources,
@@ -106,13 +109,13 @@ fn volume_of(resource: &Resource) -> Option<&Volume> {
 }
 
 /// The resources as they were before an operation.
-pub(in crate::services) fn undo(all: &Resources, step: fn(&Terms) -> Terms) -> Option<Resources> {
+pub(super) fn undo(all: &Resources, step: fn(&Terms) -> Terms) -> Option<Resources> {
     all.on_terms(|one| one.terms.as_deref().map(step).unwrap_or_default())
         .ok()
 }
 
 /// The resources of a home, without the volumes that the definition lacks.
-pub(in crate::services) fn in_use(held: &Resources, spec: &ServiceSpec) -> Resources {
+pub(crate) fn in_use(held: &Resources, spec: &ServiceSpec) -> Resources {
     let is_listed = |own: &Volume| {
         spec.holding
             .volumes
@@ -158,11 +161,7 @@ fn excess(one: &Resources, other: &Resources) -> Option<Resources> {
 }
 
 /// Whether this kind of update may change a home at all. Marathon's API keeps its rule that a home is fixed.
-pub(in crate::services) fn can_follow(
-    old: &ServiceSpec,
-    new: &ServiceSpec,
-    level: FormatLevel,
-) -> bool {
+pub(crate) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> bool {
     let is_native = |spec: &ServiceSpec| spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
     let has_same_volumes = old.holding == new.holding;
     let may_resize =
@@ -173,7 +172,7 @@ pub(in crate::services) fn can_follow(
 
 impl Services {
     /// Refuses a user's change that would lose data, or stop an instance that could not start again.
-    pub(in crate::services) fn check_volumes(
+    pub(crate) fn check_volumes(
         &self,
         changes: &[ServiceChange],
         now: Context<'_>,
@@ -329,7 +328,7 @@ impl Services {
     }
 
     /// Moves the homes of a service to the trash when the update that created them is rolled back.
-    pub(in crate::services) fn release_homes(
+    pub(crate) fn release_homes(
         &mut self,
         change: &ServiceChange,
         level: FormatLevel,

@@ -11,7 +11,8 @@ use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{AgentId, FormatLevel, InstanceId, Resources, Terms};
 use shoal_ledger::{Proto, Row, Snapshot, SnapshotError, StateHash, Table, Writer};
 
-use crate::services::{Services, VERSION, level1, section};
+use crate::services::compat::level1;
+use crate::services::{Services, VERSION, section};
 
 const LABELS: u16 = 29;
 const MOVES: u16 = 30;
@@ -133,29 +134,29 @@ impl TrashMoves {
         from.take_while(move |((at, _), _)| *at == agent)
     }
 
-    pub(in crate::services) fn confirm(&mut self, agent: AgentId, volume: VolumeKey) {
+    pub(crate) fn confirm(&mut self, agent: AgentId, volume: VolumeKey) {
         self.moves.remove(&(agent, volume));
     }
 
-    pub(in crate::services) fn unlabel(&mut self, home: InstanceId) {
+    pub(super) fn unlabel(&mut self, home: InstanceId) {
         self.labels.remove(&home);
     }
 
-    pub(in crate::services) fn hash(&self) -> StateHash {
+    pub(crate) fn hash(&self) -> StateHash {
         self.labels.hash().with(self.moves.hash())
     }
 
-    pub(in crate::services) fn write(&self, writer: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         self.labels.write_unless_empty(VERSION, writer);
         self.moves.write_unless_empty(VERSION, writer);
     }
 
-    pub(in crate::services) fn write_even_if_empty(&self, writer: &mut Writer) {
+    pub(crate) fn write_even_if_empty(&self, writer: &mut Writer) {
         self.labels.write(VERSION, writer);
         self.moves.write(VERSION, writer);
     }
 
-    pub(in crate::services) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
         Ok(TrashMoves {
             labels: Table::read_or_empty(section(LABELS), VERSION, snapshot)?,
             moves: Table::read_or_empty(section(MOVES), VERSION, snapshot)?,
@@ -193,7 +194,7 @@ impl Services {
     }
 
     /// Labels the homes of a service that is about to be removed, except those that are already being wiped.
-    pub(in crate::services) fn label_for_trash(&mut self, service: u64, level: FormatLevel) {
+    pub(crate) fn label_for_trash(&mut self, service: u64, level: FormatLevel) {
         if level1::deletes_volumes_on_removal(level) {
             return;
         }

@@ -1,0 +1,28 @@
+//! The apply rules of format level 3 that later levels replace.
+
+use shoal_api::FormatLevel;
+
+/// Whether an upgrade from level 1 to this level gives old and new instances of a system service the same indexes.
+pub(crate) fn pairs_system_instances(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}
+
+/// Whether the ledger neither records the outcome of a release nor verifies it.
+pub(crate) fn lacks_release_checks(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}
+
+/// Whether volumes lack generations, so that sites decide nothing about them and no old copy counts as diverged.
+pub(crate) fn lacks_generations(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}
+
+/// Whether a removal stops services without regard to their dependencies.
+pub(crate) fn stops_all_at_once(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}
+
+/// Whether a process that its agent restarts within the same task leaves no last failure.
+pub(crate) fn ignores_local_restarts(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

@@ -1,0 +1,686 @@
+//! Validates a change to services, writes it atomically, and starts its deployment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
+use shoal_api::{
+    FormatLevel, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp,
+};
+
+use crate::limits::{
+    DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICE_VERSIONS,
+    SERVICES,
+};
+use crate::reasons::reason;
+use crate::services::instances::indexes::partial::Reach;
+use crate::services::sites::check_exclusive;
+use crate::services::volumes::resize;
+use crate::services::{
+    Action, ActionKind, Consequence, Context, Counter, Delay, DeploymentRow, Done, Due, Goal,
+    GroupChange, Named, Others, Pace, RootRow, Scale, ServiceChange, ServiceRow, Services, Story,
+    Turn, VersionRow, Wanted, level2,
+};
+
+/// The API shows versions in milliseconds, so they must differ by at least one.
+const MILLISECOND: i64 = 1_000_000;
+
+/// The changes of one deployment.
+pub(crate) struct Order {
+    pub(super) changes: Vec<ServiceChange>,
+    pub(super) groups: Vec<GroupChange>,
+    pub(super) others: Others,
+    /// The reason, if this is a rollback.
+    pub(super) undoes: Option<Arc<str>>,
+    pub(crate) reach: Reach,
+}
+
+impl Order {
+    /// A user's change of all instances.
+    pub(crate) fn new(
+        changes: Vec<ServiceChange>,
+        groups: Vec<GroupChange>,
+        others: Others,
+    ) -> Order {
+        Order {
+            changes,
+            groups,
+            others,
+            undoes: None,
+            reach: Reach::All,
+        }
+    }
+}
+
+/// The failure reason of a superseded deployment.
+fn superseded(level: shoal_api::FormatLevel) -> Arc<str> {
+    let text = "it was superseded by a newer deployment";
+    Arc::from(reason(level, text, "another one took its place"))
+}
+
+impl Services {
+    pub(crate) fn change(
+        &mut self,
+        now: Context<'_>,
+        order: Order,
+        out: &mut Vec<Consequence>,
+    ) -> Result<Deployed, ServiceRefusal> {
+        let Order {
+            mut changes,
+            groups,
+            others,
+            undoes,
+            reach,
+        } = order;
+        self.count(&mut changes);
+        self.check_change(&changes, &groups, now.level)?;
+        self.check_site_sizes(&changes)?;
+        check_exclusive(&changes)?;
+        let version = self.new_version(now);
+        let checked = if undoes.is_none() { &changes[..] } else { &[] };
+        let carries = self.plan_carries(checked, version, now.fleet)?;
+        self.check_volumes(checked, now)?;
+        let mut layers = self.layers(&changes, &groups)?;
+        layers.extend(self.stop_layers(&changes, now.level));
+        let locked = self.admit(&changes, others)?;
+        self.give_ports(&mut changes)?;
+        let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
+        for deployment in locked {
+            self.fail(deployment, Arc::clone(&why), now, out);
+        }
+        self.begin_carries(carries);
+        let before = changes.iter().map(|change| {
+            let row = self.services.get(&change.service);
+            (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
+        });
+        let before: Vec<_> = before.collect();
+        let were = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
+        let actions = self.write_changes(version, changes, &layers, now, out);
+        self.limit_updates(&before, &reach, undoes.is_some());
+        let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
+        let groups = self.write_groups(version, &ids, groups);
+        let root = RootRow {
+            services: were,
+            groups: groups.clone(),
+        };
+        self.remember_root(version, root);
+        let number = self.next(Counter::LastDeployment);
+        let row = DeploymentRow {
+            version,
+            steps: Arc::new(steps_of(actions)),
+            current: 0,
+            before,
+            groups,
+            began: now.time,
+            paused: None,
+            undoes,
+            done: Done::Not,
+        };
+        out.push(Consequence::Told(Story {
+            written: self.written(&ids),
+            before: row.before.clone(),
+            ..row.story(number, Turn::Began)
+        }));
+        self.deployments.insert(number, row);
+        self.begin_step(number, now, out);
+        self.advance(number, now, out);
+        Ok(Deployed {
+            deployment: DeploymentId(number),
+            version,
+        })
+    }
+
+    /// The deployments that a change supersedes. Fails if they lock its services, or if too many are running.
+    fn admit(
+        &self,
+        changes: &[ServiceChange],
+        others: Others,
+    ) -> Result<Vec<DeploymentId>, ServiceRefusal> {
+        let locked = self.locked_by(changes);
+        match others {
+            Others::Respect if !locked.is_empty() => return Err(ServiceRefusal::Locked(locked)),
+            Others::Respect | Others::Cancel => {}
+        }
+        let running = self.deployments.iter().filter(|(_, row)| row.runs());
+        match running.count() - locked.len() >= DEPLOYMENTS {
+            true => Err(too_many(
+                crate::limits::RUNNING_DEPLOYMENTS,
+                DEPLOYMENTS as u64,
+            )),
+            false => Ok(locked),
+        }
+    }
+
+    /// The definitions of those services in `ids` that exist.
+    fn written(&self, ids: &[ServiceId]) -> Vec<(ServiceId, Arc<ServiceSpec>)> {
+        let there = ids.iter().filter_map(|id| {
+            let row = self.services.get(id)?;
+            Some((id.clone(), Arc::clone(&row.spec)))
+        });
+        there.collect()
+    }
+
+    fn check_change(
+        &self,
+        changes: &[ServiceChange],
+        groups: &[GroupChange],
+        level: FormatLevel,
+    ) -> Result<(), ServiceRefusal> {
+        let (mut services, mut instances) = (self.services.len(), self.instances.len() as u64);
+        for change in changes {
+            let row = self.services.get(&change.service);
+            if row.is_none() && change.wanted.spec().is_none() {
+                return Err(ServiceRefusal::NotFound(change.service.clone()));
+            }
+            if let (Some(row), Some(spec)) = (row, change.wanted.spec())
+                && row.spec.is_pod() != spec.is_pod()
+                && level2::fixes_containers(level)
+            {
+                return Err(ServiceRefusal::OtherKind(change.service.clone()));
+            }
+            if let (Some(row), Some(spec)) = (row, change.wanted.spec())
+                && (row.spec.is_resident() || spec.is_resident())
+                && !resize::can_follow(&row.spec, spec, level)
+            {
+                return Err(ServiceRefusal::Resident(change.service.clone()));
+            }
+            if row.map(|row| row.version) != change.known {
+                return Err(ServiceRefusal::Changed(change.service.clone()));
+            }
+            if let Some(spec) = change.wanted.spec() {
+                services += usize::from(row.is_none());
+                let had = row.map_or(0, |row| row.spec.instances);
+                instances += u64::from(spec.instances.saturating_sub(had));
+            }
+        }
+        if services > SERVICES {
+            return Err(too_many("services", SERVICES as u64));
+        }
+        if self.groups.len() + groups.len() > GROUPS {
+            return Err(too_many("groups", GROUPS as u64));
+        }
+        match instances > SERVICE_INSTANCES {
+            true => Err(too_many("instances of services", SERVICE_INSTANCES)),
+            false => Ok(()),
+        }
+    }
+
+    /// The running deployments that change any of these services.
+    pub(super) fn locked_by(&self, changes: &[ServiceChange]) -> Vec<DeploymentId> {
+        let mut ids: Vec<&ServiceId> = changes.iter().map(|change| &change.service).collect();
+        ids.sort_unstable();
+        let running = self.deployments.iter().filter(|(_, row)| row.runs());
+        let touching = running.filter(|(_, row)| {
+            let mut touched = row.before.iter().map(|(id, _)| id);
+            touched.any(|id| ids.binary_search(&id).is_ok())
+        });
+        touching.map(|(id, _)| DeploymentId(*id)).collect()
+    }
+
+    /// A version that is later than all others, even at millisecond precision.
+    fn new_version(&self, now: Context<'_>) -> Timestamp {
+        let last = self.root_version().map(Timestamp::as_nanos);
+        let last = last.unwrap_or(i64::MIN);
+        let wall = now.wall.as_nanos() / MILLISECOND * MILLISECOND;
+        Timestamp::from_nanos(wall.max(last.saturating_add(MILLISECOND)))
+    }
+
+    /// Writes the new versions and returns the actions that roll them out.
+    fn write_changes(
+        &mut self,
+        version: Timestamp,
+        changes: Vec<ServiceChange>,
+        layers: &BTreeMap<ServiceId, usize>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) -> Vec<(Phase, Action)> {
+        let mut actions = Vec::new();
+        for change in changes {
+            let layer = layers.get(&change.service).copied().unwrap_or_default();
+            let id = change.service.clone();
+            self.update_history(&id, *now);
+            if let (Wanted::Nothing, Some(row)) = (&change.wanted, self.service(&change.service)) {
+                self.label_for_trash(row.number, now.level);
+            }
+            self.release_homes(&change, now.level, out);
+            self.convert_outcomes(&change, now.time);
+            self.write_change((version, now.level), change, layer, &mut actions, out);
+            self.update_history(&id, *now);
+            self.begin_release(&id, *now);
+        }
+        actions
+    }
+
+    fn write_change(
+        &mut self,
+        (version, level): (Timestamp, FormatLevel),
+        change: ServiceChange,
+        layer: usize,
+        actions: &mut Vec<(Phase, Action)>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let ServiceChange {
+            service, wanted, ..
+        } = change;
+        let known = self.services.get(&service);
+        let spec = wanted.spec().or(known.map(|row| &*row.spec));
+        let pod = spec.is_some_and(ServiceSpec::is_pod);
+        let mut act = |phase, kind, service: &ServiceId, number| {
+            let service = service.clone();
+            let action = Action {
+                kind,
+                service,
+                number,
+                pod,
+            };
+            actions.push((phase, action));
+        };
+        let left = |row: &ServiceRow| match self.holds_orphans(row)
+            && !level2::overlooks_held_orphans(level)
+        {
+            true => Left::Older,
+            false => Left::of(self, row),
+        };
+        let known = known.map(|row| (row.number, row.spec.config, left(row)));
+        match (wanted, known) {
+            (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {
+                let number = self.create(&service, version, Arc::new(*spec), level);
+                act(Phase::Start, ActionKind::Start, &service, number);
+                act(Phase::Layer(layer), ActionKind::Scale, &service, number);
+            }
+            (Wanted::Spec(spec) | Wanted::Kept(spec), Some((number, config, left))) => {
+                let renewal = match spec.config == config {
+                    true => Renewal::None,
+                    false => Renewal::All,
+                };
+                let kind = match (renewal, left) {
+                    // Replace the instances that a cancelled deployment left outdated, and keep those that it updated.
+                    (Renewal::All, _) | (Renewal::None, Left::Older) => Some(ActionKind::Restart),
+                    (Renewal::None, Left::Count(count)) => {
+                        (count != spec.instances).then_some(ActionKind::Scale)
+                    }
+                };
+                self.redefine(&service, version, Some(Arc::new(*spec)), renewal);
+                if let Some(kind) = kind {
+                    act(Phase::Layer(layer), kind, &service, number);
+                }
+            }
+            (Wanted::Restart, Some((number, ..))) => {
+                self.redefine(&service, version, None, Renewal::All);
+                act(Phase::Layer(layer), ActionKind::Restart, &service, number);
+            }
+            (Wanted::Nothing, Some((number, ..))) => {
+                self.remove(&service, number, layer, out);
+                act(Phase::Stop(layer), ActionKind::Stop, &service, number);
+            }
+            (Wanted::Restart | Wanted::Nothing, None) => unreachable!("it was checked"),
+        }
+    }
+
+    fn create(
+        &mut self,
+        id: &ServiceId,
+        version: Timestamp,
+        spec: Arc<ServiceSpec>,
+        level: FormatLevel,
+    ) -> u64 {
+        let taken_over = self.take_unknown_number(id, &spec, level);
+        let number = taken_over.unwrap_or_else(|| self.next(Counter::LastService));
+        let row = ServiceRow {
+            number,
+            spec: Arc::clone(&spec),
+            version,
+            scaled: version,
+            configured: version,
+            goal: Goal {
+                spec,
+                version,
+                configured: version,
+                instances: 0,
+                pace: Pace::Goes,
+                former: None,
+                failures: 0,
+                since: Instant::ZERO,
+            },
+            delay: Delay::default(),
+            failure: None,
+            room: None,
+            gave: None,
+        };
+        self.remember(id, &row);
+        self.services.insert(id.clone(), row);
+        self.names.insert(number, Named(id.clone()));
+        self.keep_orphans(id, number);
+        number
+    }
+
+    fn redefine(
+        &mut self,
+        id: &ServiceId,
+        version: Timestamp,
+        spec: Option<Arc<ServiceSpec>>,
+        renewal: Renewal,
+    ) {
+        let is_restart = spec.is_none();
+        // As under Docker, a restart also starts the instances that have exited.
+        let revived = self
+            .service(id)
+            .filter(|it| is_restart && it.spec.main_settings().docker_rules);
+        let spec = spec.or(revived.map(|row| self.declared(id, row)));
+        let changed = self.services.update(id, |row| {
+            let spec = spec.unwrap_or_else(|| Arc::clone(&row.spec));
+            if row.spec.instances != spec.instances {
+                row.scaled = version;
+            }
+            if renewal == Renewal::All {
+                // Instances that already run this configuration count as up to date.
+                let there = row.goal.time_of(spec.config).filter(|_| !is_restart);
+                row.configured = there.unwrap_or(version);
+            }
+            if row.goal.spec.config == spec.config {
+                row.goal.spec = Arc::clone(&spec);
+            }
+            row.spec = spec;
+            row.version = version;
+            row.clone()
+        });
+        let changed = changed.expect("it was looked up");
+        if changed.spec.kind.scaling().is_none() {
+            self.scales.remove(&changed.number);
+        }
+        self.remember(id, &changed);
+    }
+
+    /// Stores the newest version of a service, and prunes those beyond [`SERVICE_VERSIONS`].
+    fn remember(&mut self, id: &ServiceId, row: &ServiceRow) {
+        if row.spec.holding.role != Role::any() && self.counter(Counter::Roles) == 0 {
+            self.set(Counter::Roles, 1);
+        }
+        let kept = VersionRow {
+            spec: Arc::clone(&row.spec),
+            scaled: row.scaled,
+            configured: row.configured,
+        };
+        self.versions.insert((id.clone(), row.version), kept);
+        let known: Vec<Timestamp> = self.versions(id).map(|(version, _)| version).collect();
+        let over = known.len().saturating_sub(SERVICE_VERSIONS);
+        for version in &known[..over] {
+            self.versions.remove(&(id.clone(), *version));
+            self.version_records.remove(&(id.clone(), *version));
+        }
+    }
+
+    /// Removes a service. If `layer` is above 0, its placed instances run until that step begins.
+    fn remove(&mut self, id: &ServiceId, number: u64, layer: usize, out: &mut Vec<Consequence>) {
+        let due = self
+            .instances_of(number)
+            .filter(|(_, it)| layer == 0 || it.placed().is_none());
+        for instance in Vec::from_iter(due.map(|(one, _)| one)) {
+            self.end(instance, out);
+        }
+        self.doom_homes(number, out);
+        self.remove_orphans(id, number, out);
+        self.services.remove(id);
+        self.names.remove(&number);
+        self.overrides.remove(&number);
+        self.scales.remove(&number);
+        self.failures.remove(&number);
+        self.remove_indexes(number);
+    }
+
+    /// Ends an unfinished deployment. Its services keep their current instances.
+    pub(super) fn fail(
+        &mut self,
+        deployment: DeploymentId,
+        why: Arc<str>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        self.stop_all_lingering(deployment.0, out);
+        let step = self
+            .deployment(deployment)
+            .map_or(&[][..], DeploymentRow::step);
+        for service in Vec::from_iter(step.iter().map(|it| it.number)) {
+            self.end_verification(service, *now);
+        }
+        let told = self.deployments.update(&deployment.0, |row| {
+            let told = row.tell(deployment.0, Turn::Failed);
+            row.done = Done::Failed(why);
+            row.groups = Vec::new();
+            (told, std::mem::take(&mut row.before))
+        });
+        let Some((told, touched)) = told else { return };
+        self.drop_gates(deployment);
+        for (service, _) in &touched {
+            self.services
+                .update(service, |row| row.goal.pace = Pace::Held);
+        }
+        out.push(told);
+        self.forget_deployments();
+    }
+
+    /// Prunes the oldest ended deployments beyond [`ENDED_DEPLOYMENTS`].
+    fn forget_deployments(&mut self) {
+        let ended = self.deployments.iter().filter(|(_, row)| !row.runs());
+        let ended: Vec<u64> = ended.map(|(number, _)| *number).collect();
+        let over = ended.len().saturating_sub(ENDED_DEPLOYMENTS);
+        for number in &ended[..over] {
+            self.deployments.remove(number);
+        }
+    }
+
+    /// Kills instances. [`Scale::Down`] also starts a deployment that lowers the instance counts.
+    pub(crate) fn kill(
+        &mut self,
+        now: Context<'_>,
+        instances: &[InstanceId],
+        scale: Scale,
+        out: &mut Vec<Consequence>,
+    ) -> Option<Deployed> {
+        let known = instances.iter().filter(|id| self.instances.contains(id));
+        let mut known: Vec<InstanceId> = known.copied().collect();
+        known.sort_unstable();
+        known.dedup();
+        for instance in &known {
+            if scale == Scale::Wipe {
+                self.doom_home_of(*instance);
+            }
+            let lost = self.instances.get(instance);
+            let lost = lost.and_then(|row| row.placed()?.lost);
+            match lost.filter(|_| scale == Scale::Wipe) {
+                // The agent may never return, and the replacement does not need its volumes.
+                Some(_) => self.forget(*instance, out),
+                None => self.end(*instance, out),
+            }
+        }
+        let mut changes = Vec::new();
+        for of_one in known.chunk_by(|a, b| a.service == b.service) {
+            let service = of_one[0].service;
+            match scale {
+                Scale::Keep | Scale::Wipe => self.settle(service, now, out),
+                Scale::Down => {
+                    let Some((id, row)) = self.service_of(of_one[0]) else {
+                        continue;
+                    };
+                    let mut spec = ServiceSpec::clone(&row.spec);
+                    spec.instances = spec.instances.saturating_sub(of_one.len() as u32);
+                    changes.push(ServiceChange {
+                        service: id.clone(),
+                        known: Some(row.version),
+                        wanted: Wanted::Spec(Box::new(spec)),
+                    });
+                }
+            }
+        }
+        match changes.is_empty() {
+            true => None,
+            // A scale-down exceeds no limit.
+            false => {
+                let order = Order::new(changes, Vec::new(), Others::Cancel);
+                self.change(now, order, out).ok()
+            }
+        }
+    }
+
+    /// Stops listing a successful deployment as running, and drops its rollback data.
+    pub(crate) fn forget_done(&mut self, number: u64) {
+        self.deployments.update(&number, |row| {
+            if row.done == Done::Now {
+                row.done = Done::All;
+                row.before = Vec::new();
+                row.groups = Vec::new();
+            }
+        });
+        self.forget_deployments();
+    }
+
+    /// Marks a deployment as successful.
+    pub(super) fn succeed(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let told = self.deployments.update(&number, |row| {
+            row.done = Done::Now;
+            (row.began, row.tell(number, Turn::Succeeded))
+        });
+        let Some((began, told)) = told else { return };
+        out.push(told);
+        self.drop_gates(DeploymentId(number));
+        self.release_layers(number);
+        let until = began + DEPLOYMENT_SHOWN;
+        match until <= now.time {
+            true => self.forget_done(number),
+            false => self.remind(until, Due::Deployment(number)),
+        }
+    }
+
+    /// Resolves the instance counts that a definition alone does not determine. Finished instances stay finished, an
+    /// autoscaled service stays within its bounds, and a system service keeps its count, which follows the agents.
+    pub fn count(&self, changes: &mut [ServiceChange]) {
+        for change in changes {
+            let is_kept = matches!(change.wanted, Wanted::Kept(_));
+            let Some(spec) = change.wanted.spec_mut().filter(|spec| spec.instances > 0) else {
+                continue;
+            };
+            let old = self.services.get(&change.service).map(|row| &row.spec);
+            spec.instances = match &spec.kind {
+                ServiceKind::Counted if spec.tracks_finished() => spec.instances,
+                ServiceKind::Counted => {
+                    let left = self
+                        .service(&change.service)
+                        .map_or(0, |row| self.unfinished(row));
+                    let finished = self.finished(&change.service);
+                    let same = old.filter(|old| {
+                        is_kept
+                            && old.config == spec.config
+                            && !spec.supervision().starts_on_apply
+                            && left + finished == spec.instances
+                    });
+                    same.map_or(spec.instances, |_| left)
+                }
+                ServiceKind::Everywhere => {
+                    let old = old.filter(|old| old.kind == ServiceKind::Everywhere);
+                    old.map_or(0, |old| old.instances).max(1)
+                }
+                ServiceKind::Scaled(scaling) => {
+                    let old = old.filter(|old| old.kind.scaling().is_some() && old.instances > 0);
+                    let own = old.filter(|_| is_kept).map(|old| old.instances);
+                    let count = own.unwrap_or(spec.instances);
+                    count.clamp(scaling.least, scaling.most)
+                }
+            };
+        }
+    }
+
+    /// How many instances have exited with 0 and stay finished, since the service was last scaled.
+    pub fn finished(&self, id: &ServiceId) -> u32 {
+        let row = self
+            .services
+            .get(id)
+            .filter(|row| row.spec.supervision().stays_finished);
+        let finished = row.and_then(|row| {
+            if row.spec.tracks_finished() {
+                return Some(row.spec.instances - self.unfinished(row));
+            }
+            let scaled = self.versions.get(&(id.clone(), row.scaled))?;
+            scaled.spec.instances.checked_sub(row.spec.instances)
+        });
+        finished.unwrap_or(0)
+    }
+
+    /// The definition of a service, counting the instances that have finished.
+    pub fn declared(&self, id: &ServiceId, row: &ServiceRow) -> Arc<ServiceSpec> {
+        let mut spec = Arc::clone(&row.spec);
+        if !spec.tracks_finished()
+            && let finished @ 1.. = self.finished(id)
+        {
+            Arc::make_mut(&mut spec).instances += finished;
+        }
+        spec
+    }
+
+    /// Sets the instance counts of system services to their numbers of matching agents.
+    pub(crate) fn resize(
+        &mut self,
+        sizes: Vec<(u64, u32)>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        for (service, count) in sizes {
+            let any = InstanceId { service, number: 0 };
+            let Some((_, row)) = self.service_of(any) else {
+                continue;
+            };
+            if row.spec.kind != ServiceKind::Everywhere || row.spec.instances == 0 || count == 0 {
+                continue;
+            }
+            self.give(service, count, now, out);
+        }
+    }
+}
+
+/// What an earlier deployment left to do.
+enum Left {
+    /// Outdated instances remain.
+    Older,
+    /// No instance is outdated, and the goal covers this count.
+    Count(u32),
+}
+
+impl Left {
+    fn of(services: &Services, row: &ServiceRow) -> Left {
+        match row.goal.configured != row.configured
+            || row.goal.former.is_some()
+            || services.awaits_retry(row)
+        {
+            true => Left::Older,
+            false => Left::Count(services.covered(row)),
+        }
+    }
+}
+
+/// Which instances a change replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Renewal {
+    None,
+    All,
+}
+
+/// Sorts the actions of a deployment into steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Stop(usize),
+    Start,
+    Layer(usize),
+}
+
+fn steps_of(mut actions: Vec<(Phase, Action)>) -> Vec<Vec<Action>> {
+    actions.sort_by_key(|(phase, _)| *phase);
+    let steps = actions.chunk_by(|a, b| a.0 == b.0);
+    let steps = steps.map(|step| step.iter().map(|(_, action)| action.clone()).collect());
+    steps.collect()
+}
+
+fn too_many(what: &str, limit: u64) -> ServiceRefusal {
+    ServiceRefusal::TooMany {
+        what: Arc::from(what),
+        limit,
+    }
+}

@@ -1,0 +1,10 @@
+//! Deployments: how a change to services is validated, rolled out in steps, and paused or rolled back.
+
+pub(super) mod autoscale;
+pub(super) mod change;
+pub(super) mod gates;
+mod order;
+mod progress;
+mod rollback;
+mod steps;
+pub(super) mod verify;

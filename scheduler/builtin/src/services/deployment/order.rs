@@ -1,0 +1,66 @@
+//! Stops native services before the dependencies that the same deployment removes.
+//!
+//! All rows are removed at once. The instances of a dependency *linger* until its step begins, or the deployment is
+//! cancelled. The order of starts is in `gates`.
+
+use shoal_api::{ServiceId, ServiceSpec};
+
+use crate::services::{Action, ActionKind, Consequence, Services};
+
+impl Services {
+    /// The removed services whose instances run until their dependents have stopped.
+    pub fn lingering(&self) -> impl Iterator<Item = (&ServiceId, &ServiceSpec)> {
+        self.deployments().flat_map(|(_, row)| {
+            let later = row.steps.iter().skip(row.current as usize + 1).flatten();
+            later
+                .take_while(|it| it.kind == ActionKind::Stop)
+                .filter_map(|action| {
+                    let (id, spec) = row.before.iter().find(|(id, _)| *id == action.service)?;
+                    Some((id, spec.as_deref()?))
+                })
+        })
+    }
+
+    /// Stops the instances of a removed service whose step begins. Those of the first step stop with their row.
+    pub(super) fn stop_lingering(
+        &mut self,
+        deployment: u64,
+        action: &Action,
+        out: &mut Vec<Consequence>,
+    ) {
+        if self
+            .deployments
+            .get(&deployment)
+            .is_some_and(|it| it.current > 0)
+        {
+            self.stop_removed(&action.service, action.number, out);
+        }
+    }
+
+    /// Stops all lingering instances of a deployment that is cancelled.
+    pub(super) fn stop_all_lingering(&mut self, deployment: u64, out: &mut Vec<Consequence>) {
+        let row = self.deployments.get(&deployment).into_iter();
+        let later = row.flat_map(|row| row.steps.iter().skip(row.current as usize + 1).flatten());
+        for action in Vec::from_iter(later.filter(|it| it.kind == ActionKind::Stop).cloned()) {
+            self.stop_removed(&action.service, action.number, out);
+        }
+    }
+
+    /// Stops the instances of a service that has no row.
+    pub(crate) fn stop_removed(
+        &mut self,
+        path: &ServiceId,
+        number: u64,
+        out: &mut Vec<Consequence>,
+    ) {
+        for id in Vec::from_iter(self.instances_of(number).map(|(id, _)| id)) {
+            let placed = self.instances.get(&id).and_then(|row| row.placed());
+            let tasks = placed.into_iter().flat_map(|placed| placed.tasks(id, path));
+            out.extend(tasks.map(|task| Consequence::Kill(task, None)));
+            self.instances.update(&id, |row| row.stage.end());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

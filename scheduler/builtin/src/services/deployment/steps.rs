@@ -1,0 +1,189 @@
+//! Runs the steps of a deployment: sets the goals of each step, and advances once they are reached.
+
+use std::sync::Arc;
+
+use shoal_api::Instant;
+
+use crate::services::compat::level1;
+use crate::services::{
+    Action, ActionKind, Consequence, Context, Delay, DeploymentRow, Former, Goal, Pace, ServiceRow,
+    Services, Turn,
+};
+
+impl Services {
+    /// Begins the actions of the current step, except those that wait at a gate.
+    pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let row = self.deployments.get(&number);
+        for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
+            if action.kind == ActionKind::Stop {
+                self.stop_lingering(number, &action, out);
+            } else if action.kind != ActionKind::Start
+                && !self.await_dependencies(number, &action)
+                && !self.close_gate(number, &action, now)
+            {
+                self.begin_action(number, &action, now, out);
+            }
+        }
+    }
+
+    /// Makes the newest definition of a service its goal.
+    pub(super) fn begin_action(
+        &mut self,
+        number: u64,
+        action: &Action,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let row = self.deployments.get(&number);
+        let is_judged = row.is_some_and(|row| row.undoes.is_none());
+        self.reset_outcomes(action, now.time);
+        let instances = self
+            .numbered(action.number)
+            .map_or(0, |row| self.unfinished(row));
+        self.services.update(&action.service, |row| {
+            if row.number == action.number {
+                aim(row, action.kind, instances, now.time);
+            }
+        });
+        if !level1::counts_instances(now.level) {
+            self.sync_agents(action.number, now, out);
+        }
+        self.services.update(&action.service, |row| {
+            let first = first_stop(row, action.kind).filter(|_| is_judged);
+            if let Some(first) = first.filter(|_| row.number == action.number) {
+                row.goal.pace = Pace::Upto(first);
+            }
+        });
+        self.begin_verification(number, action, now);
+        self.remind_of_limit(action.number);
+        self.keep(action.number, now, out);
+    }
+
+    /// Advances a deployment past all steps that are done.
+    pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        loop {
+            self.release_dependents(number, now, out);
+            let row = self.deployments.get(&number);
+            let Some(row) = row.filter(|row| row.runs() && row.paused.is_none()) else {
+                return;
+            };
+            if row.steps.len() <= row.current as usize {
+                self.succeed(number, now, out);
+                return;
+            }
+            // The last service is placed last, so a reverse scan of a large step finds an unfinished action soonest.
+            let mut step = row.step().iter().rev();
+            if !step.all(|action| self.is_done(action, now)) {
+                return;
+            }
+            let told = self.deployments.update(&number, |row| {
+                let (told, step) = (row.tell(number, Turn::StepDone), row.step().to_vec());
+                row.current += 1;
+                (told, step)
+            });
+            let Some((told, step)) = told else { return };
+            out.push(told);
+            for action in step {
+                self.finish_action(&action, now, out);
+            }
+            self.begin_step(number, now, out);
+        }
+    }
+
+    /// Drops the definition that a finished action replaced.
+    fn finish_action(&mut self, action: &Action, now: Context<'_>, out: &mut Vec<Consequence>) {
+        self.end_verification(action.number, *now);
+        let row = self.services.get(&action.service);
+        if row.is_none_or(|row| row.number != action.number) {
+            return;
+        }
+        if level1::counts_instances(now.level) {
+            self.services
+                .update(&action.service, |row| row.goal.former = None);
+        } else if action.kind != ActionKind::Start {
+            self.complete_release(&action.service);
+            self.finish_update(&action.service);
+            self.sync_agents(action.number, now, out);
+            self.keep(action.number, now, out);
+        }
+    }
+
+    /// Advances the deployments that wait for this service.
+    pub(crate) fn advance_with(
+        &mut self,
+        service: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let waiting = self.deployments.iter().filter(|(_, row)| {
+            let mut step = row.step().iter();
+            step.any(|action| {
+                action.number == service && (self.is_done(action, now) || self.is_awaited(service))
+            })
+        });
+        let waiting: Vec<u64> = waiting.map(|(number, _)| *number).collect();
+        for number in waiting {
+            self.advance(number, now, out);
+        }
+    }
+
+    pub(super) fn is_done(&self, action: &Action, now: Context<'_>) -> bool {
+        match action.kind {
+            ActionKind::Start => true,
+            ActionKind::Stop => self.is_stopped(action.number, *now),
+            ActionKind::Scale | ActionKind::Restart => {
+                let row = self.services.get(&action.service);
+                row.filter(|row| row.number == action.number)
+                    .is_none_or(|row| {
+                        !self.gates.contains(&row.number) && self.is_reached(row, now)
+                    })
+            }
+        }
+    }
+}
+
+/// Makes the newest definition the goal, and selects the former definition.
+fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
+    let old = &row.goal;
+    let former = match kind {
+        ActionKind::Restart => {
+            let last = (old.instances > 0).then(|| {
+                Arc::new(Former {
+                    spec: Arc::clone(&old.spec),
+                    version: old.version,
+                    configured: old.configured,
+                })
+            });
+            // A goal that was never reached is no rollback target.
+            let both = match old.goes_back() {
+                true => [last, old.former.clone()],
+                false => [old.former.clone(), last],
+            };
+            let mut both = both.into_iter().flatten();
+            both.find(|former| former.configured != row.configured)
+        }
+        ActionKind::Start | ActionKind::Stop | ActionKind::Scale => old.former.clone(),
+    };
+    if kind == ActionKind::Restart {
+        row.delay = Delay::default();
+    }
+    row.goal = Goal {
+        spec: Arc::clone(&row.spec),
+        version: row.version,
+        configured: row.configured,
+        instances,
+        pace: Pace::Goes,
+        former: former.filter(|former| former.configured != row.configured),
+        failures: 0,
+        since: now,
+    };
+}
+
+/// The size of the first canary step or batch. A new or scaled service has none, as there is nothing to compare with.
+/// Neither has a rollback, whose target is known to work.
+fn first_stop(row: &ServiceRow, kind: ActionKind) -> Option<u32> {
+    let is_update = row.goal.former.is_some() && !row.goal.goes_back();
+    let replaces = kind == ActionKind::Restart && is_update && !row.goal.spec.is_indexed_batch();
+    let trial = &row.goal.spec.trial;
+    trial.next_after(0, row.goal.instances).filter(|_| replaces)
+}

@@ -1,0 +1,122 @@
+//! Remembers on which agents the instances of a service keep failing, so that replacements prefer other agents.
+//!
+//! The comparison is relative. A version that fails everywhere avoids no agent, and an instance that fits only on a
+//! failing agent runs there.
+
+use std::collections::BTreeMap;
+
+use shoal_api::{AgentId, Instant, Plant, Timestamp};
+use shoal_ledger::{Proto, Table};
+
+use crate::limits::{FAILING_AGENTS, FAILURE_MEMORY, FAILURE_STABLE};
+use crate::services::row::AgentRef;
+use crate::services::{InstanceRow, Moment, Services, level2};
+
+/// Keyed by service number.
+pub(crate) type FailureTable = Table<u64, Proto<FailuresRow>>;
+
+/// The recent failures of one service, the latest last.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct FailuresRow {
+    #[prost(message, repeated, tag = "1")]
+    streaks: Vec<Streak>,
+}
+
+/// The consecutive failures of one definition on one agent.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct Streak {
+    #[prost(message, required, tag = "1")]
+    agent: AgentRef,
+    #[prost(int64, tag = "2")]
+    configured: i64,
+    #[prost(uint32, tag = "3")]
+    count: u32,
+    /// The ledger time of the last one, in nanoseconds.
+    #[prost(uint64, tag = "4")]
+    at: u64,
+}
+
+impl Streak {
+    fn is_recent(&self, now: Instant) -> bool {
+        now < Instant::from_nanos(self.at) + FAILURE_MEMORY
+    }
+}
+
+/// The recent failures of one definition, by agent.
+#[derive(Clone, Debug, Default)]
+pub struct AgentFailures(pub(crate) BTreeMap<AgentId, u32>);
+
+impl AgentFailures {
+    /// Their number on an agent.
+    pub fn on(&self, agent: AgentId) -> u32 {
+        self.0.get(&agent).copied().unwrap_or(0)
+    }
+
+    /// Whether `agent` has failed so much more often than `other` that an instance should go there.
+    pub fn is_worse(&self, agent: AgentId, other: AgentId) -> bool {
+        self.on(agent) / 2 > self.on(other)
+    }
+}
+
+impl Services {
+    /// The recent failures of a definition of a service.
+    pub fn agent_failures(
+        &self,
+        service: u64,
+        configured: Timestamp,
+        now: Instant,
+    ) -> AgentFailures {
+        let streaks = self
+            .failures
+            .get(&service)
+            .into_iter()
+            .flat_map(|row| &row.0.streaks);
+        let own = streaks.filter(|it| it.configured == configured.as_nanos() && it.is_recent(now));
+        AgentFailures(own.map(|it| (it.agent.into(), it.count)).collect())
+    }
+
+    /// Counts the failure of an instance against its agent.
+    pub(super) fn record_agent_failure(
+        &mut self,
+        service: u64,
+        instance: &InstanceRow,
+        now: Moment,
+    ) {
+        let is_counted = self
+            .numbered(service)
+            .is_some_and(|row| row.goal.definition(instance.configured).is_movable())
+            && !level2::ignores_failing_agents(now.level)
+            && !now.plants.has(Plant::ForgetFailingAgents);
+        let Some(placed) = instance.placed().filter(|_| is_counted) else {
+            return;
+        };
+        let was_stable = placed
+            .started
+            .is_some_and(|it| it + FAILURE_STABLE <= now.wall);
+        let earlier = self
+            .agent_failures(service, instance.configured, now.time)
+            .on(placed.agent);
+        let new = Streak {
+            agent: placed.agent.into(),
+            configured: instance.configured.as_nanos(),
+            count: if was_stable {
+                1
+            } else {
+                earlier.saturating_add(1)
+            },
+            at: now.time.as_nanos(),
+        };
+        let mut streaks = self
+            .failures
+            .get(&service)
+            .map(|row| row.0.streaks.clone())
+            .unwrap_or_default();
+        streaks.retain(|it| {
+            it.is_recent(now.time) && (it.agent, it.configured) != (new.agent, new.configured)
+        });
+        streaks.push(new);
+        streaks.drain(..streaks.len().saturating_sub(FAILING_AGENTS));
+        self.failures
+            .insert(service, Proto(FailuresRow { streaks }));
+    }
+}

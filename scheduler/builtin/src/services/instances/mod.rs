@@ -1,0 +1,58 @@
+//! The actual state: instances, their indexes, and the status updates that change them.
+
+pub(super) mod containers;
+pub(super) mod failures;
+mod health;
+pub(super) mod indexes;
+pub(super) mod migrate;
+pub(super) mod status;
+
+use shoal_api::service::Unreachable;
+use shoal_api::{InstanceId, Instant, ServiceSpec};
+
+use super::{Consequence, Placed, Services};
+
+impl Services {
+    /// Kills the tasks of a placed instance, or removes a pending one.
+    pub(super) fn end(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
+        let Some(row) = self.instances.get(&id) else {
+            return;
+        };
+        let Some(placed) = row.placed() else {
+            self.remove_instance(id);
+            return;
+        };
+        let grace = self.definition_of(id).and_then(|spec| spec.task.kill_grace);
+        let found = self.service_of(id);
+        let tasks = found.map(|(service, _)| placed.tasks(id, service));
+        let told = self.instances.update(&id, |row| row.stage.end());
+        if let (Some(tasks), Some(true)) = (tasks, told) {
+            let kills = tasks.into_iter();
+            out.extend(kills.map(|task| Consequence::Kill(task, grace)));
+        }
+    }
+
+    /// Kills and removes an instance without waiting for its terminal status.
+    pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
+        self.end(id, out);
+        self.remove_instance(id);
+        self.move_out(id, out);
+    }
+
+    /// Removes the rows of an instance.
+    pub(super) fn remove_instance(&mut self, id: InstanceId) {
+        self.queue.remove(&id);
+        self.instances.remove(&id);
+        self.health.remove(&id);
+        self.indexes.identities.remove(&id);
+        self.indexes.moving.remove(&id);
+    }
+}
+
+/// Whether an instance has been unreachable for longer than `inactiveAfterSeconds`.
+pub(super) fn is_inactive(placed: &Placed, spec: &ServiceSpec, now: Instant) -> bool {
+    match (placed.lost, spec.unreachable) {
+        (Some(since), Unreachable::Replace { inactive, .. }) => since + inactive <= now,
+        (Some(_), Unreachable::Wait) | (None, _) => false,
+    }
+}

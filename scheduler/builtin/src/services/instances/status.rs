@@ -1,0 +1,611 @@
+//! Applies placements and status updates to instances, and computes the restart backoff after failures.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_api::check::Found;
+use shoal_api::service::Backoff;
+use shoal_api::standing::{Attempts, Finished, PROCESS_EXITED};
+use shoal_api::{AgentId, InstanceId, Instant, Plant, Reason, ServiceId, ServiceSpec, TaskState};
+
+use crate::services::compat::{level1, level3};
+use crate::services::{
+    Claim, Consequence, ContainerRow, Delay, Due, Failure, Fate, Heard, InstanceRow, Moment, News,
+    Part, Placed, Seen, Services, Stage, level2,
+};
+
+impl Seen<'_> {
+    /// Whether a shutdown or a reboot of the machine caused the update.
+    fn is_interruption(&self, now: Moment) -> bool {
+        self.reason == Some(Reason::AgentRestarted) && !level2::ignores_shutdowns(now.level)
+    }
+
+    /// The update as a failure of this instance.
+    fn as_failure(&self, row: &InstanceRow, now: Moment) -> Failure {
+        let placed = row.placed();
+        Failure {
+            task: Arc::clone(self.task),
+            state: self.state,
+            message: Arc::clone(self.message),
+            host: placed.map_or_else(|| Arc::from(""), |placed| Arc::clone(&placed.host)),
+            agent: placed.map(|placed| placed.agent),
+            at: now.wall,
+            version: row.version,
+            began: placed.map_or(now.wall, |one| one.started.unwrap_or(one.staged)),
+        }
+    }
+
+    /// Whether the task ended because of its definition, and not because of its agent or an operator.
+    fn is_own_failure(&self, now: Moment) -> bool {
+        use Reason::{AgentDraining, AgentRestarted, ExecutorTerminated};
+        use TaskState::{Dropped, Gone, GoneByOperator, Lost};
+        let is_external = matches!(self.state, Lost | Dropped | Gone | GoneByOperator)
+            || matches!(
+                self.reason,
+                Some(AgentDraining | AgentRestarted | ExecutorTerminated)
+            );
+        !is_external || level1::counts_every_failure(now.level)
+    }
+}
+
+impl Services {
+    /// Validates the claims of an accept: each instance is pending, is claimed once and may use its home.
+    pub fn can_claim(&self, claims: &[Claim]) -> bool {
+        let mut seen: Vec<InstanceId> = claims.iter().map(|claim| claim.instance).collect();
+        seen.sort_unstable();
+        seen.dedup();
+        seen.len() == claims.len()
+            && seen.iter().all(|id| self.queue.contains(id))
+            && claims.iter().all(|claim| self.can_move_in(claim))
+    }
+
+    /// Records the launch of a claimed instance.
+    pub fn placed(
+        &mut self,
+        claim: &Claim,
+        agent: AgentId,
+        host: &Arc<str>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        let id = claim.instance;
+        let was = self.queue.remove(&id);
+        assert!(was.is_some(), "instance {id:?} is placed without waiting");
+        self.move_in(claim, agent);
+        let spec = self.definition_of(id);
+        let ready = spec.as_ref().is_none_or(|spec| spec.readiness.is_none());
+        let containers = spec.iter().flat_map(|spec| spec.containers());
+        let containers = containers.map(|one| ContainerRow::new(one, now.wall));
+        let containers = containers.collect();
+        let placed = Placed {
+            agent,
+            host: Arc::clone(host),
+            ports: claim.ports.clone(),
+            state: TaskState::Staging,
+            healthy: None,
+            checked: spec.is_some_and(|spec| spec.is_checked()),
+            found: None,
+            ready,
+            steady: None,
+            staged: now.wall,
+            started: None,
+            lost: None,
+            fate: Fate::Stays,
+            containers,
+            networks: Vec::new(),
+        };
+        let what = (Heard::State(TaskState::Staging), &Arc::from(""));
+        self.tell_of(id, &placed, what, None, out);
+        self.instances
+            .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
+    }
+
+    /// The definition that an instance runs.
+    pub(super) fn definition_of(&self, id: InstanceId) -> Option<Arc<ServiceSpec>> {
+        let (_, row) = self.service_of(id)?;
+        let configured = self.instances.get(&id)?.configured;
+        Some(Arc::clone(row.goal.definition(configured)))
+    }
+
+    /// Emits an event about a placed instance. `service` is the path to use if the service has been removed.
+    pub(super) fn tell_of(
+        &self,
+        id: InstanceId,
+        placed: &Placed,
+        what: (Heard, &Arc<str>),
+        service: Option<ServiceId>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let part = match placed.containers.is_empty() {
+            true => Part::Alone,
+            false => Part::Pod,
+        };
+        self.tell_of_part((id, part), placed, what, service, out);
+    }
+
+    /// Emits an event about one task of a placed instance.
+    pub(super) fn tell_of_part(
+        &self,
+        (id, part): (InstanceId, Part),
+        placed: &Placed,
+        (what, message): (Heard, &Arc<str>),
+        service: Option<ServiceId>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let known = self.service_of(id).map(|(service, _)| service.clone());
+        let (Some(service), Some(row)) = (known.or(service), self.instances.get(&id)) else {
+            return;
+        };
+        out.push(Consequence::Heard(News {
+            service,
+            instance: id,
+            part,
+            version: row.version,
+            agent: placed.agent,
+            host: Arc::clone(&placed.host),
+            ports: placed.ports.clone(),
+            networks: placed.networks.clone(),
+            what,
+            message: Arc::clone(message),
+            definition: match what {
+                Heard::CheckFailed => self.definition_of(id),
+                Heard::State(_) | Heard::Health { .. } | Heard::Condemned | Heard::Migration(_) => {
+                    None
+                }
+            },
+        }));
+    }
+
+    /// Applies a status update, and kills a live task that has no instance. Returns whether the service needs
+    /// reconciliation.
+    pub fn observe(
+        &mut self,
+        id: InstanceId,
+        seen: &Seen<'_>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) -> bool {
+        // The task stays RUNNING because its agent may restart it after the boot. The instance must leave the routes.
+        let state = match seen.state == TaskState::Running && seen.is_interruption(now) {
+            true => TaskState::Killing,
+            false => seen.state,
+        };
+        let seen = &Seen { state, ..*seen };
+        self.record_process_exit(id, seen, now);
+        let known = self.instances.get(&id).cloned();
+        match known {
+            None if seen.state.is_terminal() || seen.state == TaskState::Unreachable => false,
+            // The answer to a kill of a task that has no row. Another kill would get the same answer.
+            None if seen.state == TaskState::Unknown => false,
+            None => {
+                out.push(Consequence::Kill(Arc::clone(seen.task), None));
+                false
+            }
+            Some(row) if row.placed().is_some_and(Placed::is_pod) => {
+                self.observe_container(id, row, seen, now, out)
+            }
+            // The offer was gone before the launch, so the instance stays pending.
+            Some(row) if seen.state == TaskState::Dropped && row.placed().is_none() => false,
+            Some(row) if seen.state.is_terminal() => {
+                self.ended(id, &row, seen, now, out);
+                true
+            }
+            Some(row) => match row.stage {
+                Stage::Placed(placed) => self.changed(id, *placed, seen, now, out),
+                Stage::Waiting { .. } => false,
+            },
+        }
+    }
+
+    /// Records a failed process as the service's last failure. If the agent restarts it, no terminal update follows
+    /// that would name the cause. The agent applies its own backoff, so the failure counts towards no limit here.
+    fn record_process_exit(&mut self, id: InstanceId, seen: &Seen<'_>, now: Moment) {
+        if seen.state == TaskState::Running
+            && !level3::ignores_local_restarts(now.level)
+            && let Some(cause) = seen.message.strip_prefix(PROCESS_EXITED)
+            && !cause.ends_with("exited with status 0")
+            && let Some(row) = self.instances.get(&id)
+            && row.placed().is_some_and(|it| it.fate == Fate::Stays)
+            && let Some(service) = self.service_of(id).map(|(service, _)| service.clone())
+        {
+            let failure = Arc::new(Failure {
+                state: TaskState::Failed,
+                message: Arc::from(cause),
+                ..seen.as_failure(row, now)
+            });
+            self.services
+                .update(&service, |row| row.failure = Some(failure));
+        }
+    }
+
+    pub(super) fn changed(
+        &mut self,
+        id: InstanceId,
+        mut placed: Placed,
+        seen: &Seen<'_>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) -> bool {
+        let spec = self.definition_of(id);
+        let was = placed.clone();
+        placed.state = seen.state;
+        placed.healthy = seen.findings.healthy;
+        if placed.networks != seen.networks && !seen.networks.is_empty() {
+            placed.networks = seen.networks.to_vec();
+        }
+        if seen.state == TaskState::Running && placed.started.is_none() {
+            placed.started = Some(now.wall);
+            self.record_layer(id);
+        }
+        if let Some(spec) = &spec {
+            // An update without a result, such as a sidecar's, does not affect readiness.
+            let is_final = spec.supervision().readiness.is_none() || seen.findings.check.is_none();
+            placed.ready = (placed.ready && is_final) || is_ready(spec, seen.findings.check);
+            placed.found = seen.findings.check.filter(|_| spec.check.is_some());
+        }
+        placed.steady = match placed.serves() {
+            true if self.needs_verification(id) => placed.steady,
+            true => placed.steady.or(Some(now.time)),
+            false => None,
+        };
+        let watch = spec.as_ref().map(|spec| spec.trial.watch);
+        let guard = self.service_of(id).and_then(|(_, row)| row.goal.guard());
+        let watch = guard.or(watch).filter(|watch| !watch.is_zero());
+        if let (Some(since), None, Some(watch)) = (placed.steady, was.steady, watch) {
+            self.remind(since + watch, Due::Service(id.service));
+        }
+        let is_lost = seen.state == TaskState::Unreachable;
+        let since = placed.lost.unwrap_or(self.lost_since(id.service, now));
+        placed.lost = is_lost.then_some(since);
+        if let (Some(since), None, Some(spec)) = (placed.lost, was.lost, &spec) {
+            self.remind_of_lost(id.service, since, spec);
+        }
+        if placed == was {
+            return false;
+        }
+        if placed.state != was.state {
+            let what = (Heard::State(placed.state), seen.message);
+            self.tell_of(id, &placed, what, None, out);
+        }
+        if let Some(healthy) = placed.healthy.filter(|_| placed.healthy != was.healthy) {
+            let what = (Heard::Health { healthy }, seen.message);
+            self.tell_of(id, &placed, what, None, out);
+        }
+        // A task that is still starting does not affect reconciliation.
+        let matters = placed.state == TaskState::Running || placed.lost != was.lost;
+        self.instances
+            .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
+        if was.lost.is_some() && !is_lost {
+            self.yield_to_replacement(id, &was, now, out);
+        }
+        matters
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        id: InstanceId,
+        row: &InstanceRow,
+        seen: &Seen<'_>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        if let Some(placed) = row.placed() {
+            let what = (Heard::State(seen.state), seen.message);
+            self.tell_of(id, placed, what, ServiceId::of_task(seen.task), out);
+        }
+        let restarts = self.definition_of(id).map(|spec| spec.restarts);
+        if now.plants.has(Plant::ForgetVolumeIndex)
+            && let Some(home) = self.home_of(id)
+        {
+            self.indexes.homes.remove(&home);
+        }
+        let index = self.index_of(id);
+        self.remove_instance(id);
+        self.move_out(id, out);
+        let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
+        let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
+        if was_wanted && is_done && seen.state == TaskState::Finished {
+            self.retire((id, index), row, now);
+            return;
+        }
+        // A killed instance is replaced without backoff. It counts as a failure only if it was unhealthy.
+        let was_ill = seen.findings.healthy == Some(false);
+        if was_wanted && (seen.state != TaskState::Killed || was_ill) {
+            if seen.is_own_failure(now) {
+                self.record_agent_failure(id.service, row, now);
+            }
+            self.failed((id, index), row, seen, now);
+        }
+    }
+
+    /// Lowers the instance count of a service after an instance has finished successfully.
+    fn retire(&mut self, (id, index): (InstanceId, Option<u32>), one: &InstanceRow, now: Moment) {
+        let service = self.service_of(id).map(|(service, _)| service.clone());
+        let Some(service) = service else { return };
+        let goal = self.service(&service).map(|row| &row.goal);
+        if let Some(goal) = goal.filter(|it| it.spec.tracks_finished()) {
+            if let Some(index) = index.filter(|_| goal.configured == one.configured) {
+                self.finish_index(&service, (id.service, index), now);
+            }
+            return;
+        }
+        self.services.update(&service, |row| {
+            let goal = &mut row.goal;
+            // An outdated instance does not lower the goal, because its replacement must still run.
+            if goal.configured == one.configured {
+                goal.instances = goal.instances.saturating_sub(1);
+            }
+            if row.configured == one.configured {
+                let mut spec = ServiceSpec::clone(&row.spec);
+                spec.instances = spec.instances.saturating_sub(1);
+                row.spec = Arc::new(spec);
+            }
+        });
+    }
+
+    fn failed(
+        &mut self,
+        (id, index): (InstanceId, Option<u32>),
+        row: &InstanceRow,
+        seen: &Seen<'_>,
+        now: Moment,
+    ) {
+        let Some((service, known)) = self.service_of(id) else {
+            return;
+        };
+        let (service, configured) = (service.clone(), row.configured);
+        // A failed pull or a lost agent does not use up the attempts of a service that runs once.
+        let has_run =
+            seen.state == TaskState::Failed && row.placed().is_some_and(|it| it.started.is_some());
+        let spec = &known.goal.spec;
+        let limit = spec
+            .restarts
+            .limit
+            .filter(|_| has_run || !spec.supervision().stays_finished);
+        // The failure of an outdated instance must not delay its replacement.
+        let is_wanted = self.wants(known, configured)
+            && seen.state != TaskState::Killed
+            && !seen.is_interruption(now);
+        let index = index.filter(|_| is_wanted && spec.restarts_per_index());
+        let key = index.map(|index| (id.service, index));
+        let last = key.map_or(known.delay, |key| self.index_delay(key, configured));
+        let delay = match is_wanted {
+            true => last.after_failure(spec.backoff, limit, now.time),
+            false => last,
+        };
+        let failure =
+            (seen.state != TaskState::Finished).then(|| Arc::new(seen.as_failure(row, now)));
+        let counts = configured == known.goal.configured && seen.is_own_failure(now);
+        self.services.update(&service, |row| {
+            row.delay = match key {
+                // The service does not wait, but the detection of crash loops reads its delay.
+                Some(_) => Delay {
+                    wait: delay.wait,
+                    until: row.delay.until.max(now.time),
+                    ..row.delay
+                },
+                None => delay,
+            };
+            row.failure = failure.or_else(|| row.failure.take());
+            if counts {
+                row.goal.failures = row.goal.failures.saturating_add(1);
+            }
+        });
+        if let Some(key) = key {
+            self.set_index_delay(key, configured, delay);
+        }
+        if counts {
+            self.record_crash(&service, seen, now);
+        }
+        if delay.until > now.time && !delay.is_for_ever() {
+            self.remind(delay.until, Due::Service(id.service));
+        }
+    }
+}
+
+impl Delay {
+    fn after_failure(self, backoff: Backoff, limit: Option<Attempts>, now: Instant) -> Delay {
+        // Simultaneous failures count as one.
+        if self.until > now {
+            return self;
+        }
+        // After a long time without a failure, the backoff starts again.
+        let is_calm = self.until + backoff.most <= now;
+        let wait = backoff.after(if is_calm { Duration::ZERO } else { self.wait });
+        let tries = limit
+            .map(|limit| self.tries.and_one(limit, now))
+            .unwrap_or_default();
+        let until = match limit.is_some_and(|limit| tries.count >= limit.failures) {
+            true => Instant::NEVER,
+            false => now + wait,
+        };
+        Delay { wait, until, tries }
+    }
+}
+
+/// Whether a check result satisfies the readiness check.
+fn is_ready(spec: &ServiceSpec, found: Option<Found>) -> bool {
+    let Some(readiness) = &spec.readiness else {
+        return true;
+    };
+    match found {
+        Some(Found::Http(Some(status))) => readiness.statuses.contains(&status),
+        Some(Found::Http(None) | Found::Command(_) | Found::Tcp(_)) | None => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use shoal_api::check::Findings;
+    use shoal_api::standing::Restarts;
+
+    use super::*;
+    use crate::services::tests::{World, id, spec};
+    use crate::services::{ServicesCommand, Steer};
+
+    fn with(instances: u32, restarts: Restarts) -> ServiceSpec {
+        ServiceSpec {
+            restarts,
+            ..spec(instances, 1)
+        }
+    }
+
+    #[test]
+    fn a_service_is_given_up_until_somebody_says_more() {
+        let mut world = World::new(2);
+        let limit = Attempts {
+            failures: 2,
+            within: Duration::from_secs(60),
+        };
+        let restarts = Restarts {
+            limit: Some(limit),
+            ..Restarts::default()
+        };
+        let deployment = world.set(&[("/web", with(1, restarts))]);
+        let deployment = deployment.unwrap().unwrap().deployment;
+        // The first failure has left the window when the second occurs.
+        for wait in [61, 5, 100_000] {
+            let tasks = world.claim();
+            world.hear(&tasks[0], TaskState::Failed);
+            world.pass(Duration::from_secs(wait));
+        }
+        assert!(world.claim().is_empty());
+        let row = world.services.deployment(deployment).unwrap();
+        let why = "/web reached its restart limit of 2 failures";
+        assert_eq!(row.paused.as_deref(), Some(why));
+        let how = Steer::Resume;
+        let resume = ServicesCommand::Steer { deployment, how };
+        world.apply(resume).unwrap();
+        assert_eq!(world.place().len(), 1);
+        assert!(!world.services.deployment(deployment).unwrap().runs());
+    }
+
+    #[test]
+    fn the_cause_of_a_local_restart_is_the_last_failure() {
+        let leak = "The host ran out of memory";
+        for (level, reason, cause, expected) in [
+            (4, None, leak, Some(leak)),
+            (3, None, leak, None),
+            (4, Some(Reason::AgentRestarted), leak, None),
+            (4, None, "Command exited with status 0", None),
+        ] {
+            let mut world = World::new(1);
+            world.now.level = shoal_api::FormatLevel(level);
+            world.set(&[("/web", spec(1, 1))]).unwrap();
+            let task = &world.place()[0];
+            let seen = Seen {
+                task,
+                state: TaskState::Running,
+                reason,
+                findings: Findings::default(),
+                message: &Arc::from(format!("{PROCESS_EXITED}{cause}")),
+                networks: &[],
+            };
+            let instance = InstanceId::parse(task).unwrap();
+            world
+                .services
+                .observe(instance, &seen, world.now, &mut Vec::new());
+            let row = world.services.service(&id("/web")).unwrap();
+            assert_eq!(row.failure.as_ref().map(|it| &*it.message), expected);
+            assert_eq!(row.goal.failures, 0);
+        }
+    }
+
+    #[test]
+    fn an_instance_whose_offer_was_gone_waits_for_the_next() {
+        let mut world = World::new(1);
+        world.set(&[("/web", spec(1, 1))]).unwrap();
+        let row = world.services.service(&id("/web")).unwrap();
+        let (instance, _) = world.services.instances_of(row.number).next().unwrap();
+        let task: Arc<str> = Arc::from(format!("{}._app.1", instance.name(&id("/web"))));
+        world.hear(&task, TaskState::Dropped);
+        assert_eq!(world.place(), [task]);
+    }
+
+    #[test]
+    fn a_oneshot_holds_its_deployment_and_runs_once_for_each_definition() {
+        use crate::services::{Others, ServiceChange, Wanted};
+        use shoal_api::supervision::Rule;
+        let (mut world, mut once) = (World::new(1), spec(1, 1));
+        for (_, info) in &mut world.agents.list {
+            info.version = Arc::from("0.3.0");
+        }
+        once.restarts.finished = Finished::Done;
+        once.demands = vec![Rule::Oneshot.into(), Rule::StaysFinished.into()];
+        once.restarts.limit = Some(Attempts {
+            failures: 1,
+            within: Duration::from_secs(60),
+        });
+        world.set(&[("/once", once.clone())]).unwrap();
+        let never_started = world.claim();
+        world.hear(&never_started[0], TaskState::Failed);
+        world.pass(Duration::from_secs(5));
+        let crashed = world.place();
+        world.hear(&crashed[0], TaskState::Failed);
+        let row = world.services.service(&id("/once")).unwrap();
+        assert!(row.awaits_retry());
+        let (service, known) = (id("/once"), Some(row.version));
+        let wanted = Wanted::Kept(Box::new(once.clone()));
+        let retry = ServicesCommand::Change {
+            changes: vec![ServiceChange {
+                service,
+                known,
+                wanted,
+            }],
+            groups: Vec::new(),
+            others: Others::Cancel,
+        };
+        let deployed = world.apply(retry).unwrap().unwrap();
+        let runs = |world: &World| {
+            world
+                .services
+                .deployment(deployed.deployment)
+                .unwrap()
+                .runs()
+        };
+        let tasks = world.place();
+        assert!(runs(&world));
+        world.hear(&tasks[0], TaskState::Finished);
+        assert!(!runs(&world));
+        for (config, instances, expected) in [(1, 1, 0), (2, 1, 1), (1, 2, 2)] {
+            let wanted = Wanted::Kept(Box::new(ServiceSpec {
+                config,
+                instances,
+                ..once.clone()
+            }));
+            let mut changes = [ServiceChange {
+                service: id("/once"),
+                known: None,
+                wanted,
+            }];
+            world.services.count(&mut changes);
+            assert_eq!(changes[0].wanted.spec().unwrap().instances, expected);
+        }
+    }
+
+    #[test]
+    fn what_is_done_is_done() {
+        let mut world = World::new(2);
+        let restarts = Restarts {
+            finished: Finished::Done,
+            limit: None,
+            ..Restarts::default()
+        };
+        world.set(&[("/once", with(2, restarts))]).unwrap();
+        let tasks = world.place();
+        world.hear(&tasks[0], TaskState::Finished);
+        assert!(!world.services.wants_offers(world.now.time));
+        world.hear(&tasks[1], TaskState::Failed);
+        world.pass(Duration::from_secs(1));
+        let tasks = world.place();
+        assert_eq!(tasks.len(), 1, "who fails is not done");
+        world.hear(&tasks[0], TaskState::Finished);
+        let row = world.services.service(&id("/once")).unwrap();
+        assert_eq!((row.spec.instances, row.goal.instances), (0, 0));
+        // Applying the definition again runs it again.
+        world.pass(Duration::from_secs(1));
+        world.set(&[("/once", with(2, restarts))]).unwrap();
+        assert_eq!(world.place().len(), 2);
+    }
+}

@@ -1,0 +1,188 @@
+//! The hold on services after a restore or a forced recovery.
+//!
+//! The ledger is then older than the cluster: instances that it lists may be gone, and others may run in their place.
+//! So services start and stop no instance until every known agent has reported, or until [`RECOVERY_HOLD`] has passed.
+//! `orphans` handles what the agents report.
+
+pub(super) mod orphans;
+pub(super) mod unknown;
+
+use shoal_api::{AgentId, InstanceId, Instant, Plant};
+use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+
+use super::compat::level1;
+use super::{ActionKind, Consequence, Context, Due, Mark, Moment, Services, VERSION, section};
+use crate::limits::RECOVERY_HOLD;
+use unknown::UnknownService;
+
+/// The state of a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The known agents that have not reported yet.
+    pub agents: usize,
+    /// When the hold ends without them, in ledger time.
+    pub until: Instant,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RecoveryRow {
+    /// Services and instances up to this number were created in an earlier incarnation.
+    #[prost(uint64, tag = "1")]
+    last_number: u64,
+    /// The end of the hold in nanoseconds of ledger time. Absent once the hold is over.
+    #[prost(uint64, optional, tag = "2")]
+    hold_until: Option<u64>,
+}
+
+/// The tables of recovery. They are empty until the first restore.
+#[derive(Clone, Debug)]
+pub(crate) struct Recovery {
+    row: Table<(), Proto<RecoveryRow>>,
+    /// The known agents that have not reported in this incarnation. They outlast the hold.
+    awaited: Table<AgentId, Mark>,
+    /// By service number.
+    pub(crate) unknown: Table<u64, Proto<UnknownService>>,
+}
+
+impl Default for Recovery {
+    fn default() -> Recovery {
+        Recovery {
+            row: Table::new(section(26)),
+            awaited: Table::new(section(27)),
+            unknown: Table::new(section(28)),
+        }
+    }
+}
+
+impl Recovery {
+    pub(super) fn hash(&self) -> StateHash {
+        let hash = self.row.hash().with(self.awaited.hash());
+        hash.with(self.unknown.hash())
+    }
+
+    pub(super) fn write(&self, writer: &mut Writer) {
+        self.row.write_unless_empty(VERSION, writer);
+        self.awaited.write_unless_empty(VERSION, writer);
+        self.unknown.write_unless_empty(VERSION, writer);
+    }
+
+    pub(super) fn read(snapshot: &mut Snapshot) -> Result<Recovery, SnapshotError> {
+        Ok(Recovery {
+            row: Table::read_or_empty(section(26), VERSION, snapshot)?,
+            awaited: Table::read_or_empty(section(27), VERSION, snapshot)?,
+            unknown: Table::read_or_empty(section(28), VERSION, snapshot)?,
+        })
+    }
+
+    /// Whether the number of a service or an instance dates from before the last restore.
+    fn is_older(&self, number: u64) -> bool {
+        let row = self.row.get(&());
+        row.is_some_and(|row| number <= row.0.last_number)
+    }
+}
+
+impl Services {
+    /// Puts services on hold until these agents have reported. Numbers up to `last_number` belong to earlier
+    /// incarnations.
+    pub fn begin_recovery(
+        &mut self,
+        last_number: u64,
+        agents: impl IntoIterator<Item = AgentId>,
+        now: Moment,
+    ) {
+        if level1::ignores_restores(now.level) {
+            return;
+        }
+        self.doubt_transfers();
+        // An instance that waits in the backup may have been launched since. Its id must not be used again.
+        let waiting: Vec<InstanceId> = self.queue.iter().map(|(id, _)| *id).collect();
+        for id in waiting {
+            self.end(id, &mut Vec::new());
+        }
+        self.recovery.awaited = Table::new(section(27));
+        for agent in agents {
+            self.recovery.awaited.insert(agent, Mark);
+        }
+        let until = match self.recovery.awaited.is_empty() {
+            true => now.time,
+            false => now.time + RECOVERY_HOLD,
+        };
+        let row = RecoveryRow {
+            last_number,
+            hold_until: Some(until.as_nanos()),
+        };
+        self.recovery.row.insert((), Proto(row));
+        self.remind(until, Due::Hold);
+    }
+
+    /// Whether the cluster has ever been restored or recovered by force, at a format level that records it.
+    pub fn was_restored(&self) -> bool {
+        !self.recovery.row.is_empty()
+    }
+
+    /// Whether an instance was created before the last restore.
+    pub fn predates_restore(&self, instance: InstanceId) -> bool {
+        self.recovery.is_older(instance.number)
+    }
+
+    /// The hold, while it lasts.
+    pub fn hold(&self) -> Option<Hold> {
+        let until = self.recovery.row.get(&())?.0.hold_until?;
+        Some(Hold {
+            agents: self.recovery.awaited.len(),
+            until: Instant::from_nanos(until),
+        })
+    }
+
+    /// Whether reconciliation must wait.
+    pub(super) fn is_on_hold(&self, now: Moment) -> bool {
+        self.hold().is_some() && !now.plants.has(Plant::IgnoreRecoveryHold)
+    }
+
+    /// Records that an agent has reported or was removed. Returns whether it was still awaited.
+    pub fn stop_awaiting(&mut self, agent: AgentId) -> bool {
+        self.recovery.awaited.remove(&agent).is_some()
+    }
+
+    /// Ends the hold and reconciles all services, if no agent is awaited or the time is up.
+    pub fn release_hold(&mut self, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let is_over = |hold: Hold| hold.agents == 0 || hold.until <= now.time;
+        if !self.hold().is_some_and(is_over) {
+            return;
+        }
+        self.follow_recreated_services(now, out);
+        self.recovery.row.update(&(), |row| row.0.hold_until = None);
+        let all: Vec<u64> = self.names.iter().map(|(number, _)| *number).collect();
+        for service in all {
+            self.restart_limit(service, *now);
+            self.sync_agents(service, now, out);
+            self.settle(service, now, out);
+        }
+    }
+
+    /// The removed services whose last instance stopped during the hold. Their deployments continue once they are
+    /// reconciled.
+    pub fn stalled_removals(&self, now: Moment) -> Vec<u64> {
+        if !self.was_restored() || self.is_on_hold(now) {
+            return Vec::new();
+        }
+        let running = self
+            .deployments()
+            .filter(|(_, row)| row.runs() && row.paused.is_none());
+        let done = running.map(|(_, row)| row.step()).filter(|step| {
+            step.iter()
+                .all(|it| it.kind == ActionKind::Stop && self.is_stopped(it.number, now))
+        });
+        done.filter_map(|step| Some(step.first()?.number)).collect()
+    }
+
+    /// The hold does not count against the time limit of a running update.
+    fn restart_limit(&mut self, service: u64, now: Moment) {
+        let found = self.service_of(InstanceId { service, number: 0 });
+        if let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.trial.limit.is_some()) {
+            self.services
+                .update(&id.clone(), |row| row.goal.since = now.time);
+            self.remind_of_limit(service);
+        }
+    }
+}

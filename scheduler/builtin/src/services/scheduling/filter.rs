@@ -1,0 +1,257 @@
+//! Builds the placement filter of a service from its instances.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_api::service::ServiceKind;
+use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, Resources, ServiceId, ServiceSpec};
+
+use super::stateful;
+use crate::limits::BALANCE_WAIT;
+use crate::placement::{ANY_INSTANCE, Affinity, Cause, Filter, Needs, Obstacle, Target};
+use crate::services::instances::indexes::IdentityRow;
+use crate::services::instances::is_inactive;
+use crate::services::launch::Definition;
+use crate::services::volumes::resize::Resize;
+use crate::services::{Context, Fate, InstanceRow, ServiceRow, Services, supports_level};
+
+impl Services {
+    /// The filter for the pending instances of a service that are to run `spec`.
+    pub(crate) fn filter<'a>(
+        &self,
+        row: &ServiceRow,
+        spec: &'a ServiceSpec,
+        now: Context<'_>,
+    ) -> Filter<'a> {
+        let mut filter = Filter::new(Needs::service(spec), now.fleet, []);
+        filter.is_system = row.goal.spec.kind == ServiceKind::Everywhere;
+        filter.is_pinned = filter.is_system && self.indexes_of(row.number).next().is_some();
+        self.find_affinities(&mut filter, row.number);
+        if filter.is_system {
+            let placed = self.instances_of(row.number);
+            let placed = placed.filter_map(|(_, instance)| instance.placed());
+            filter.occupied = placed.map(|placed| placed.agent).collect();
+            for agent in now.fleet.agents() {
+                if !filter.occupied.contains(&agent) && now.fleet.is_stopping(agent, row.number) {
+                    filter.occupied.insert(agent);
+                }
+            }
+        }
+        if !filter.is_pinned {
+            self.count_instances(&mut filter, row, now);
+        }
+        filter
+    }
+
+    fn find_affinities(&self, filter: &mut Filter<'_>, service: u64) {
+        let mut by_index: BTreeMap<u32, Affinity> = BTreeMap::new();
+        if filter.is_pinned {
+            let rows = self.index_rows(service);
+            let pins = rows.filter_map(|(index, row)| Some((index, row.agent?.into())));
+            by_index.extend(pins.map(|(index, agent)| (index, Affinity::Only(agent))));
+        }
+        if let Some((source, agent)) = self.carry_source(service).zip(self.carry_agent(service)) {
+            by_index
+                .entry(source.index)
+                .or_insert(Affinity::Only(agent));
+        }
+        // A replacement is younger than the instance that it replaces, and so comes later.
+        for (id, instance, identity) in self.identified(service) {
+            let Some(identity) = identity else { continue };
+            match instance.placed() {
+                Some(placed) if identity.is_migrating => {
+                    let to = identity.destination.map(|to| Affinity::Only(to.into()));
+                    by_index.insert(identity.index, to.unwrap_or(Affinity::Except(placed.agent)));
+                }
+                Some(_) => {}
+                None => {
+                    let affinity = by_index.get(&identity.index);
+                    filter.affinities.extend(affinity.map(|own| (id, *own)));
+                }
+            }
+        }
+    }
+
+    /// Counts the placed instances. Inactive and migrating ones do not count. Those that are stopping or have a
+    /// replacement count for UNIQUE and MAX_PER but not for GROUP_BY or the ranking, so an update ends in balance.
+    fn count_instances(&self, filter: &mut Filter<'_>, row: &ServiceRow, now: Context<'_>) {
+        let is_counted = |(_, instance, identity): &(_, &InstanceRow, Option<IdentityRow>)| {
+            let is_gone = |placed| is_inactive(placed, &row.goal.spec, now.time);
+            !instance.placed().is_some_and(is_gone) && !identity.is_some_and(|own| own.is_migrating)
+        };
+        let all: Vec<_> = self.identified(row.number).filter(is_counted).collect();
+        let holds_groups = filter.spread.has_groups() && self.waits_for_balance(row, now);
+        let mut seen = BTreeSet::new();
+        for (_, instance, identity) in all.into_iter().rev() {
+            let placed = instance.placed();
+            let stays = placed.is_none_or(|placed| placed.fate == Fate::Stays);
+            let is_final = stays && identity.is_none_or(|own| seen.insert(own.index));
+            let Some(agent) = placed.map(|placed| placed.agent) else {
+                continue;
+            };
+            let Some(info) = now.fleet.agent(agent) else {
+                continue;
+            };
+            if is_final {
+                filter.add(agent, info);
+                continue;
+            }
+            filter.spread.add_to_limits(info);
+            if holds_groups && now.fleet.is_schedulable(agent) {
+                filter.spread.add_empty_group(info);
+            }
+        }
+    }
+
+    /// Whether pending instances still wait for a better offer than those at hand.
+    fn waits_for_balance(&self, row: &ServiceRow, now: Context<'_>) -> bool {
+        let all = self.instances_of(row.number);
+        let since = all.filter_map(|(_, one)| one.waits_since()).min();
+        !since.is_some_and(|it| crate::has_elapsed(it, BALANCE_WAIT, now.wall))
+    }
+
+    /// The agents of a site service's site. An instance waits for an offer from the emptiest on which it fits.
+    pub(super) fn awaited_agents<'a>(
+        &self,
+        row: &ServiceRow,
+        spec: &ServiceSpec,
+        now: Context<'a>,
+    ) -> Vec<Target<'a>> {
+        let is_system = row.goal.spec.kind == ServiceKind::Everywhere;
+        let Some(policy) = spec
+            .site()
+            .filter(|_| !is_system && self.waits_for_balance(row, now))
+        else {
+            return Vec::new();
+        };
+        let members = now.fleet.agents().into_iter().filter(|agent| {
+            let site = now.fleet.agent(*agent).and_then(AgentInfo::site);
+            site.as_ref() == Some(&policy.site) && now.fleet.is_schedulable(*agent)
+        });
+        members.filter_map(|it| Target::of(now.fleet, it)).collect()
+    }
+
+    /// A function that lists what keeps the service's next pending instance off an agent.
+    pub fn diagnose<'a>(
+        &self,
+        row: &'a ServiceRow,
+        now: Context<'_>,
+    ) -> impl Fn(&Target<'_>) -> Vec<(Obstacle, Amount)> + use<'a> {
+        let filter = self.filter(row, &row.goal.spec, now);
+        let pinned = filter.pinned();
+        let mut all = self.instances_of(row.number);
+        let pending = all.find(|(_, one)| one.placed().is_none());
+        let next = pending.map_or(ANY_INSTANCE, |(id, _)| id);
+        let homes = stateful::pending_homes(self, row, next, now.fleet);
+        move |target| {
+            if homes.is_empty() {
+                let instance = pinned.get(&target.agent).copied().unwrap_or(next);
+                return filter.check(instance, target).err().unwrap_or_default();
+            }
+            // An instance returns to its volumes regardless of its constraints, and has a reservation there.
+            let Some(home) = homes.get(&target.agent) else {
+                return vec![(Obstacle::VolumesElsewhere, Amount(0))];
+            };
+            if !supports_level(target.info, filter.needs.level) {
+                return vec![(Obstacle::Outdated, Amount(0))];
+            }
+            if let Some(obstacle) = filter.volumes.obstacle(target.agent) {
+                return vec![(obstacle, Amount(0))];
+            }
+            let resize = Resize::of(*home, &row.goal.spec, &target.info.resources, &target.free);
+            let Some(Resize { growth, .. }) = resize else {
+                return vec![(Obstacle::NoDisk, Amount(0))];
+            };
+            match target.free.contains(&growth) {
+                true => Vec::new(),
+                false => Needs::new(&growth, &[]).shortages(&target.info.resources, &target.free),
+            }
+        }
+    }
+
+    /// Makes a pending instance wait briefly for the agent that has its layer, if it fits there and is not `excluded`.
+    pub(super) fn prefer_layer(
+        &self,
+        (instance, definition): (InstanceId, Definition<'_>),
+        filter: &mut Filter<'_>,
+        excluded: [&BTreeSet<AgentId>; 2],
+        now: Context<'_>,
+    ) {
+        let Some(layer) = self.predecessor(instance.service, definition) else {
+            return;
+        };
+        let agent = layer.agent.into();
+        let waits = self.numbered(instance.service).is_some_and(|row| {
+            (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
+                || self.waits_for_balance(row, now)
+        });
+        if waits
+            && excluded.iter().all(|it| !it.contains(&agent))
+            && now.fleet.is_schedulable(agent)
+            && Target::of(now.fleet, agent).is_some_and(|it| filter.fit(instance, &it).is_some())
+        {
+            filter.affinities.insert(instance, Affinity::Only(agent));
+        }
+    }
+
+    /// The agents that pending instances pass over, because a better one is `offered` or is about to be.
+    pub(super) fn avoided_agents<'t>(
+        &self,
+        (row, definition): (&ServiceRow, Definition<'_>),
+        filter: &Filter<'_>,
+        offered: impl Iterator<Item = &'t Target<'t>>,
+        now: Context<'_>,
+    ) -> BTreeSet<AgentId> {
+        let failures = self.agent_failures(row.number, definition.configured, now.time);
+        if failures.0.values().all(|count| *count < 2) {
+            return BTreeSet::new();
+        }
+        let fits = |it: &Target<'_>| filter.fit(ANY_INSTANCE, it).is_some();
+        let waits = (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
+            || self.waits_for_balance(row, now);
+        // An idle standby gives up its room meanwhile.
+        let has_standbys =
+            row.goal.former.is_none() && definition.spec.site().is_some_and(|it| it.standby > 0);
+        let awaited = waits.then(|| now.fleet.agents()).into_iter().flatten();
+        let awaited = awaited
+            .filter(|it| now.fleet.is_schedulable(*it))
+            .filter_map(|it| Target::of(now.fleet, it));
+        let awaited = awaited.filter(|it| {
+            fits(it) || (has_standbys && filter.allows(ANY_INSTANCE, it.agent, it.info))
+        });
+        let all = offered
+            .filter(|it| fits(it))
+            .map(|it| it.agent)
+            .chain(awaited.map(|it| it.agent));
+        let mut avoided = BTreeSet::new();
+        for other in all {
+            avoided.extend(
+                failures
+                    .0
+                    .keys()
+                    .filter(|it| failures.is_worse(**it, other)),
+            );
+            if failures.on(other) == 0 {
+                break;
+            }
+        }
+        avoided
+    }
+}
+
+/// The first cause that keeps a service's next instance off each of these agents, given what is free there.
+pub fn obstacles<'a>(
+    services: &Services,
+    service: &ServiceId,
+    free: impl IntoIterator<Item = (AgentId, &'a Resources)>,
+    now: Context<'_>,
+) -> Vec<Option<Cause>> {
+    let Some(row) = services.service(service) else {
+        return Vec::new();
+    };
+    let diagnose = services.diagnose(row, now);
+    let causes = free.into_iter().map(|(agent, free)| {
+        let (info, free) = (now.fleet.agent(agent)?, free.clone());
+        Cause::of(&diagnose(&Target { agent, info, free }))
+    });
+    causes.collect()
+}

@@ -1,0 +1,220 @@
+//! Places instances with persistent volumes: each returns to its home, or reserves a new one.
+
+use std::collections::BTreeMap;
+
+use shoal_api::operation::Change;
+use shoal_api::service::{ServiceKind, parse_uuid};
+use shoal_api::{AgentId, AgentInfo, InstanceId, Resources, ServiceId, ServiceSpec, host_ports};
+
+use crate::fleet::Fleet;
+use crate::placement::{Candidate, FixedPorts, Search};
+use crate::plan::Plan;
+use crate::services::launch::{Definition, Open, launch};
+use crate::services::volumes::reservations::{Plot, has_data, is_volume, label_of};
+use crate::services::volumes::resize::{Resize, in_use};
+use crate::services::{
+    Claim, Context, ServiceRow, Services, choose_ports, kept, supports_level, with_ports,
+};
+
+/// Places at most `most` pending instances of a service with volumes, and returns how many it placed. An instance
+/// returns to the home of its index, or waits for it. Only an index without a home gets a new one.
+pub(crate) fn place(
+    services: &Services,
+    (id, row, definition): (&ServiceId, &ServiceRow, Definition<'_>),
+    (open, search, fixed): (&mut [Open<'_>], &mut Search, &FixedPorts<'_>),
+    now: Context<'_>,
+    (most, plan): (usize, &mut Plan<Claim>),
+) -> usize {
+    let mut rules = services.filter(row, definition.spec, now);
+    let mut homes = waiting_homes(services, row, now.fleet);
+    let offered = BTreeMap::from_iter(offered(&homes, open, definition.spec));
+    // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
+    homes.sort_by_key(|(home, _)| offered.contains_key(home));
+    let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
+    for (home, agent) in homes {
+        let own = by_index.entry(services.index_of_home(home)).or_default();
+        own.push((home, agent));
+    }
+    let occupied = services.indexes_with_volumes(row.number, now.fleet);
+    let (mut returning, mut homeless) = (Vec::new(), Vec::new());
+    for (instance, definition) in services.pending(row, definition) {
+        let service = (id, definition, instance);
+        match by_index.get_mut(&definition.index).and_then(Vec::pop) {
+            Some((home, agent)) => {
+                if let Some(info) = now.fleet.agent(agent) {
+                    // An agent may have several homes of a system service, but runs one instance at a time.
+                    if row.goal.spec.kind == ServiceKind::Everywhere
+                        && !rules.allows(instance, agent, info)
+                    {
+                        plan.unplaced += 1;
+                        continue;
+                    }
+                    rules.add(agent, info);
+                }
+                returning.push((service, Some(home)));
+            }
+            None if definition.index.is_some_and(|own| occupied.contains(&own)) => {
+                plan.unplaced += 1;
+            }
+            None => homeless.push((service, None)),
+        }
+    }
+    let mut placed = 0;
+    // A new home takes a whole offer, so returning instances go first.
+    for (service, home) in returning.into_iter().chain(homeless) {
+        if placed == most {
+            plan.deferred += 1;
+            break;
+        }
+        let is_placed = match home {
+            Some(home) if services.volumes.transfers.locks(home) => false,
+            Some(home) => {
+                let own = offered.get(&home).map(|at| &mut open[*at]);
+                let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
+                own.is_some_and(|own| come_back(service, home, own, fixed).is_some())
+            }
+            None => {
+                let found =
+                    search.find(open, &mut rules, service.2, |_, it| it.placement.is_empty());
+                found.is_some_and(|(at, _)| {
+                    let info = settle_in(service, &mut open[at], fixed);
+                    info.map(|it| rules.add(open[at].target.agent, it))
+                        .is_some()
+                })
+            }
+        };
+        placed += usize::from(is_placed);
+        plan.unplaced += usize::from(!is_placed);
+    }
+    placed
+}
+
+/// The vacant homes whose volumes still exist. An unregistered agent is assumed to return, because the homes on a
+/// permanently removed one are dropped.
+fn waiting_homes(
+    services: &Services,
+    row: &ServiceRow,
+    fleet: &dyn Fleet,
+) -> Vec<(InstanceId, AgentId)> {
+    let is_there = |(home, at): &(InstanceId, AgentId)| {
+        let info = fleet.agent(*at);
+        info.is_none_or(|info| has_data(&info.resources, *home))
+    };
+    services.vacant(row.number).filter(is_there).collect()
+}
+
+/// The vacant homes that a pending instance may return to, by agent.
+pub(super) fn pending_homes(
+    services: &Services,
+    row: &ServiceRow,
+    instance: InstanceId,
+    fleet: &dyn Fleet,
+) -> BTreeMap<AgentId, InstanceId> {
+    let (homes, index) = (
+        waiting_homes(services, row, fleet),
+        services.index_of(instance),
+    );
+    let own = homes
+        .into_iter()
+        .filter(|(home, _)| services.index_of_home(*home) == index);
+    own.map(|(home, agent)| (agent, home)).collect()
+}
+
+/// The offered homes, each with the position of its offer. A volume is in at most one offer.
+fn offered(
+    homes: &[(InstanceId, AgentId)],
+    open: &[Open<'_>],
+    spec: &ServiceSpec,
+) -> Vec<(InstanceId, usize)> {
+    let mut by_agent: BTreeMap<AgentId, Vec<InstanceId>> = BTreeMap::new();
+    for (home, agent) in homes {
+        by_agent.entry(*agent).or_default().push(*home);
+    }
+    let mut offered = Vec::new();
+    let all = open.iter().enumerate();
+    for (at, one) in all.filter(|(_, one)| one.is_open_to(&spec.holding.role)) {
+        let there = by_agent.get(&one.target.agent).into_iter().flatten();
+        let used = |home| in_use(&kept(&one.target.info.resources, home), spec);
+        let there = there.filter(|home| one.target.free.contains(&used(**home)));
+        offered.extend(there.map(|home| (*home, at)));
+    }
+    offered
+}
+
+/// Returns an instance to its home, after the [`Resize`] that its definition needs.
+fn come_back<'a>(
+    (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
+    home: InstanceId,
+    open: &mut Open<'a>,
+    fixed: &FixedPorts<'_>,
+) -> Option<&'a AgentInfo> {
+    if !supports_level(open.target.info, definition.spec.task_level()) {
+        return None;
+    }
+    let (spec, total) = (definition.spec, &open.target.info.resources);
+    let (ports, taken) = choose_ports(&open.target.free, spec, instance, Some(fixed))?;
+    let resize = Resize::of(home, spec, total, &open.target.free)?;
+    let needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
+    let mut needed = host_ports::draw(needed, total)?;
+    needed.add(&resize.growth).ok()?;
+    // An accept with changes cannot be split, so it has one launch.
+    if !open.is_open_to(&spec.holding.role)
+        || (!resize.changes.is_empty() && !open.placement.is_empty())
+    {
+        return None;
+    }
+    open.target.free.subtract(&needed).ok()?;
+    open.placement.changes = resize.changes;
+    let wanted = host_ports::draw(with_ports(&resize.launch?, &taken)?, total)?;
+    let place = (open.target.agent, open.target.info);
+    let launch = launch(id, definition, instance, &ports, wanted, place)?;
+    open.placement.launches.push(launch);
+    open.placement.claims.push(Claim {
+        instance,
+        ports,
+        home: Some(home),
+    });
+    Some(open.target.info)
+}
+
+/// Creates a home for an instance, if the offer has enough resources.
+fn settle_in<'a>(
+    (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
+    open: &mut Open<'a>,
+    fixed: &FixedPorts<'_>,
+) -> Option<&'a AgentInfo> {
+    let plot = Plot::of(instance, definition.spec, &open.target.free)?;
+    if !open.target.free.contains(&plot.plain) {
+        return None;
+    }
+    let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance, Some(fixed))?;
+    let wanted = host_ports::draw(with_ports(&plot.whole, &taken)?, &open.target.free)?;
+    let place = (open.target.agent, open.target.info);
+    let launch = launch(id, definition, instance, &ports, wanted, place)?;
+    // No other instance uses this offer. Its remainder is offered again immediately.
+    open.placement.changes = vec![Change::Reserve(plot.reserved), Change::Create(plot.volumes)];
+    open.placement.launches.push(launch);
+    open.placement.claims.push(Claim {
+        instance,
+        ports,
+        home: Some(instance),
+    });
+    Some(open.target.info)
+}
+
+/// Whether `free` has room for an instance of a service in one of its homes on an agent. `None` if it has none there.
+pub(crate) fn can_return(
+    agent: &AgentInfo,
+    free: &Resources,
+    service: u64,
+    spec: &ServiceSpec,
+) -> Option<bool> {
+    let volumes = agent.resources.iter().filter(|it| is_volume(it));
+    let homes = volumes.filter_map(|it| parse_uuid(label_of(it.terms.as_deref()?)?));
+    let fits = homes.filter(|(own, _)| *own == service).map(|(_, number)| {
+        let home = InstanceId { service, number };
+        Resize::of(home, spec, &agent.resources, free).is_some_and(|it| free.contains(&it.growth))
+            && choose_ports(free, spec, home, None).is_some()
+    });
+    fits.max()
+}

@@ -1,0 +1,144 @@
+//! Site services, which pause while their site is *dark*: disconnected from the masters.
+//!
+//! The instances of a dark site most likely still run. Its services therefore neither replace them nor update them.
+
+pub(super) mod overrides;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::{InstanceId, Instant, Plant, ServiceRefusal, ServiceSpec};
+
+use super::instances::is_inactive;
+use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services, Stage, Wanted};
+use crate::limits::SITE_SERVICES;
+
+impl Services {
+    /// Whether a service is paused because its site is dark.
+    pub fn is_dark(&self, service: u64) -> bool {
+        self.dark.contains(&service)
+    }
+
+    /// The numbers of those services, including removed ones.
+    pub fn dark_services(&self) -> impl Iterator<Item = u64> {
+        self.dark.iter().map(|(service, _)| *service)
+    }
+
+    /// Pauses or resumes a service. Its timers for unreachable instances and for its update restart when it resumes.
+    pub(super) fn set_dark(
+        &mut self,
+        service: u64,
+        is_dark: bool,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let was_dark = match is_dark {
+            true => self.dark.insert(service, Mark),
+            false => self.dark.remove(&service),
+        };
+        let found = self.service_of(InstanceId { service, number: 0 });
+        let Some((id, row)) = found.filter(|_| was_dark.is_some() != is_dark) else {
+            return;
+        };
+        let (id, spec) = (id.clone(), Arc::clone(&row.goal.spec));
+        let since = self.lost_since(service, *now);
+        let awaited = self.instances_of(service).filter(|(_, one)| {
+            let lost = one.placed().filter(|placed| placed.lost.is_some());
+            lost.is_some_and(|placed| !is_inactive(placed, &spec, now.time))
+        });
+        for instance in awaited.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.instances.update(&instance, |row| {
+                if let Stage::Placed(placed) = &mut row.stage {
+                    placed.lost = Some(since);
+                }
+            });
+            self.remind_of_lost(service, since, &spec);
+        }
+        if !is_dark {
+            self.services.update(&id, |row| row.goal.since = now.time);
+            self.remind_of_limit(service);
+            self.settle(service, now, out);
+        }
+    }
+
+    /// Whether the unreachable instances of a service are kept, even those that were already inactive.
+    pub(super) fn are_timers_paused(&self, service: u64, now: Moment) -> bool {
+        self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark)
+    }
+
+    /// When the timers start for an instance that becomes unreachable at `now`.
+    pub(super) fn lost_since(&self, service: u64, now: Moment) -> Instant {
+        match self.are_timers_paused(service, now) {
+            true => Instant::NEVER,
+            false => now.time,
+        }
+    }
+
+    /// Refuses changes that would bring a site above [`SITE_SERVICES`].
+    pub(super) fn check_site_sizes(&self, changes: &[ServiceChange]) -> Result<(), ServiceRefusal> {
+        let site_of = |spec: &ServiceSpec| spec.site().map(|policy| Arc::clone(&policy.site));
+        let mut sizes: BTreeMap<Arc<str>, isize> = BTreeMap::new();
+        for change in changes.iter().filter(|one| one.wanted != Wanted::Restart) {
+            let old = self.service(&change.service).map(|row| &*row.spec);
+            for (spec, amount) in [(old, -1), (change.wanted.spec(), 1)] {
+                if let Some(site) = spec.and_then(site_of) {
+                    *sizes.entry(site).or_default() += amount;
+                }
+            }
+        }
+        sizes.retain(|_, growth| *growth > 0);
+        let all = (!sizes.is_empty()).then(|| self.services());
+        for site in all
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, row)| site_of(&row.spec))
+        {
+            sizes.entry(site).and_modify(|size| *size += 1);
+        }
+        let full = sizes
+            .iter()
+            .find(|(_, size)| size.unsigned_abs() > SITE_SERVICES);
+        full.map_or(Ok(()), |(site, _)| {
+            Err(ServiceRefusal::TooMany {
+                what: Arc::from(format!("services in site {site}")),
+                limit: SITE_SERVICES as u64,
+            })
+        })
+    }
+
+    /// Kills an inactive instance of a site service that has returned, if its replacement is healthy. After a reboot
+    /// its agent reports it as running before it has a process, so keeping the older one would cause an outage.
+    pub(super) fn yield_to_replacement(
+        &mut self,
+        id: InstanceId,
+        was: &Placed,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        let spec = self.service_of(id).map(|(_, row)| &row.goal.spec);
+        if !spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
+            return;
+        }
+        let own = self.identified(id.service).find(|(one, ..)| *one == id);
+        let index = own.and_then(|(.., identity)| Some(identity?.index));
+        let is_replaced = self.identified(id.service).any(|(other, row, identity)| {
+            other != id
+                && identity.is_some_and(|identity| Some(identity.index) == index)
+                && row.placed().is_some_and(|placed| placed.serves())
+        });
+        if is_replaced {
+            self.end(id, out);
+        }
+    }
+}
+
+/// Refuses to scale an exclusive service beyond one instance.
+pub(super) fn check_exclusive(changes: &[ServiceChange]) -> Result<(), ServiceRefusal> {
+    let is_many = |spec: &ServiceSpec| spec.instances > 1 && spec.is_exclusive();
+    let found = changes
+        .iter()
+        .find(|it| it.wanted.spec().is_some_and(is_many));
+    found.map_or(Ok(()), |it| {
+        Err(ServiceRefusal::Exclusive(it.service.clone()))
+    })
+}

@@ -1,0 +1,355 @@
+//! The masters' copy of local overrides. From format level 3.
+//!
+//! Agents enforce an override on every task, replacements included. Meanwhile the ledger neither evaluates nor
+//! continues an update.
+
+use shoal_api::overrides::{Action, Override};
+use shoal_api::{FormatLevel, InstanceId, Instant, ServiceId, Timestamp};
+use shoal_ledger::Proto;
+
+use crate::limits::SERVICE_VERSIONS;
+use crate::services::{
+    Consequence, Context, ServiceRow, Services, ServicesCommand, VersionRow, level2,
+};
+
+/// Extends the row of a site service.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct OverrideRow {
+    #[prost(message, optional, tag = "1")]
+    known: Option<Override>,
+    /// The releases that the site has rolled back, newest first. No later rollback returns to them.
+    #[prost(int64, repeated, tag = "2")]
+    rejected: Vec<i64>,
+    /// Whether instances are launched during the backoff, and wait on their agents.
+    #[prost(bool, tag = "3")]
+    launches_early: bool,
+}
+
+impl Services {
+    /// The last local decision about a service, in force or not.
+    pub fn known_override(&self, service: u64) -> Option<&Override> {
+        self.overrides.get(&service)?.0.known.as_ref()
+    }
+
+    /// The suspension or the rollback that is in force for some instances of a service.
+    pub fn override_of(&self, id: &ServiceId) -> Option<&Override> {
+        let row = self.service(id)?;
+        let (known, releases) = (self.known_override(row.number)?, self.releases(id));
+        let mut instances = self.instances_of(row.number);
+        let is_left = instances.any(|(_, it)| releases.get(&it.configured) == Some(&known.release));
+        let release = if is_left {
+            known.release
+        } else {
+            self.release_of(id, row.goal.configured)
+        };
+        known.governs(release).then_some(known)
+    }
+
+    /// The command for [`Action::Resume`] or [`Action::Clear`], if an override is in force.
+    pub fn lift_override(
+        &self,
+        id: &ServiceId,
+        action: Action,
+        by: &str,
+        now: Timestamp,
+    ) -> Option<ServicesCommand> {
+        let known = self.override_of(id)?;
+        Some(ServicesCommand::Override(Proto(known.clone().after(
+            action,
+            known.release,
+            by,
+            now,
+        ))))
+    }
+
+    /// The override of a service, unless a new release has been applied since.
+    pub fn unsuperseded_override(&self, service: u64) -> Option<&Override> {
+        let known = self.known_override(service)?;
+        let (id, row) = self.service_of(InstanceId { service, number: 0 })?;
+        known
+            .governs(self.release_of(id, row.configured))
+            .then_some(known)
+    }
+
+    /// Whether its site has suspended a service.
+    pub fn is_suspended_locally(&self, row: &ServiceRow) -> bool {
+        self.unsuperseded_override(row.number)
+            .is_some_and(|it| it.is_suspended)
+    }
+
+    /// Whether an unfinished update leads to a release that the site has overridden.
+    pub(crate) fn holds_update(&self, row: &ServiceRow) -> bool {
+        let goal = &row.goal;
+        self.unsuperseded_override(row.number).is_some()
+            && !goal.goes_back()
+            && goal
+                .former
+                .as_ref()
+                .is_some_and(|it| it.spec.config != goal.spec.config)
+    }
+
+    /// The last version before a configuration that has another definition, and has neither failed nor been rolled back.
+    pub(crate) fn previous(
+        &self,
+        id: &ServiceId,
+        configured: Timestamp,
+        now: Instant,
+    ) -> Option<(Timestamp, &VersionRow)> {
+        let (first, own) = self
+            .versions(id)
+            .find(|(_, it)| it.configured == configured)?;
+        let (row, releases) = (
+            self.overrides.get(&self.service(id)?.number),
+            self.releases(id),
+        );
+        let all = self.versions(id).zip(self.history(id, now));
+        let good = all.filter(|((version, it), revision)| {
+            *version < first
+                && it.spec.config != own.spec.config
+                && revision.failure.is_none()
+                && row.is_none_or(|row| !row.0.rejected.contains(&releases[&it.configured]))
+        });
+        good.last().map(|(found, _)| found)
+    }
+
+    /// Merges a copy from an agent or an operator. The deadline of a held update restarts.
+    pub(crate) fn merge_override(
+        &mut self,
+        heard: &Override,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let Ok(id) = ServiceId::new(&heard.service) else {
+            return;
+        };
+        let Some(service) = self.service(&id).map(|row| row.number) else {
+            return;
+        };
+        let Some(merged) = heard.merged(self.known_override(service)) else {
+            return;
+        };
+        if self.unsuperseded_override(service).is_some() {
+            self.services.update(&id, |row| row.goal.since = now.time);
+            self.remind_of_limit(service);
+        }
+        self.update_override(service, |row| {
+            row.rejected.retain(|release| *release != merged.release);
+            row.rejected
+                .splice(..0, merged.is_rolled_back.then_some(merged.release));
+            row.rejected.truncate(SERVICE_VERSIONS);
+            row.known = Some(merged);
+        });
+        self.settle(service, now, out);
+    }
+
+    /// Whether the instances of a service are launched before its backoff is over.
+    pub fn launches_early(&self, row: &ServiceRow) -> bool {
+        !row.delay.is_for_ever()
+            && self
+                .overrides
+                .get(&row.number)
+                .is_some_and(|it| it.0.launches_early)
+    }
+
+    /// Decides whether instances wait out their backoff on their agents. A partition during the backoff would otherwise
+    /// leave the site without a task to roll back.
+    pub(crate) fn delegate_backoff(&mut self, service: u64, now: Context<'_>) {
+        let Some((id, row)) = self.service_of(InstanceId { service, number: 0 }) else {
+            return;
+        };
+        if row.delay.until <= now.time || level2::lacks_overrides(now.level) {
+            return;
+        }
+        let is_early = row.goal.spec.site().is_some_and(|policy| {
+            let agents = now
+                .fleet
+                .agents()
+                .into_iter()
+                .filter_map(|it| now.fleet.agent(it));
+            let mut members = agents.filter(|it| it.site().as_ref() == Some(&policy.site));
+            self.previous(id, row.goal.configured, now.time).is_some()
+                && !members.any(|it| level2::lacks_overrides(FormatLevel::of_agent(&it.version)))
+        });
+        if is_early != self.launches_early(row) {
+            self.update_override(service, |row| row.launches_early = is_early);
+        }
+    }
+
+    fn update_override(&mut self, service: u64, change: impl FnOnce(&mut OverrideRow)) {
+        let mut row = self
+            .overrides
+            .get(&service)
+            .map(|it| it.0.clone())
+            .unwrap_or_default();
+        change(&mut row);
+        self.overrides.insert(service, Proto(row));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use shoal_api::call::Launch;
+    use shoal_api::overrides::Fallback;
+    use shoal_api::service::ServicePort;
+    use shoal_api::site::SitePolicy;
+    use shoal_api::task::Demand;
+    use shoal_api::{Resources, ServiceSpec, TaskState};
+
+    use super::*;
+    use crate::services::tests::{World, id, spec};
+    use crate::services::{Others, ServiceChange, Wanted};
+
+    fn release(config: u64) -> ServiceSpec {
+        let policy = SitePolicy {
+            site: Arc::from("shop"),
+            standby: 0,
+            takeover_after: Duration::from_secs(30),
+        };
+        ServiceSpec {
+            demands: vec![Demand::Site(Arc::new(policy))],
+            ..spec(1, config)
+        }
+    }
+
+    fn row(world: &World) -> &ServiceRow {
+        world.services.service(&id("/till")).unwrap()
+    }
+
+    fn change(world: &mut World, wanted: Wanted) {
+        world.pass(Duration::from_secs(1));
+        let changes = vec![ServiceChange {
+            service: id("/till"),
+            known: Some(row(world).version),
+            wanted,
+        }];
+        world
+            .apply(ServicesCommand::Change {
+                changes,
+                groups: Vec::new(),
+                others: Others::Cancel,
+            })
+            .unwrap();
+    }
+
+    /// `old` runs, and an instance of release 2 waits.
+    fn updating(old: ServiceSpec) -> World {
+        let mut world = World::new(2);
+        for (_, info) in &mut world.agents.list {
+            info.version = Arc::from("0.3.0");
+        }
+        world.set(&[("/till", old)]).unwrap();
+        world.place();
+        change(&mut world, Wanted::Spec(Box::new(release(2))));
+        world
+    }
+
+    fn next_fallback(world: &World) -> Option<Fallback> {
+        let plan = world.plan();
+        let Launch::Task { spec, .. } = &plan.placements[0].launches[0] else {
+            panic!("it has no sidecar")
+        };
+        spec.fallback()
+    }
+
+    fn report(world: &mut World, action: Action) {
+        let newest = row(world).goal.configured.as_nanos();
+        let blank = Override {
+            service: "/till".to_owned(),
+            ..Override::default()
+        };
+        world
+            .apply(ServicesCommand::Override(Proto(blank.after(
+                action,
+                newest,
+                "root",
+                world.now.wall,
+            ))))
+            .unwrap();
+    }
+
+    #[test]
+    fn a_previous_release_must_fit_the_task() {
+        let (mut larger, mut listening) = (release(1), release(1));
+        larger
+            .task
+            .resources
+            .add(&Resources::parse("cpus:0.001").unwrap())
+            .unwrap();
+        listening.ports.push(ServicePort {
+            port: 0,
+            name: Some(Arc::from("admin")),
+            fixed: false,
+            mapping: None,
+        });
+        for (old, why) in [
+            (larger, "but the task holds"),
+            (listening, "a port named 'admin'"),
+            (spec(1, 1), "this site"),
+        ] {
+            let fallback = next_fallback(&updating(old)).unwrap();
+            assert!(
+                fallback.previous.is_empty() && fallback.obstacle.contains(why),
+                "{fallback:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_crashed_instance_waits_on_its_agent_from_level_3() {
+        for level in [2, 3] {
+            let mut world = updating(release(1));
+            world.now.level = FormatLevel(level);
+            assert_eq!(next_fallback(&world).is_some(), level == 3);
+            let tasks = world.claim();
+            world.hear(&tasks[0], TaskState::Failed);
+            assert_eq!(world.services.wants_offers(world.now.time), level == 3);
+            if level == 3 {
+                assert_eq!(
+                    Duration::from_millis(next_fallback(&world).unwrap().delay_ms),
+                    row(&world).delay.wait
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_override_holds_an_update_until_it_is_cleared() {
+        let mut world = updating(release(1));
+        report(&mut world, Action::Rollback);
+        world.place();
+        let old_stays = |world: &World| {
+            let mut all = world.services.instances_of(row(world).number);
+            all.any(|(_, it)| {
+                it.configured != row(world).configured && it.placed().unwrap().serves()
+            })
+        };
+        assert!(old_stays(&world));
+        let clear =
+            world
+                .services
+                .lift_override(&id("/till"), Action::Clear, "ops", world.now.wall);
+        world.apply(clear.unwrap()).unwrap();
+        assert!(!old_stays(&world));
+    }
+
+    #[test]
+    fn only_a_new_release_ends_a_rollback_and_it_skips_the_rejected_one() {
+        let mut world = updating(release(1));
+        world.place();
+        report(&mut world, Action::Rollback);
+        let number = row(&world).number;
+        change(&mut world, Wanted::Restart);
+        assert!(world.services.unsuperseded_override(number).is_some());
+        change(&mut world, Wanted::Spec(Box::new(release(3))));
+        assert_eq!(world.services.unsuperseded_override(number), None);
+        let previous =
+            world
+                .services
+                .previous(&id("/till"), row(&world).configured, world.now.time);
+        assert_eq!(previous.unwrap().1.spec.config, 1);
+    }
+}

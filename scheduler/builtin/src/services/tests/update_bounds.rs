@@ -1,0 +1,172 @@
+//! Property test: an update respects its minimum healthy count and its surge limit in any order of status updates.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use shoal_api::check::Findings;
+use shoal_api::service::{Share, Trial, Upgrade};
+use shoal_api::{Dice, TaskState};
+
+use super::*;
+
+/// A cluster that delays and interleaves status updates.
+struct Slow {
+    world: World,
+    dice: Dice,
+    /// Undelivered status updates.
+    coming: VecDeque<(Arc<str>, TaskState)>,
+}
+
+impl Slow {
+    /// Delivers a status update, places instances or advances the time.
+    fn step(&mut self) {
+        let mut out = Vec::new();
+        if !self.coming.is_empty() && self.dice.chance(700) {
+            let at = self.dice.below(self.coming.len() as u64) as usize;
+            let task = Arc::clone(&self.coming[at].0);
+            // The updates of one task stay in order.
+            let first = self.coming.iter().position(|(other, _)| *other == task);
+            let (task, state) = first.and_then(|at| self.coming.remove(at)).unwrap();
+            let seen = Seen {
+                reason: None,
+                task: &task,
+                state,
+                findings: Findings::default(),
+                message: &Arc::from(""),
+                networks: &[],
+            };
+            let instance = InstanceId::parse(&task).unwrap();
+            let now = self.world.now;
+            if self.world.services.observe(instance, &seen, now, &mut out) {
+                self.world.services.settle(
+                    instance.service,
+                    now.with(&self.world.agents),
+                    &mut out,
+                );
+            }
+        } else if self.dice.chance(500) {
+            for task in self.world.claim() {
+                self.coming.push_back((task, TaskState::Running));
+            }
+        } else {
+            self.world.elapse(Duration::from_millis(300));
+            let now = self.world.now;
+            let tick = ServicesCommand::Tick;
+            self.world
+                .services
+                .apply(now.with(&self.world.agents), tick, &mut out)
+                .unwrap();
+        }
+        self.follow(out);
+    }
+
+    fn follow(&mut self, out: Vec<Consequence>) {
+        self.world.services.check().unwrap();
+        for consequence in out {
+            if let Consequence::Kill(task, _) = consequence {
+                self.coming.push_back((task, TaskState::Killed));
+            }
+        }
+    }
+
+    fn set(&mut self, spec: ServiceSpec) -> DeploymentId {
+        let known = self.world.services.service(&id("/web"));
+        let change = ServiceChange {
+            service: id("/web"),
+            known: known.map(|row| row.version),
+            wanted: Wanted::Spec(Box::new(spec)),
+        };
+        let command = ServicesCommand::Change {
+            changes: vec![change],
+            groups: Vec::new(),
+            others: Others::Respect,
+        };
+        let (now, mut out) = (self.world.now, Vec::new());
+        let made = self
+            .world
+            .services
+            .apply(now.with(&self.world.agents), command, &mut out);
+        self.follow(out);
+        made.unwrap().unwrap().deployment
+    }
+
+    /// The numbers of serving instances and of all instances.
+    fn count(&self) -> (u32, u32) {
+        let row = self.world.services.service(&id("/web")).unwrap();
+        let all = self.world.services.instances_of(row.number);
+        all.fold((0, 0), |(serving, there), (_, one)| {
+            let serves = one.placed().is_some_and(Placed::serves);
+            (serving + u32::from(serves), there + 1)
+        })
+    }
+
+    fn run(&mut self, deployment: DeploymentId, least: u32, most: u32) {
+        for _ in 0..20_000 {
+            if !self.world.services.deployment(deployment).unwrap().runs() {
+                return;
+            }
+            if self.world.services.waits_for_word(deployment) && self.dice.chance(100) {
+                let how = Steer::Resume;
+                let command = ServicesCommand::Steer { deployment, how };
+                let (now, mut out) = (self.world.now, Vec::new());
+                self.world
+                    .services
+                    .apply(now.with(&self.world.agents), command, &mut out)
+                    .unwrap();
+                self.follow(out);
+            }
+            self.step();
+            let (serving, there) = self.count();
+            assert!(
+                serving >= least,
+                "{serving} serve, which are less than {least}"
+            );
+            assert!(
+                there <= most,
+                "{there} are there, which are more than {most}"
+            );
+        }
+        panic!(
+            "it does not end: {:?}",
+            self.world.services.deployment(deployment)
+        );
+    }
+}
+
+#[test]
+fn enough_serve_and_there_are_never_too_many() {
+    for seed in 0..200 {
+        let mut dice = Dice::new(seed);
+        let instances = 1 + dice.below(7) as u32;
+        let upgrade = Upgrade {
+            minimum: dice.below(1001) as u16,
+            surplus: dice.below(1001) as u16,
+        };
+        let trial = Trial {
+            watch: Duration::from_secs(dice.below(3)),
+            stops: match dice.chance(500) {
+                true => vec![Share::Count(1), Share::Part(500)],
+                false => Vec::new(),
+            },
+            batch: dice.chance(300).then_some(Share::Count(2)),
+            ..Trial::default()
+        };
+        let with = |config| ServiceSpec {
+            upgrade,
+            trial: trial.clone(),
+            ..spec(instances, config)
+        };
+        let mut slow = Slow {
+            world: World::new(4),
+            dice,
+            coming: VecDeque::new(),
+        };
+        let first = slow.set(with(1));
+        slow.run(first, 0, instances);
+        let (least, most) = upgrade.bounds(instances);
+        for config in 2..5 {
+            let next = slow.set(with(config));
+            slow.run(next, least, most);
+        }
+    }
+}

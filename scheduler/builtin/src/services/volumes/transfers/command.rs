@@ -1,0 +1,180 @@
+//! The commands about transfers, and their protobuf encoding.
+
+use shoal_api::AgentId;
+use shoal_ledger::Proto;
+
+use super::Subject;
+use crate::ServicesCommand;
+use crate::limits::TRANSFER_ERROR_CHARS;
+use crate::services::row::AgentRef;
+
+/// A request to move or restore volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Start {
+    /// The transfer includes all volumes that share a user with this one.
+    pub subject: Subject,
+    /// The target agent.
+    pub to: AgentId,
+    /// Accept a target that the users' constraints exclude.
+    pub ignore_constraints: bool,
+    /// Absent for a move.
+    pub restore: Option<Restore>,
+}
+
+impl Start {
+    /// A move that respects the constraints.
+    pub fn of_move(subject: Subject, to: AgentId) -> Start {
+        Start {
+            subject,
+            to,
+            ignore_constraints: false,
+            restore: None,
+        }
+    }
+}
+
+/// The source of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// The id of the snapshot.
+    pub snapshot: String,
+    /// The agent that stores it.
+    pub holder: AgentId,
+    /// The operator has confirmed that the machine with the volumes is off.
+    pub is_machine_off: bool,
+}
+
+/// A command about a transfer. The functions of this module create one.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TransferCommand {
+    #[prost(uint64, tag = "1")]
+    pub(super) id: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) attempt: u64,
+    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    pub(super) kind: Option<Kind>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub(super) enum Kind {
+    #[prost(message, tag = "3")]
+    Start(StartBody),
+    #[prost(message, tag = "4")]
+    Cancel(()),
+    #[prost(message, tag = "5")]
+    BeginPass(()),
+    #[prost(message, tag = "6")]
+    PassSucceeded(()),
+    #[prost(string, tag = "7")]
+    PassFailed(String),
+    #[prost(message, tag = "8")]
+    Progress(ProgressBody),
+    #[prost(string, tag = "9")]
+    HasSnapshots(String),
+    #[prost(string, tag = "10")]
+    HasNoSnapshots(String),
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct StartBody {
+    #[prost(string, tag = "1")]
+    subject: String,
+    #[prost(message, required, tag = "2")]
+    to: AgentRef,
+    #[prost(bool, tag = "3")]
+    ignore_constraints: bool,
+    #[prost(message, optional, tag = "4")]
+    holder: Option<AgentRef>,
+    #[prost(string, tag = "5")]
+    snapshot: String,
+    #[prost(bool, tag = "6")]
+    is_machine_off: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct ProgressBody {
+    #[prost(uint64, tag = "1")]
+    pub(super) copied_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) total_bytes: u64,
+}
+
+impl TransferCommand {
+    /// The request, if this command starts a transfer.
+    pub fn as_start(&self) -> Option<Start> {
+        let Some(Kind::Start(body)) = &self.kind else {
+            return None;
+        };
+        Some(Start {
+            subject: Subject::parse(&body.subject),
+            to: body.to.into(),
+            ignore_constraints: body.ignore_constraints,
+            restore: body.holder.map(|holder| Restore {
+                snapshot: body.snapshot.clone(),
+                holder: holder.into(),
+                is_machine_off: body.is_machine_off,
+            }),
+        })
+    }
+
+    /// The transfer, if this command reports that one of its passes succeeded.
+    pub fn as_success(&self) -> Option<u64> {
+        (self.kind == Some(Kind::PassSucceeded(()))).then_some(self.id)
+    }
+}
+
+fn command(id: u64, attempt: u64, kind: Kind) -> ServicesCommand {
+    let kind = Some(kind);
+    ServicesCommand::Transfer(Proto(TransferCommand { id, attempt, kind }))
+}
+
+/// Starts a transfer. It changes nothing if the same one is running, and cannot be part of a batch.
+pub fn start(start: Start) -> ServicesCommand {
+    let body = StartBody {
+        subject: start.subject.key(),
+        to: start.to.into(),
+        ignore_constraints: start.ignore_constraints,
+        holder: start.restore.as_ref().map(|it| it.holder.into()),
+        is_machine_off: start.restore.as_ref().is_some_and(|it| it.is_machine_off),
+        snapshot: start.restore.map(|it| it.snapshot).unwrap_or_default(),
+    };
+    command(0, 0, Kind::Start(body))
+}
+
+/// Cancels a transfer. Stopped instances restart on the source.
+pub fn cancel(id: u64) -> ServicesCommand {
+    command(id, 0, Kind::Cancel(()))
+}
+
+/// Claims the attempt after `attempt` for a pass. Of several such commands, one succeeds.
+pub fn begin_pass(id: u64, attempt: u64) -> ServicesCommand {
+    command(id, attempt, Kind::BeginPass(()))
+}
+
+/// Begins the cutover, or after a final pass switches to the target.
+pub fn pass_succeeded(id: u64, attempt: u64) -> ServicesCommand {
+    command(id, attempt, Kind::PassSucceeded(()))
+}
+
+/// Records a failure, and abandons the cutover if there is one.
+pub fn pass_failed(id: u64, attempt: u64, error: &str) -> ServicesCommand {
+    let error = error.chars().take(TRANSFER_ERROR_CHARS).collect();
+    command(id, attempt, Kind::PassFailed(error))
+}
+
+/// Records how far a pass has come.
+pub fn progress(id: u64, attempt: u64, copied_bytes: u64, total_bytes: u64) -> ServicesCommand {
+    let body = ProgressBody {
+        copied_bytes,
+        total_bytes,
+    };
+    command(id, attempt, Kind::Progress(body))
+}
+
+/// Records whether a subject has snapshots. If it has and its agent is gone, its instance waits for a restore.
+pub fn set_snapshotted(subject: &Subject, has_snapshots: bool) -> ServicesCommand {
+    match has_snapshots {
+        true => command(0, 0, Kind::HasSnapshots(subject.key())),
+        false => command(0, 0, Kind::HasNoSnapshots(subject.key())),
+    }
+}

@@ -1,0 +1,324 @@
+//! Advances a transfer from its start to the switch.
+
+use std::collections::BTreeSet;
+
+use shoal_api::{AgentId, InstanceId, ServiceRefusal};
+use shoal_ledger::Proto;
+
+use super::command::Kind;
+use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
+use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
+use crate::services::compat::level3;
+use crate::services::{Consequence, Context, Counter, Services};
+
+const IN_DOUBT: &str = "the cluster was restored during this transfer, and no task shows which copy is current; \
+                        `shoal volumes move --cancel` uses the source, and puts the target in its trash";
+
+impl Services {
+    /// Records a transfer that has passed its checks, and returns its id.
+    pub fn open_transfer(
+        &mut self,
+        start: Start,
+        (from, subjects): (AgentId, &BTreeSet<Subject>),
+        now: Context<'_>,
+    ) -> u64 {
+        let id = self.next(Counter::LastInstance);
+        let (name, index) = self.name_of(&start.subject);
+        let volume = self
+            .current_copy(&start.subject, from, now.fleet)
+            .volumes()
+            .pop();
+        let mut phase = Phase::Copying;
+        if start.restore.is_some() {
+            phase = Phase::Finishing;
+            for subject in subjects {
+                self.note_snapshots(subject, now.fleet);
+            }
+        }
+        let transfer = Transfer {
+            id,
+            name,
+            index,
+            subjects: subjects.iter().map(Subject::key).collect(),
+            from: from.into(),
+            to: start.to.into(),
+            sender: start.restore.as_ref().map_or(from, |it| it.holder).into(),
+            snapshot: start.restore.map(|it| it.snapshot),
+            started_nanos: now.wall.as_nanos(),
+            users: volume.map(|it| it.owner.users).unwrap_or_default(),
+            ..Transfer::default()
+        };
+        self.enter(phase, transfer);
+        id
+    }
+
+    pub(crate) fn apply_transfer(
+        &mut self,
+        command: TransferCommand,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) -> Result<(), ServiceRefusal> {
+        let TransferCommand { id, attempt, kind } = command;
+        let refusal = |why: &str| ServiceRefusal::Volume(format!("transfer {id} {why}").into());
+        let active = self
+            .volumes
+            .transfers
+            .active
+            .get(&id)
+            .map(|row| row.0.clone());
+        let current = active
+            .clone()
+            .filter(|it| it.attempt == attempt && !it.is_in_doubt);
+        let current = current.ok_or_else(|| refusal("has ended or begun another attempt"));
+        match kind {
+            None | Some(Kind::Start(_)) => return Err(refusal("cannot start in a batch")),
+            Some(Kind::HasSnapshots(key)) => self.note_snapshots(&Subject::parse(&key), now.fleet),
+            Some(Kind::HasNoSnapshots(key)) => self.forget_snapshots(&Subject::parse(&key), out),
+            Some(Kind::Cancel(())) => {
+                let mut transfer = active.ok_or_else(|| refusal("has already ended"))?;
+                transfer.error = None;
+                self.abandon(transfer, Phase::Cancelled, now, out);
+            }
+            Some(Kind::BeginPass(())) => {
+                let transfer = current?;
+                self.enter(transfer.phase(), transfer);
+            }
+            Some(Kind::Progress(body)) => {
+                let mut transfer = current?;
+                transfer.copied_bytes = body.copied_bytes;
+                transfer.total_bytes = body.total_bytes;
+                self.volumes.transfers.active.insert(id, Proto(transfer));
+            }
+            Some(Kind::PassSucceeded(())) => self.pass_succeeded(current?, now, out),
+            Some(Kind::PassFailed(error)) => self.pass_failed(current?, error, now, out),
+        }
+        Ok(())
+    }
+
+    fn pass_succeeded(
+        &mut self,
+        mut transfer: Transfer,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        match transfer.phase() {
+            Phase::Copying => {
+                transfer.cutovers += 1;
+                transfer.stopped_nanos = Some(now.wall.as_nanos());
+                self.enter(Phase::Stopping, transfer);
+            }
+            Phase::Finishing => self.complete_transfer(transfer, now, out),
+            Phase::Stopping | Phase::Done | Phase::Failed | Phase::Cancelled => {}
+        }
+    }
+
+    fn pass_failed(
+        &mut self,
+        mut transfer: Transfer,
+        error: String,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        transfer.failures += 1;
+        transfer.error = Some(error);
+        if transfer.failures >= TRANSFER_FAILURES || transfer.cutovers >= TRANSFER_CUTOVERS {
+            self.abandon(transfer, Phase::Failed, now, out);
+        } else if transfer.snapshot.is_some() {
+            self.enter(Phase::Finishing, transfer);
+        } else {
+            self.enter(Phase::Copying, transfer);
+        }
+    }
+
+    /// Stops the instances that use the source. `users` is empty once no task does, and the final pass may begin.
+    pub fn stop_users(
+        &mut self,
+        transfer: Transfer,
+        users: &[InstanceId],
+        out: &mut Vec<Consequence>,
+    ) {
+        for user in users {
+            self.end(*user, out);
+        }
+        if users.is_empty() {
+            self.enter(Phase::Finishing, transfer);
+        }
+    }
+
+    /// Makes the target authoritative.
+    pub fn complete_transfer(
+        &mut self,
+        mut transfer: Transfer,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let (from, to) = (transfer.from(), transfer.to());
+        for subject in transfer.subjects() {
+            if self.agent_of(&subject) != Some(from) {
+                continue;
+            }
+            self.switch_copy(&subject, (from, to), transfer.created(), now, out);
+            let generation = self.generation_of(&subject, now.fleet);
+            if let Some(mut generation) =
+                generation.filter(|_| !level3::lacks_generations(now.level))
+            {
+                (generation.transfer, generation.loss) = (transfer.id, None);
+                self.volumes.generations.store(generation);
+                if transfer.snapshot.is_some() {
+                    self.volumes.transfers.mark_diverged(from, &subject);
+                }
+            }
+        }
+        (transfer.error, transfer.copied_bytes) = (None, transfer.total_bytes);
+        self.close(transfer, Phase::Done, now, out);
+    }
+
+    /// Supersedes the copy on `from`. `created` names the new directory of a named volume.
+    pub(super) fn switch_copy(
+        &mut self,
+        subject: &Subject,
+        (from, to): (AgentId, AgentId),
+        created: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let copy = self.current_copy(subject, from, now.fleet);
+        self.supersede(subject, from, copy, now.fleet);
+        match subject {
+            Subject::Home(home) => self.volumes.homes.relocate(*home, to),
+            Subject::Named(name) => self.volumes.named.rebind(name, to, created),
+        }
+        if self.volumes.transfers.has_snapshots(subject) {
+            self.note_snapshots(subject, now.fleet);
+        }
+        // An unreachable instance is killed if its agent returns.
+        for user in self.instances_using(subject) {
+            let placed = self.instance(user).and_then(|it| it.placed());
+            if placed.is_some_and(|it| it.agent == from) {
+                self.forget(user, out);
+            }
+        }
+    }
+
+    /// Ends a transfer that cannot succeed. The source stays authoritative.
+    pub fn fail_transfer(
+        &mut self,
+        mut transfer: Transfer,
+        error: &str,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        transfer.error = Some(error.to_owned());
+        self.abandon(transfer, Phase::Failed, now, out);
+    }
+
+    fn abandon(
+        &mut self,
+        transfer: Transfer,
+        phase: Phase,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let (to, fleet) = (transfer.to(), now.fleet);
+        for subject in transfer.subjects() {
+            // After a restore of the ledger, an orphan may have made the target authoritative.
+            if self.agent_of(&subject) != Some(to) {
+                let volumes = self.target_volumes(&transfer, &subject, fleet);
+                self.supersede(&subject, to, VolumeCopy::new(to, &volumes, fleet), fleet);
+            }
+        }
+        self.close(transfer, phase, now, out);
+    }
+
+    fn close(
+        &mut self,
+        mut transfer: Transfer,
+        phase: Phase,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let services = self.services_using(transfer.subjects());
+        (transfer.ended_nanos, transfer.is_in_doubt) = (Some(now.wall.as_nanos()), false);
+        self.enter(phase, transfer);
+        self.replace_pending(services, now, out);
+    }
+
+    /// Voids the placements that the leader has made on an old copy, and reconciles the services.
+    pub(super) fn replace_pending(
+        &mut self,
+        services: BTreeSet<u64>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        for service in services {
+            let pending = self
+                .instances_of(service)
+                .filter(|(_, it)| it.placed().is_none());
+            for id in pending.map(|(id, _)| id).collect::<Vec<_>>() {
+                self.end(id, out);
+            }
+            self.settle(service, now, out);
+        }
+    }
+
+    /// Stores a transfer in a phase, with a new attempt.
+    fn enter(&mut self, phase: Phase, mut transfer: Transfer) {
+        transfer.set_phase(phase);
+        transfer.attempt += 1;
+        for subject in transfer.subjects() {
+            if let Subject::Named(name) = subject {
+                self.volumes.named.set_locked(&name, transfer.locks());
+            }
+        }
+        let tables = &mut self.volumes.transfers;
+        if phase.is_active() {
+            tables.active.insert(transfer.id, Proto(transfer));
+            return;
+        }
+        tables.active.remove(&transfer.id);
+        if tables.ended.len() >= ENDED_TRANSFERS
+            && let Some((&oldest, _)) = tables.ended.first()
+        {
+            tables.ended.remove(&oldest);
+        }
+        tables.ended.insert(transfer.id, Proto(transfer));
+    }
+
+    /// Suspends the transfers of a restored backup until running tasks show which copy is authoritative.
+    pub(crate) fn doubt_transfers(&mut self) {
+        for mut transfer in self.volumes.transfers.active().cloned().collect::<Vec<_>>() {
+            (transfer.is_in_doubt, transfer.error) = (true, Some(IN_DOUBT.to_owned()));
+            self.enter(transfer.phase(), transfer);
+        }
+    }
+
+    /// The numbers of the services that use any of these subjects.
+    pub fn services_using(&self, subjects: impl IntoIterator<Item = Subject>) -> BTreeSet<u64> {
+        let mut numbers = BTreeSet::new();
+        for subject in subjects {
+            match subject {
+                Subject::Home(home) => numbers.extend([home.service]),
+                Subject::Named(name) => numbers.extend(self.services().filter_map(|(_, row)| {
+                    let mut mounts = row
+                        .spec
+                        .named_volumes()
+                        .chain(row.goal.spec.named_volumes());
+                    mounts.any(|it| *it.name == *name).then_some(row.number)
+                })),
+            }
+        }
+        numbers
+    }
+
+    /// The instances that use a subject.
+    pub fn instances_using(&self, subject: &Subject) -> Vec<InstanceId> {
+        if let Some(home) = subject.home() {
+            return Vec::from_iter(self.home(home).and_then(|row| row.tenant));
+        }
+        let services = self.services_using([subject.clone()]).into_iter();
+        services
+            .flat_map(|it| self.instances_of(it))
+            .map(|(id, _)| id)
+            .collect()
+    }
+}
