@@ -17,6 +17,7 @@ mod recovery;
 mod row;
 mod scheduling;
 mod sites;
+mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
 mod volumes;
@@ -26,10 +27,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, Timestamp};
-use shoal_ledger::{
-    Module, ModuleNumber, SectionId, Snapshot, SnapshotError, StateHash, Table, TableNumber,
-    Violation, Writer,
-};
+use shoal_ledger::{Module, SectionId, StateHash, Table, TableNumber};
 
 pub use command::{
     Cancel, Claim, Consequence, GroupChange, GroupWanted, Others, Scale, Seen, ServiceChange,
@@ -76,6 +74,7 @@ pub use scheduling::forecast::{Forecast, NoPlacement};
 pub use scheduling::planner::{Backlog, Planner};
 pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 use sites::overrides::OverrideRow;
+use snapshot::tables;
 use volumes::carry::CarryTable;
 pub use volumes::homes::HomeRow;
 use volumes::layers::LayerTable;
@@ -86,9 +85,6 @@ pub use volumes::reservations::{kept, volume_id};
 pub(crate) use volumes::reserved::{is_open, on_their_terms};
 pub use volumes::trash::TrashMoves;
 pub use volumes::{Volumes, transfers};
-
-/// The version of the snapshot sections of this module.
-const VERSION: u16 = 6;
 
 const fn section(table: u16) -> SectionId {
     SectionId {
@@ -185,6 +181,13 @@ impl Default for Services {
         }
     }
 }
+
+tables!(
+    Services: services = 1, names = 2, instances = 3, queue = 4, versions = 5, deployments = 6,
+    due = 7, counters = 8, groups = 9, roots = 10, scales = 11, health = 12, version_records = 20,
+    dark = 31, gates = 39, gate_runs = 40, failures = 50, overrides = 53, steady = 54,
+    kept_layers = 62, carries = 63, verifications = 70; volumes, indexes, recovery
+);
 
 impl Services {
     /// A hash that changes whenever a service is added, changed or removed.
@@ -427,121 +430,5 @@ impl Services {
         let number = self.counter(counter) + 1;
         self.set(counter, number);
         number
-    }
-}
-
-impl Module for Services {
-    const NUMBER: ModuleNumber = ModuleNumber(4);
-
-    fn hash(&self) -> StateHash {
-        self.services
-            .hash()
-            .with(self.names.hash())
-            .with(self.instances.hash())
-            .with(self.queue.hash())
-            .with(self.versions.hash())
-            .with(self.version_records.hash())
-            .with(self.deployments.hash())
-            .with(self.due.hash())
-            .with(self.counters.hash())
-            .with(self.groups.hash())
-            .with(self.roots.hash())
-            .with(self.scales.hash())
-            .with(self.health.hash())
-            .with(self.volumes.hash())
-            .with(self.indexes.hash())
-            .with(self.recovery.hash())
-            .with(self.dark.hash())
-            .with(self.gates.hash())
-            .with(self.gate_runs.hash())
-            .with(self.failures.hash())
-            .with(self.kept_layers.hash())
-            .with(self.carries.hash())
-            .with(self.verifications.hash())
-            .with(self.overrides.hash())
-            .with(self.steady.hash())
-    }
-
-    fn write(&self, writer: &mut Writer) {
-        self.services.write(VERSION, writer);
-        self.names.write(VERSION, writer);
-        self.instances.write(VERSION, writer);
-        self.queue.write(VERSION, writer);
-        self.versions.write(VERSION, writer);
-        self.deployments.write(VERSION, writer);
-        self.due.write(VERSION, writer);
-        self.counters.write(VERSION, writer);
-        self.groups.write(VERSION, writer);
-        self.roots.write(VERSION, writer);
-        self.scales.write(VERSION, writer);
-        self.health.write(VERSION, writer);
-        self.volumes.homes.write(writer);
-        self.indexes.write(writer);
-        self.version_records.write_unless_empty(1, writer);
-        if level2::shares_section(writer.level()) && !self.dark.is_empty() {
-            writer.alias(level2::DARK, level2::SHARED);
-            self.volumes.trash.write_even_if_empty(writer);
-        } else {
-            self.volumes.trash.write(writer);
-        }
-        self.recovery.write(writer);
-        self.dark.write_unless_empty(VERSION, writer);
-        self.volumes.transfers.write(writer);
-        self.volumes.named.write(writer);
-        self.gates.write_unless_empty(1, writer);
-        self.gate_runs.write_unless_empty(1, writer);
-        self.failures.write_unless_empty(1, writer);
-        self.kept_layers.write_unless_empty(1, writer);
-        self.carries.write_unless_empty(1, writer);
-        self.verifications.write_unless_empty(1, writer);
-        self.overrides.write_unless_empty(1, writer);
-        self.steady.write_unless_empty(1, writer);
-        self.volumes.generations.write(writer);
-    }
-
-    fn read(snapshot: &mut Snapshot) -> Result<Services, SnapshotError> {
-        let services = match Table::read(section(1), VERSION, snapshot) {
-            // Snapshots of early builds lack this module.
-            Err(SnapshotError::Missing { .. }) => return Ok(Services::default()),
-            read => read?,
-        };
-        Ok(Services {
-            services,
-            names: Table::read(section(2), VERSION, snapshot)?,
-            instances: Table::read(section(3), VERSION, snapshot)?,
-            queue: Table::read(section(4), VERSION, snapshot)?,
-            versions: Table::read(section(5), VERSION, snapshot)?,
-            version_records: Table::read_or_empty(section(20), 1, snapshot)?,
-            deployments: Table::read(section(6), VERSION, snapshot)?,
-            due: Table::read(section(7), VERSION, snapshot)?,
-            counters: Table::read(section(8), VERSION, snapshot)?,
-            groups: Table::read(section(9), VERSION, snapshot)?,
-            roots: Table::read(section(10), VERSION, snapshot)?,
-            // Snapshots of early builds lack these sections.
-            scales: match Table::read(section(11), VERSION, snapshot) {
-                Err(SnapshotError::Missing { .. }) => Table::new(section(11)),
-                read => read?,
-            },
-            health: match Table::read(section(12), VERSION, snapshot) {
-                Err(SnapshotError::Missing { .. }) => Table::new(section(12)),
-                read => read?,
-            },
-            volumes: Volumes::read(snapshot)?,
-            indexes: IndexTables::read(snapshot)?,
-            recovery: Recovery::read(snapshot)?,
-            overrides: Table::read_or_empty(section(53), 1, snapshot)?,
-            gates: Table::read_or_empty(section(39), 1, snapshot)?,
-            gate_runs: Table::read_or_empty(section(40), 1, snapshot)?,
-            failures: Table::read_or_empty(section(50), 1, snapshot)?,
-            kept_layers: Table::read_or_empty(section(62), 1, snapshot)?,
-            carries: Table::read_or_empty(section(63), 1, snapshot)?,
-            verifications: Table::read_or_empty(section(70), 1, snapshot)?,
-            steady: Table::read_or_empty(section(54), 1, snapshot)?,
-            dark: Services::default().dark.filled(VERSION, snapshot)?,
-        })
-    }
-
-    fn check(&self) -> Result<(), Violation> {
-        self.check_tables()
     }
 }

@@ -16,6 +16,7 @@ use shoal_api::{
     AgentId, AgentInfo, Command, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin,
     Resources, Role, ServiceSpec, TaskState, Terms,
 };
+use shoal_ledger::{Snapshot, Writer};
 
 use super::scheduling::planner;
 use super::*;

@@ -8,10 +8,11 @@ pub(super) mod orphans;
 pub(super) mod unknown;
 
 use shoal_api::{AgentId, InstanceId, Instant, Plant};
-use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Table};
 
 use super::compat::level1;
-use super::{ActionKind, Consequence, Context, Due, Mark, Moment, Services, VERSION, section};
+use super::snapshot::tables;
+use super::{ActionKind, Consequence, Context, Due, Mark, Moment, Services, section};
 use crate::limits::RECOVERY_HOLD;
 use unknown::UnknownService;
 
@@ -54,26 +55,9 @@ impl Default for Recovery {
     }
 }
 
+tables!(Recovery: row = 26, awaited = 27, unknown = 28);
+
 impl Recovery {
-    pub(super) fn hash(&self) -> StateHash {
-        let hash = self.row.hash().with(self.awaited.hash());
-        hash.with(self.unknown.hash())
-    }
-
-    pub(super) fn write(&self, writer: &mut Writer) {
-        self.row.write_unless_empty(VERSION, writer);
-        self.awaited.write_unless_empty(VERSION, writer);
-        self.unknown.write_unless_empty(VERSION, writer);
-    }
-
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<Recovery, SnapshotError> {
-        Ok(Recovery {
-            row: Table::read_or_empty(section(26), VERSION, snapshot)?,
-            awaited: Table::read_or_empty(section(27), VERSION, snapshot)?,
-            unknown: Table::read_or_empty(section(28), VERSION, snapshot)?,
-        })
-    }
-
     /// Whether the number of a service or an instance dates from before the last restore.
     fn is_older(&self, number: u64) -> bool {
         let row = self.row.get(&());

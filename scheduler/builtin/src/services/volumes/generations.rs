@@ -1,14 +1,14 @@
 //! The generations of volumes, from format level 4. A volume that has never changed its agent has no row.
 
 use shoal_api::site_volumes::VolumeGeneration;
-use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Table};
 
 use super::transfers::Subject;
 use crate::Fleet;
+use crate::services::snapshot::tables;
 use crate::services::{Services, section};
 
 const TABLE: u16 = 71;
-const VERSION: u16 = 1;
 
 /// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ impl Default for Generations {
     }
 }
 
+tables!(Generations: rows = TABLE);
+
 impl Generations {
     pub fn store(&mut self, generation: VolumeGeneration) {
         self.rows
@@ -36,20 +38,6 @@ impl Generations {
 
     pub fn subjects(&self) -> impl Iterator<Item = Subject> {
         self.rows.iter().map(|(key, _)| Subject::parse(key))
-    }
-
-    pub fn hash(&self) -> StateHash {
-        self.rows.hash()
-    }
-
-    pub fn write(&self, writer: &mut Writer) {
-        self.rows.write_unless_empty(VERSION, writer);
-    }
-
-    pub fn read(snapshot: &mut Snapshot) -> Result<Generations, SnapshotError> {
-        Ok(Generations {
-            rows: Table::read_or_empty(section(TABLE), VERSION, snapshot)?,
-        })
     }
 }
 

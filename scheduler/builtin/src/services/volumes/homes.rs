@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shoal_api::{AgentId, InstanceId};
-use shoal_ledger::{Row, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Row, Table};
 
 use super::reservations::has_data;
 use crate::fleet::Fleet;
-use crate::services::{Claim, Consequence, Due, Moment, Services, VERSION, section};
+use crate::services::snapshot::tables;
+use crate::services::{Claim, Consequence, Due, Moment, Services, section};
 
 /// The delay before retrying to destroy volumes whose agent is unavailable. Source: ours.
 const WIPE_AGAIN: Duration = Duration::from_secs(30);
@@ -39,6 +40,8 @@ impl Default for Homes {
         }
     }
 }
+
+tables!(Homes: rows = 13);
 
 impl Homes {
     pub fn get(&self, home: &InstanceId) -> Option<&HomeRow> {
@@ -84,20 +87,6 @@ impl Homes {
 
     pub(crate) fn remove(&mut self, home: InstanceId) {
         self.rows.remove(&home);
-    }
-
-    pub(crate) fn hash(&self) -> StateHash {
-        self.rows.hash()
-    }
-
-    pub fn write(&self, writer: &mut Writer) {
-        self.rows.write(VERSION, writer);
-    }
-
-    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<Homes, SnapshotError> {
-        Ok(Homes {
-            rows: Table::read(section(13), VERSION, snapshot)?,
-        })
     }
 }
 

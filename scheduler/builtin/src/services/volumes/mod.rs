@@ -15,8 +15,8 @@ pub(super) mod trash;
 use std::collections::BTreeSet;
 
 use shoal_api::InstanceId;
-use shoal_ledger::{Snapshot, SnapshotError, StateHash};
 
+use super::snapshot::tables;
 use generations::Generations;
 use homes::Homes;
 use named::NamedVolumes;
@@ -39,6 +39,8 @@ pub struct Volumes {
     /// The volumes that are on their way to a trash.
     pub trash: TrashMoves,
 }
+
+tables!(Volumes: ; homes, generations, named, transfers, trash);
 
 impl Volumes {
     /// Drops the rows of a home that has been dismantled.
@@ -68,24 +70,5 @@ impl Volumes {
             .iter()
             .find(|(name, it)| it.is_locked && !moving.contains(*name))?;
         Some(("only a transfer locks a volume", name.to_owned()))
-    }
-
-    pub(super) fn hash(&self) -> StateHash {
-        self.homes
-            .hash()
-            .with(self.trash.hash())
-            .with(self.transfers.hash())
-            .with(self.named.hash())
-            .with(self.generations.hash())
-    }
-
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<Volumes, SnapshotError> {
-        Ok(Volumes {
-            homes: Homes::read(snapshot)?,
-            generations: Generations::read(snapshot)?,
-            named: NamedVolumes::read(snapshot)?,
-            transfers: Transfers::read(snapshot)?,
-            trash: TrashMoves::read(snapshot)?,
-        })
     }
 }

@@ -8,17 +8,17 @@ use shoal_api::named::Binding;
 use shoal_api::service::ServiceKind;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_api::{AgentId, ServiceRefusal, ServiceSpec, named};
-use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Table};
 
 use super::transfers::Subject;
 use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
 use crate::services::row::AgentRef;
+use crate::services::snapshot::tables;
 use crate::services::{ServiceRow, Services, section};
 use crate::spread::Spread;
 
 const TABLE: u16 = 36;
-const VERSION: u16 = 1;
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct NamedVolumeRow {
@@ -61,6 +61,8 @@ impl Default for NamedVolumes {
         }
     }
 }
+
+tables!(NamedVolumes: rows = TABLE);
 
 impl NamedVolumes {
     /// Where a volume is.
@@ -136,19 +138,6 @@ impl NamedVolumes {
     pub fn set_locked(&mut self, name: &str, is_locked: bool) {
         self.rows
             .update(&name.to_owned(), |row| row.0.is_locked = is_locked);
-    }
-
-    pub(crate) fn hash(&self) -> StateHash {
-        self.rows.hash()
-    }
-
-    pub(crate) fn write(&self, writer: &mut Writer) {
-        self.rows.write_unless_empty(VERSION, writer);
-    }
-
-    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<NamedVolumes, SnapshotError> {
-        let rows = Table::read_or_empty(section(TABLE), VERSION, snapshot)?;
-        Ok(NamedVolumes { rows })
     }
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shoal_api::trash::{OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{AgentId, FormatLevel, InstanceId, Resources, Terms};
-use shoal_ledger::{Proto, Row, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Row, Table};
 
 use crate::services::compat::level1;
-use crate::services::{Services, VERSION, section};
+use crate::services::snapshot::tables;
+use crate::services::{Services, section};
 
 const LABELS: u16 = 29;
 const MOVES: u16 = 30;
@@ -56,6 +57,8 @@ impl Default for TrashMoves {
         }
     }
 }
+
+tables!(TrashMoves: labels = LABELS, moves = MOVES);
 
 impl TrashMoves {
     /// Records a move for each destroyed volume of a home, if the home is labelled.
@@ -141,27 +144,6 @@ impl TrashMoves {
     pub(super) fn unlabel(&mut self, home: InstanceId) {
         self.labels.remove(&home);
     }
-
-    pub(crate) fn hash(&self) -> StateHash {
-        self.labels.hash().with(self.moves.hash())
-    }
-
-    pub(crate) fn write(&self, writer: &mut Writer) {
-        self.labels.write_unless_empty(VERSION, writer);
-        self.moves.write_unless_empty(VERSION, writer);
-    }
-
-    pub(crate) fn write_even_if_empty(&self, writer: &mut Writer) {
-        self.labels.write(VERSION, writer);
-        self.moves.write(VERSION, writer);
-    }
-
-    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<TrashMoves, SnapshotError> {
-        Ok(TrashMoves {
-            labels: Table::read_or_empty(section(LABELS), VERSION, snapshot)?,
-            moves: Table::read_or_empty(section(MOVES), VERSION, snapshot)?,
-        })
-    }
 }
 
 impl TrashMoveRow {
@@ -214,10 +196,12 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
+
     use shoal_api::{Amount, Disk, Origin, Reservation, Resource, Role, Value, Volume};
-    use shoal_ledger::Module as _;
+    use shoal_ledger::{Module as _, Snapshot, StateHash, Writer};
 
     use super::*;
+    use crate::services::snapshot::Tables;
     use crate::services::tests::{World, id, spec};
     use crate::services::{HomeRow, Mark, Others, ServiceChange, ServicesCommand, Wanted, level2};
 
@@ -298,7 +282,10 @@ mod tests {
             world.apply(confirmed).unwrap();
             assert_eq!(world.services.volumes.trash.pending(AGENT).count(), left);
         }
-        assert_eq!(world.services.volumes.trash.hash(), StateHash::EMPTY);
+        assert_eq!(
+            Tables::hash_tables(&world.services.volumes.trash),
+            StateHash::EMPTY
+        );
     }
 
     /// Every combination of the three tables, as release 0.2 writes it and as this build does.

@@ -10,16 +10,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use shoal_api::{FormatLevel, InstanceId, Timestamp};
-use shoal_ledger::{Proto, Snapshot, SnapshotError, Sorted, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Sorted, Table};
 
 use crate::services::compat::level3;
 use crate::services::row::{AgentRef, ids_of};
+use crate::services::snapshot::tables;
 use crate::services::{Fate, InstanceRow, Services, section};
 use outcomes::OutcomeRow;
 use partial::RangeRow;
-
-/// The version of these tables' snapshot sections.
-const VERSION: u16 = 1;
 
 /// The index of an instance, and whether the instance is moving to another agent.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -92,36 +90,14 @@ impl Default for IndexTables {
     }
 }
 
+tables!(IndexTables: identities = 14, active = 15, homes = 16, ranges = 17, outcomes = 72);
+
 impl IndexTables {
-    pub(crate) fn hash(&self) -> StateHash {
-        let hash = self.identities.hash().with(self.active.hash());
-        hash.with(self.homes.hash())
-            .with(self.ranges.hash())
-            .with(self.outcomes.hash())
-    }
-
-    pub(crate) fn write(&self, writer: &mut Writer) {
-        self.identities.write_unless_empty(VERSION, writer);
-        self.active.write_unless_empty(VERSION, writer);
-        self.homes.write_unless_empty(VERSION, writer);
-        self.ranges.write_unless_empty(VERSION, writer);
-        self.outcomes.write_unless_empty(VERSION, writer);
-    }
-
-    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<IndexTables, SnapshotError> {
-        let identities: Table<InstanceId, Proto<IdentityRow>> =
-            Table::read_or_empty(section(14), VERSION, snapshot)?;
-        let moving = identities
-            .iter()
-            .filter(|(_, row)| row.0.destination.is_some());
-        Ok(IndexTables {
-            moving: moving.map(|(id, _)| (*id, ())).collect(),
-            identities,
-            active: Table::read_or_empty(section(15), VERSION, snapshot)?,
-            homes: Table::read_or_empty(section(16), VERSION, snapshot)?,
-            ranges: Table::read_or_empty(section(17), VERSION, snapshot)?,
-            outcomes: Table::read_or_empty(section(72), VERSION, snapshot)?,
-        })
+    /// Derives `moving` after the tables were read from a snapshot.
+    pub(crate) fn rebuild_moving(&mut self) {
+        let all = self.identities.iter();
+        let moving = all.filter(|(_, row)| row.0.destination.is_some());
+        self.moving = moving.map(|(id, _)| (*id, ())).collect();
     }
 }
 

@@ -15,9 +15,10 @@ mod row;
 mod sites;
 
 use shoal_api::{AgentId, InstanceId};
-use shoal_ledger::{Proto, Snapshot, SnapshotError, StateHash, Table, Writer};
+use shoal_ledger::{Proto, Table};
 
 use crate::services::section;
+use crate::services::snapshot::tables;
 
 pub use command::{
     Restore, Start, TransferCommand, begin_pass, cancel, pass_failed, pass_succeeded, progress,
@@ -25,8 +26,6 @@ pub use command::{
 };
 pub use copies::VolumePair;
 pub use row::{Phase, Subject, Transfer, VolumeCopy};
-
-const VERSION: u16 = 1;
 
 /// The tables of transfers. They are empty below format level 3.
 ///
@@ -53,6 +52,8 @@ impl Default for Transfers {
         }
     }
 }
+
+tables!(Transfers: active = 32, ended = 33, superseded = 34, snapshotted = 35);
 
 impl Transfers {
     /// The transfers that have not ended, oldest first.
@@ -135,28 +136,5 @@ impl Transfers {
     /// Forgets that a removed subject has snapshots.
     pub(crate) fn forget(&mut self, subject: &Subject) {
         self.snapshotted.remove(&subject.key());
-    }
-
-    pub(crate) fn hash(&self) -> StateHash {
-        let hash = self.active.hash().with(self.ended.hash());
-        hash.with(self.superseded.hash())
-            .with(self.snapshotted.hash())
-    }
-
-    pub(crate) fn write(&self, writer: &mut Writer) {
-        self.active.write_unless_empty(VERSION, writer);
-        self.ended.write_unless_empty(VERSION, writer);
-        self.superseded.write_unless_empty(VERSION, writer);
-        self.snapshotted.write_unless_empty(VERSION, writer);
-    }
-
-    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<Transfers, SnapshotError> {
-        let empty = Transfers::default();
-        Ok(Transfers {
-            active: empty.active.filled(VERSION, snapshot)?,
-            ended: empty.ended.filled(VERSION, snapshot)?,
-            superseded: empty.superseded.filled(VERSION, snapshot)?,
-            snapshotted: empty.snapshotted.filled(VERSION, snapshot)?,
-        })
     }
 }
