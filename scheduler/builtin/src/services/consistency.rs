@@ -49,7 +49,7 @@ impl Services {
         if let Some((id, _)) = health.find(|(id, _)| !self.instances.contains(id)) {
             return violation("health is of instances", format!("{id:?}"));
         }
-        let mut tenants = self.volumes.homes.iter().filter_map(|(_, row)| row.tenant);
+        let mut tenants = self.volumes.homes().filter_map(|(_, row)| row.tenant);
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
         }

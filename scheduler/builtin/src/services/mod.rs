@@ -10,6 +10,7 @@ mod context;
 mod definitions;
 mod deployment;
 mod events;
+mod forward;
 mod instances;
 mod launch;
 mod reconcile;
@@ -75,9 +76,7 @@ pub use scheduling::planner::{Backlog, Planner};
 pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
 use sites::overrides::OverrideRow;
 use snapshot::tables;
-use volumes::carry::CarryTable;
 pub use volumes::homes::HomeRow;
-use volumes::layers::LayerTable;
 pub use volumes::layers::keeps_layers;
 pub use volumes::named::NamedVolumes;
 pub(crate) use volumes::reservations::needs as needs_with_volumes;
@@ -143,8 +142,6 @@ pub struct Services {
     gates: Gates,
     gate_runs: GateRuns,
     failures: FailureTable,
-    kept_layers: LayerTable,
-    carries: CarryTable,
     verifications: Verifications,
     /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
@@ -173,8 +170,6 @@ impl Default for Services {
             gates: Table::new(section(39)),
             gate_runs: Table::new(section(40)),
             failures: Table::new(section(50)),
-            kept_layers: Table::new(section(62)),
-            carries: Table::new(section(63)),
             verifications: Table::new(section(70)),
             steady: Table::new(section(54)),
             dark: Table::new(section(29)).stored_in(level2::DARK),
@@ -186,7 +181,7 @@ tables!(
     Services: services = 1, names = 2, instances = 3, queue = 4, versions = 5, deployments = 6,
     due = 7, counters = 8, groups = 9, roots = 10, scales = 11, health = 12, version_records = 20,
     dark = 31, gates = 39, gate_runs = 40, failures = 50, overrides = 53, steady = 54,
-    kept_layers = 62, carries = 63, verifications = 70; volumes, indexes, recovery
+    verifications = 70; volumes, indexes, recovery
 );
 
 impl Services {
@@ -386,7 +381,7 @@ impl Services {
                 self.volumes.trash.confirm(agent, volume)
             }
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
-            ServicesCommand::RemoveVolume(name) => self.remove_named(&name)?,
+            ServicesCommand::RemoveVolume(name) => self.volumes.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::AdoptGenerations(it) => self.adopt_generations(it.0, now, out),
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
@@ -409,7 +404,7 @@ impl Services {
                 Due::Service(number) => self.settle(number, now, out),
                 Due::Deployment(number) => self.forget_done(number),
                 Due::Hold => self.release_hold(now, out),
-                Due::Home(home) => self.wipe_home(home, out),
+                Due::Home(home) => self.volumes.wipe_home(home, out),
             }
         }
     }
@@ -430,5 +425,9 @@ impl Services {
         let number = self.counter(counter) + 1;
         self.set(counter, number);
         number
+    }
+
+    pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
+        self.volumes.homes_of(service)
     }
 }

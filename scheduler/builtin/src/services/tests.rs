@@ -205,7 +205,7 @@ impl World {
                 Consequence::Told(story) => self.told.push(story.turn),
                 Consequence::Kill(task, _) => self.hear(&task, TaskState::Killed),
                 Consequence::Heard(_) => {}
-                Consequence::Wipe(home, _) => self.services.wiped(home),
+                Consequence::Wipe(home, _) => self.services.volumes.remove_home(home),
                 Consequence::EndSlot(_) => {}
             }
         }

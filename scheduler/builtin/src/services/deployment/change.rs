@@ -411,14 +411,20 @@ impl Services {
     }
 
     /// Removes a service. If `layer` is above 0, its placed instances run until that step begins.
-    fn remove(&mut self, id: &ServiceId, number: u64, layer: usize, out: &mut Vec<Consequence>) {
+    pub(crate) fn remove(
+        &mut self,
+        id: &ServiceId,
+        number: u64,
+        layer: usize,
+        out: &mut Vec<Consequence>,
+    ) {
         let due = self
             .instances_of(number)
             .filter(|(_, it)| layer == 0 || it.placed().is_none());
         for instance in Vec::from_iter(due.map(|(one, _)| one)) {
             self.end(instance, out);
         }
-        self.doom_homes(number, out);
+        self.volumes.retire_homes(number, out);
         self.remove_orphans(id, number, out);
         self.services.remove(id);
         self.names.remove(&number);
@@ -483,7 +489,7 @@ impl Services {
         known.dedup();
         for instance in &known {
             if scale == Scale::Wipe {
-                self.doom_home_of(*instance);
+                self.volumes.retire_home_of(*instance);
             }
             let lost = self.instances.get(instance);
             let lost = lost.and_then(|row| row.placed()?.lost);

@@ -36,7 +36,7 @@ impl Services {
     pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         self.end(id, out);
         self.remove_instance(id);
-        self.move_out(id, out);
+        self.volumes.vacate(id, out);
     }
 
     /// Removes the rows of an instance.

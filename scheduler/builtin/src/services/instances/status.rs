@@ -56,7 +56,10 @@ impl Services {
         seen.dedup();
         seen.len() == claims.len()
             && seen.iter().all(|id| self.queue.contains(id))
-            && claims.iter().all(|claim| self.can_move_in(claim))
+            && claims.iter().all(|claim| {
+                self.volumes
+                    .can_occupy(claim, self.index_of(claim.instance))
+            })
     }
 
     /// Records the launch of a claimed instance.
@@ -71,7 +74,7 @@ impl Services {
         let id = claim.instance;
         let was = self.queue.remove(&id);
         assert!(was.is_some(), "instance {id:?} is placed without waiting");
-        self.move_in(claim, agent);
+        self.volumes.occupy(claim, self.index_of(id), agent);
         let spec = self.definition_of(id);
         let ready = spec.as_ref().is_none_or(|spec| spec.readiness.is_none());
         let containers = spec.iter().flat_map(|spec| spec.containers());
@@ -295,13 +298,13 @@ impl Services {
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);
         if now.plants.has(Plant::ForgetVolumeIndex)
-            && let Some(home) = self.home_of(id)
+            && let Some(home) = self.volumes.home_of(id)
         {
-            self.indexes.homes.remove(&home);
+            self.volumes.clear_home_index(home);
         }
         let index = self.index_of(id);
         self.remove_instance(id);
-        self.move_out(id, out);
+        self.volumes.vacate(id, out);
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
         if was_wanted && is_done && seen.state == TaskState::Finished {

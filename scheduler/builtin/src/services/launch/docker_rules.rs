@@ -109,14 +109,14 @@ pub(super) fn annotate(
     let is_here = |it: &Layer| AgentId::from(it.agent) == agent;
     let tasks = fallback::tasks(launch).iter_mut();
     for (task, (sidecar, demands)) in tasks.zip(containers(definition.spec)) {
-        let carry = definition.ledger.and_then(|it| {
+        let carry = definition.volumes.and_then(|it| {
             it.carry_source(service).filter(is_here)?;
             it.carry_over(service, sidecar)
         });
         if carry.is_some() || Settings::among(demands).docker_rules {
             let predecessor = definition
-                .ledger
-                .and_then(|it| it.predecessor(service, definition));
+                .volumes
+                .and_then(|it| it.predecessor(service, definition.index, definition.spec.config));
             let layer = KeptLayer {
                 index: definition.index.unwrap_or_default(),
                 config: definition.spec.config,
@@ -154,7 +154,7 @@ mod tests {
             configured: time,
             index: Some(index),
             delegation: None,
-            ledger: None,
+            volumes: None,
         };
         let (agent, info) = World::new(1).agents.list.remove(0);
         let (instance, resources) = (

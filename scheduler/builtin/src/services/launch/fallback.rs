@@ -67,7 +67,7 @@ pub(crate) fn launch(
                 Definition {
                     spec: &row.spec,
                     version,
-                    ledger: None,
+                    volumes: None,
                     ..definition
                 },
                 &ports,

@@ -21,7 +21,7 @@ use shoal_api::{
     TaskSpec, Timestamp, Value, host_ports,
 };
 
-use super::{Claim, Context, ServiceRow, Services};
+use super::{Claim, Context, ServiceRow, Services, Volumes};
 use crate::placement::FixedPorts;
 use crate::plan::Placement;
 use crate::spread::Spread;
@@ -70,7 +70,7 @@ pub(crate) struct Definition<'a> {
     /// What its tasks get for local overrides, once it is being placed.
     pub(crate) delegation: Option<Delegation<'a>>,
     /// Where its predecessor is recorded. A standby has none.
-    pub(crate) ledger: Option<&'a Services>,
+    pub(crate) volumes: Option<&'a Volumes>,
 }
 
 impl Definition<'_> {
@@ -94,7 +94,7 @@ impl Services {
             let index = identity.map(|identity| identity.index);
             let definition = Definition {
                 index,
-                ledger: Some(self),
+                volumes: Some(&self.volumes),
                 ..definition
             };
             (is_own && instance.placed().is_none()).then_some((id, definition))
@@ -120,7 +120,7 @@ impl Services {
         let (id, row) = self.service_of(instance)?;
         let mut definition = definitions_of(row).find(|it| it.configured == pending.configured)?;
         definition.index = self.index_of(instance);
-        definition.ledger = Some(self);
+        definition.volumes = Some(&self.volumes);
         definition.delegation = self.delegation((id, row), definition.configured, *now);
         Some((id, definition))
     }
@@ -140,7 +140,7 @@ pub(super) fn definitions_of(row: &ServiceRow) -> impl Iterator<Item = Definitio
         configured,
         index: None,
         delegation: None,
-        ledger: None,
+        volumes: None,
     })
 }
 

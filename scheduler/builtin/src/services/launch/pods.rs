@@ -237,7 +237,7 @@ mod tests {
         let definition = Definition {
             index: Some(0),
             delegation: None,
-            ledger: None,
+            volumes: None,
             spec,
             version: Timestamp::default(),
             configured: Timestamp::default(),

@@ -76,7 +76,7 @@ impl Standby<'_> {
             configured,
             index: Some(self.index),
             delegation: self.delegation,
-            ledger: None,
+            volumes: None,
         };
         let mut needs = Needs::service(spec);
         needs.avoided_ports = Some(self.avoided_ports);

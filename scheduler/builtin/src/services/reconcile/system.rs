@@ -167,15 +167,6 @@ impl Services {
         });
     }
 
-    /// The agent of each index that has volumes. No other agent gets such an index, even while this one is away.
-    fn volume_agents(&self, row: &ServiceRow) -> BTreeMap<u32, AgentId> {
-        let homes = self.homes_of(row.number);
-        let homes = homes.filter(|(_, home)| !home.doomed && row.goal.spec.is_resident());
-        homes
-            .filter_map(|(id, home)| Some((self.index_of_home(id)?, home.agent)))
-            .collect()
-    }
-
     fn layout(&self, row: &ServiceRow, now: Context<'_>) -> Layout {
         let mut layout = Layout {
             rows: BTreeMap::new(),
@@ -200,7 +191,7 @@ impl Services {
         let used = self.identified(row.number);
         let used = used.filter_map(|(.., identity)| Some(identity?.index));
         let used: BTreeSet<u32> = used.chain(stored.values().copied()).collect();
-        let volumes = self.volume_agents(row);
+        let volumes = self.volumes.volume_agents(row);
         let at_home: BTreeMap<AgentId, u32> = volumes
             .iter()
             .rev()

@@ -77,7 +77,7 @@ impl Services {
         if level1::ignores_restores(now.level) {
             return;
         }
-        self.doubt_transfers();
+        self.volumes.doubt_transfers();
         // An instance that waits in the backup may have been launched since. Its id must not be used again.
         let waiting: Vec<InstanceId> = self.queue.iter().map(|(id, _)| *id).collect();
         for id in waiting {

@@ -16,8 +16,8 @@ use crate::services::volumes::reservations::{held_by, is_home};
 use crate::services::volumes::transfers::copies::volume_path;
 use crate::services::volumes::transfers::{Subject, VolumeCopy};
 use crate::services::{
-    Consequence, ContainerRow, Context, Fate, HealthRow, HomeRow, INDEX_VARIABLE, InstanceRow,
-    Moment, Pace, Placed, Seen, ServiceRow, Services, Stage, level2,
+    Consequence, ContainerRow, Context, Fate, HealthRow, INDEX_VARIABLE, InstanceRow, Moment, Pace,
+    Placed, Seen, ServiceRow, Services, Stage, level2,
 };
 
 /// The `configured` time of every orphan. No definition has it, because versions are whole milliseconds.
@@ -175,27 +175,25 @@ impl Services {
             return;
         };
         let rival = self.homes_of(home.service).find(|(other, row)| {
-            *other != home && !row.doomed && index.is_some() && self.index_of_home(*other) == index
+            *other != home
+                && !row.doomed
+                && index.is_some()
+                && self.volumes.index_of_home(*other) == index
         });
         match rival.map(|(other, row)| (other, row.tenant)) {
             None => {}
             // The index got the orphan's volumes because it lost these, after the backup.
             Some((older, tenant)) if older < home && self.hold().is_some() => {
-                self.volumes.homes.retire(older);
+                self.volumes.retire(older);
                 match tenant {
                     Some(tenant) => self.end(tenant, out),
-                    None => self.wipe_home(older, out),
+                    None => self.volumes.wipe_home(older, out),
                 }
             }
             // The index may have written to both. The orphan's volumes stay on the agent for the operator.
             Some(_) => return,
         }
-        let row = HomeRow {
-            agent: orphan.agent,
-            tenant: Some(orphan.instance),
-            doomed: self.home(home).is_some_and(|row| row.doomed),
-        };
-        self.volumes.homes.insert(home, row);
+        self.volumes.adopt(home, orphan.agent, orphan.instance);
     }
 
     /// Marks an instance that ended between the backup and the restore, so that its end does not count as a failure.
@@ -245,7 +243,8 @@ impl Services {
             .tasks
             .iter()
             .find_map(|task| held_by(&task.resources));
-        let Some((home, row)) = home.and_then(|home| Some((home, *self.home(home)?))) else {
+        let Some((home, row)) = home.and_then(|home| Some((home, *self.volumes.home(home)?)))
+        else {
             return true;
         };
         let (subject, is_elsewhere) = (Subject::Home(home), row.agent != orphan.agent);
@@ -268,16 +267,16 @@ impl Services {
             let mut own = self.home_volumes(home, orphan.agent, fleet);
             own.retain(|it| used.contains(&it.terms));
             let copy = VolumeCopy::new(orphan.agent, &own, fleet);
-            self.supersede(&subject, orphan.agent, copy, fleet);
+            self.volumes.supersede(&subject, orphan.agent, copy, fleet);
             self.end(orphan.instance, out);
             return false;
         }
         for volume in &used {
-            self.reinstate_copy(&subject, orphan.agent, volume);
+            self.volumes.reinstate_copy(&subject, orphan.agent, volume);
         }
         let copy = VolumeCopy::new(row.agent, &others, fleet);
-        self.supersede(&subject, row.agent, copy, fleet);
-        self.volumes.homes.relocate(home, orphan.agent);
+        self.volumes.supersede(&subject, row.agent, copy, fleet);
+        self.volumes.relocate(home, orphan.agent);
         if self.volumes.transfers.can_restore(home) {
             self.note_snapshots(&subject, fleet);
         }

@@ -69,7 +69,7 @@ impl Services {
     /// The part of `free`, apart from disks, that is reserved beside volumes to which no service returns.
     pub fn ownerless_reservations(&self, free: &Resources) -> Resources {
         let is_ownerless = |home: InstanceId| {
-            self.home(home).is_none_or(|it| {
+            self.volumes.home(home).is_none_or(|it| {
                 !it.doomed && it.tenant.is_none() && !self.names.contains(&home.service)
             })
         };
@@ -220,9 +220,9 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         self.stop_removed(path, number, out);
-        let homes = self.homes_of(number).filter(|(_, row)| !row.doomed);
+        let homes = self.volumes.live_homes(number);
         for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
-            self.wiped(home);
+            self.volumes.remove_home(home);
         }
         self.mark_removed(number);
     }

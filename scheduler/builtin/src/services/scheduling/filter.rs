@@ -49,7 +49,11 @@ impl Services {
             let pins = rows.filter_map(|(index, row)| Some((index, row.agent?.into())));
             by_index.extend(pins.map(|(index, agent)| (index, Affinity::Only(agent))));
         }
-        if let Some((source, agent)) = self.carry_source(service).zip(self.carry_agent(service)) {
+        if let Some((source, agent)) = self
+            .volumes
+            .carry_source(service)
+            .zip(self.volumes.carry_agent(service))
+        {
             by_index
                 .entry(source.index)
                 .or_insert(Affinity::Only(agent));
@@ -176,7 +180,8 @@ impl Services {
         excluded: [&BTreeSet<AgentId>; 2],
         now: Context<'_>,
     ) {
-        let Some(layer) = self.predecessor(instance.service, definition) else {
+        let (index, config) = (definition.index, definition.spec.config);
+        let Some(layer) = self.volumes.predecessor(instance.service, index, config) else {
             return;
         };
         let agent = layer.agent.into();

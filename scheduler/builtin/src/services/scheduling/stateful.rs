@@ -32,7 +32,9 @@ pub(crate) fn place(
     homes.sort_by_key(|(home, _)| offered.contains_key(home));
     let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
     for (home, agent) in homes {
-        let own = by_index.entry(services.index_of_home(home)).or_default();
+        let own = by_index
+            .entry(services.volumes.index_of_home(home))
+            .or_default();
         own.push((home, agent));
     }
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
@@ -100,7 +102,11 @@ fn waiting_homes(
         let info = fleet.agent(*at);
         info.is_none_or(|info| has_data(&info.resources, *home))
     };
-    services.vacant(row.number).filter(is_there).collect()
+    services
+        .volumes
+        .vacant(row.number)
+        .filter(is_there)
+        .collect()
 }
 
 /// The vacant homes that a pending instance may return to, by agent.
@@ -116,7 +122,7 @@ pub(super) fn pending_homes(
     );
     let own = homes
         .into_iter()
-        .filter(|(home, _)| services.index_of_home(*home) == index);
+        .filter(|(home, _)| services.volumes.index_of_home(*home) == index);
     own.map(|(home, agent)| (agent, home)).collect()
 }
 

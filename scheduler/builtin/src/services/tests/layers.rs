@@ -163,7 +163,7 @@ fn a_carry_over_survives_a_refusal_and_a_rollback() {
             (number(&restored[0]), first.volumes)
         );
         world.place();
-        assert_eq!(world.services.carries.len(), 0);
+        assert_eq!(world.services.volumes.carry_count(), 0);
 
         // The volume has data of its own, which no later update may replace.
         world.set(&[("/web", old)]).unwrap();

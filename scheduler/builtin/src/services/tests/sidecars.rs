@@ -78,7 +78,13 @@ impl World {
 
     /// The index, the agent and the home of each placed instance.
     pub(super) fn homes(&self) -> Vec<(u32, u64, InstanceId)> {
-        self.column(|one| (one.index, one.agent, self.services.home_of(one.id).unwrap()))
+        self.column(|one| {
+            (
+                one.index,
+                one.agent,
+                self.services.volumes.home_of(one.id).unwrap(),
+            )
+        })
     }
 
     fn answer(&mut self, task: &Arc<str>, status: u16) {

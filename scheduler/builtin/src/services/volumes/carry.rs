@@ -11,15 +11,14 @@ use shoal_api::container::Settings;
 use shoal_api::layer::CarryOver;
 use shoal_api::named::{NamedMount, mounts};
 use shoal_api::{AgentId, InstanceId, ServiceRefusal, ServiceSpec, Timestamp};
-use shoal_ledger::{Proto, Table};
+use shoal_ledger::Proto;
 
 use super::layers::{Layer, containers};
 use crate::fleet::Fleet;
 use crate::placement::{ANY_INSTANCE, Filter, Needs, Target};
-use crate::services::{Fate, ServiceChange, ServiceRow, Services, keeps_layers, supports_level};
-
-/// Keyed by service number.
-pub(crate) type CarryTable = Table<u64, Proto<CarryRow>>;
+use crate::services::{
+    Fate, ServiceChange, ServiceRow, Services, Volumes, keeps_layers, supports_level,
+};
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct CarryRow {
@@ -94,196 +93,7 @@ pub(crate) fn gains(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Gain> {
     all
 }
 
-impl Services {
-    /// The carry-overs of a user's change. Refuses one that could not succeed.
-    pub(crate) fn plan_carries(
-        &self,
-        changes: &[ServiceChange],
-        version: Timestamp,
-        fleet: &dyn Fleet,
-    ) -> Result<Vec<Planned>, ServiceRefusal> {
-        let (mut all, mut claimed) = (Vec::new(), BTreeMap::new());
-        for ServiceChange {
-            service, wanted, ..
-        } in changes
-        {
-            let new = wanted
-                .spec()
-                .filter(|it| it.instances > 0 && keeps_layers(it));
-            let Some((row, new)) = self.service(service).zip(new) else {
-                continue;
-            };
-            let Some(plan) = self.plan_carry(row, new, version) else {
-                continue;
-            };
-            let (agent, mut obstacle) = (plan.source.agent, self.carry_obstacle(&plan, new, fleet));
-            for gain in plan.volumes.iter().filter(|it| it.created.is_some()) {
-                if *claimed.entry(gain.name.clone()).or_insert(agent) != agent {
-                    obstacle = Some("a service on another agent gains the same volume; update the one with the data first".to_owned());
-                }
-            }
-            if let Some((why, Gain { path, name, .. })) = obstacle.zip(plan.volumes.first()) {
-                let message = format!(
-                    "service '{service}' may hold data in {path}, which cannot be carried over to the volume {name}: \
-                     {why}. To discard the data, run `shoal stop {service}` and apply again"
-                );
-                return Err(ServiceRefusal::Volume(message.into()));
-            }
-            all.push(plan);
-        }
-        Ok(all)
-    }
-
-    fn plan_carry(
-        &self,
-        row: &ServiceRow,
-        new: &ServiceSpec,
-        version: Timestamp,
-    ) -> Option<Planned> {
-        let (source, old) = self.holder(row)?;
-        let earlier = self
-            .carries
-            .get(&row.number)
-            .into_iter()
-            .flat_map(|it| &it.0.volumes);
-        let earlier = Vec::from_iter(earlier.filter(|it| self.is_fillable(it, source)));
-        let mut volumes = gains(old, new);
-        if volumes.is_empty() && self.carry_source(row.number).is_none() {
-            return None;
-        }
-        for gain in &mut volumes {
-            gain.created = match self.volumes.named.get(&gain.name) {
-                None => Some(version.as_nanos().unsigned_abs()),
-                Some(_) => earlier
-                    .iter()
-                    .find(|it| it.name == gain.name)
-                    .and_then(|it| it.created),
-            };
-        }
-        // The agent copies the data of these back.
-        let dropped = Vec::from_iter(
-            earlier
-                .into_iter()
-                .filter(|it| !volumes.contains(it))
-                .cloned(),
-        );
-        volumes.extend(dropped);
-        let users = new
-            .users()
-            .map(|it| it.unwrap_or_default().to_owned())
-            .collect();
-        Some(Planned {
-            service: row.number,
-            source,
-            volumes,
-            users,
-        })
-    }
-
-    /// The layer with the data of a single instance, and its definition.
-    fn holder<'a>(&'a self, row: &'a ServiceRow) -> Option<(Layer, &'a ServiceSpec)> {
-        let defined = |layer: Layer| {
-            let (id, _) = self.service_of(InstanceId {
-                service: row.number,
-                number: 0,
-            })?;
-            let versions = self.versions(id).map(|(_, it)| &it.spec);
-            let mut all = versions.chain(row.goal.former.as_ref().map(|it| &it.spec));
-            Some((layer, &**all.find(|it| it.config == layer.config)?))
-        };
-        if let Some(source) = self.carry_source(row.number) {
-            return defined(source);
-        }
-        if row.goal.instances > 1 {
-            return None;
-        }
-        let mut all = self.instances_of(row.number);
-        match all.find(|(_, it)| {
-            it.placed()
-                .is_some_and(|it| it.fate == Fate::Stays && it.started.is_some())
-        }) {
-            Some((id, _)) => self.layer_of(id),
-            None => defined(self.layers_of(row.number).next()?),
-        }
-    }
-
-    fn carry_obstacle(
-        &self,
-        plan: &Planned,
-        new: &ServiceSpec,
-        fleet: &dyn Fleet,
-    ) -> Option<String> {
-        let agent = plan.source.agent.into();
-        let Some(info) = fleet.agent(agent).filter(|_| fleet.is_schedulable(agent)) else {
-            return Some(
-                "its agent is disconnected, cordoned or out of disk space; see `shoal agents`"
-                    .to_owned(),
-            );
-        };
-        let name = &info.name;
-        if !supports_level(info, new.task_level()) {
-            return Some(format!(
-                "its agent {name} runs release {}; upgrade that agent",
-                info.version
-            ));
-        }
-        plan.volumes.iter().find(|it| it.created.is_some())?;
-        if new.instances > 1 {
-            return Some("the update also adds instances; add them in a later update".to_owned());
-        }
-        let mut instances = self.instances_of(plan.service);
-        let replaced = instances.find(|(_, it)| it.placed().is_some_and(|it| it.agent == agent));
-        let free = fleet.available(agent, replaced.map(|(id, _)| id));
-        let filter = Filter::new(Needs::service(new), fleet, []);
-        // `check_room` covers the reservation of an instance with sized volumes.
-        if !filter.allows(ANY_INSTANCE, agent, info) {
-            Some(format!(
-                "its constraints or its other volumes exclude its agent {name}; change those in a later update"
-            ))
-        } else if self.homes_of(plan.service).next().is_none()
-            && filter
-                .fit(ANY_INSTANCE, &Target { agent, info, free })
-                .is_none()
-        {
-            Some(format!(
-                "its agent {name} has no room for the new definition; free resources there"
-            ))
-        } else {
-            None
-        }
-    }
-
-    /// Records carry-overs, and binds their new volumes.
-    pub(crate) fn begin_carries(&mut self, all: Vec<Planned>) {
-        for Planned {
-            service,
-            source,
-            volumes,
-            users,
-        } in all
-        {
-            let users = Vec::from_iter(users.iter().map(String::as_str));
-            for gain in &volumes {
-                if let Some(created) = gain.created {
-                    self.volumes
-                        .named
-                        .bind(&gain.name, source.agent.into(), created, &users);
-                }
-            }
-            self.carries.insert(
-                service,
-                Proto(CarryRow {
-                    source: Some(source),
-                    volumes,
-                }),
-            );
-            self.record_layer(InstanceId {
-                service,
-                number: source.instance,
-            });
-        }
-    }
-
+impl Volumes {
     /// Ends the carry-over of a service that has reached `spec`. The volumes that it mounts are never filled again.
     pub(super) fn finish_carry(&mut self, service: u64, spec: &ServiceSpec) {
         let Some(mut volumes) = self.carries.get(&service).map(|it| it.0.volumes.clone()) else {
@@ -306,7 +116,7 @@ impl Services {
 
     /// Whether a volume is still the copy that a carry-over created, on the agent of `source`.
     fn is_fillable(&self, gain: &Gain, source: Layer) -> bool {
-        let binding = self.volumes.named.get(&gain.name);
+        let binding = self.named.get(&gain.name);
         binding.is_some_and(|it| {
             Some(it.created) == gain.created && it.agent == AgentId::from(source.agent)
         })
@@ -373,5 +183,197 @@ impl Services {
             .into_iter()
             .filter_map(|it| self.carry_over(row.number, it))
             .collect()
+    }
+}
+
+impl Services {
+    /// The carry-overs of a user's change. Refuses one that could not succeed.
+    pub(crate) fn plan_carries(
+        &self,
+        changes: &[ServiceChange],
+        version: Timestamp,
+        fleet: &dyn Fleet,
+    ) -> Result<Vec<Planned>, ServiceRefusal> {
+        let (mut all, mut claimed) = (Vec::new(), BTreeMap::new());
+        for ServiceChange {
+            service, wanted, ..
+        } in changes
+        {
+            let new = wanted
+                .spec()
+                .filter(|it| it.instances > 0 && keeps_layers(it));
+            let Some((row, new)) = self.service(service).zip(new) else {
+                continue;
+            };
+            let Some(plan) = self.plan_carry(row, new, version) else {
+                continue;
+            };
+            let (agent, mut obstacle) = (plan.source.agent, self.carry_obstacle(&plan, new, fleet));
+            for gain in plan.volumes.iter().filter(|it| it.created.is_some()) {
+                if *claimed.entry(gain.name.clone()).or_insert(agent) != agent {
+                    obstacle = Some("a service on another agent gains the same volume; update the one with the data first".to_owned());
+                }
+            }
+            if let Some((why, Gain { path, name, .. })) = obstacle.zip(plan.volumes.first()) {
+                let message = format!(
+                    "service '{service}' may hold data in {path}, which cannot be carried over to the volume {name}: \
+                     {why}. To discard the data, run `shoal stop {service}` and apply again"
+                );
+                return Err(ServiceRefusal::Volume(message.into()));
+            }
+            all.push(plan);
+        }
+        Ok(all)
+    }
+
+    fn plan_carry(
+        &self,
+        row: &ServiceRow,
+        new: &ServiceSpec,
+        version: Timestamp,
+    ) -> Option<Planned> {
+        let (source, old) = self.holder(row)?;
+        let earlier = self
+            .volumes
+            .carries
+            .get(&row.number)
+            .into_iter()
+            .flat_map(|it| &it.0.volumes);
+        let earlier = Vec::from_iter(earlier.filter(|it| self.volumes.is_fillable(it, source)));
+        let mut volumes = gains(old, new);
+        if volumes.is_empty() && self.volumes.carry_source(row.number).is_none() {
+            return None;
+        }
+        for gain in &mut volumes {
+            gain.created = match self.volumes.named.get(&gain.name) {
+                None => Some(version.as_nanos().unsigned_abs()),
+                Some(_) => earlier
+                    .iter()
+                    .find(|it| it.name == gain.name)
+                    .and_then(|it| it.created),
+            };
+        }
+        // The agent copies the data of these back.
+        let dropped = Vec::from_iter(
+            earlier
+                .into_iter()
+                .filter(|it| !volumes.contains(it))
+                .cloned(),
+        );
+        volumes.extend(dropped);
+        let users = new
+            .users()
+            .map(|it| it.unwrap_or_default().to_owned())
+            .collect();
+        Some(Planned {
+            service: row.number,
+            source,
+            volumes,
+            users,
+        })
+    }
+
+    /// The layer with the data of a single instance, and its definition.
+    fn holder<'a>(&'a self, row: &'a ServiceRow) -> Option<(Layer, &'a ServiceSpec)> {
+        let defined = |layer: Layer| {
+            let (id, _) = self.service_of(InstanceId {
+                service: row.number,
+                number: 0,
+            })?;
+            let versions = self.versions(id).map(|(_, it)| &it.spec);
+            let mut all = versions.chain(row.goal.former.as_ref().map(|it| &it.spec));
+            Some((layer, &**all.find(|it| it.config == layer.config)?))
+        };
+        if let Some(source) = self.volumes.carry_source(row.number) {
+            return defined(source);
+        }
+        if row.goal.instances > 1 {
+            return None;
+        }
+        let mut all = self.instances_of(row.number);
+        match all.find(|(_, it)| {
+            it.placed()
+                .is_some_and(|it| it.fate == Fate::Stays && it.started.is_some())
+        }) {
+            Some((id, _)) => self.layer_of(id),
+            None => defined(self.volumes.layers_of(row.number).next()?),
+        }
+    }
+
+    fn carry_obstacle(
+        &self,
+        plan: &Planned,
+        new: &ServiceSpec,
+        fleet: &dyn Fleet,
+    ) -> Option<String> {
+        let agent = plan.source.agent.into();
+        let Some(info) = fleet.agent(agent).filter(|_| fleet.is_schedulable(agent)) else {
+            return Some(
+                "its agent is disconnected, cordoned or out of disk space; see `shoal agents`"
+                    .to_owned(),
+            );
+        };
+        let name = &info.name;
+        if !supports_level(info, new.task_level()) {
+            return Some(format!(
+                "its agent {name} runs release {}; upgrade that agent",
+                info.version
+            ));
+        }
+        plan.volumes.iter().find(|it| it.created.is_some())?;
+        if new.instances > 1 {
+            return Some("the update also adds instances; add them in a later update".to_owned());
+        }
+        let mut instances = self.instances_of(plan.service);
+        let replaced = instances.find(|(_, it)| it.placed().is_some_and(|it| it.agent == agent));
+        let free = fleet.available(agent, replaced.map(|(id, _)| id));
+        let filter = Filter::new(Needs::service(new), fleet, []);
+        // `check_room` covers the reservation of an instance with sized volumes.
+        if !filter.allows(ANY_INSTANCE, agent, info) {
+            Some(format!(
+                "its constraints or its other volumes exclude its agent {name}; change those in a later update"
+            ))
+        } else if self.homes_of(plan.service).next().is_none()
+            && filter
+                .fit(ANY_INSTANCE, &Target { agent, info, free })
+                .is_none()
+        {
+            Some(format!(
+                "its agent {name} has no room for the new definition; free resources there"
+            ))
+        } else {
+            None
+        }
+    }
+
+    /// Records carry-overs, and binds their new volumes.
+    pub(crate) fn begin_carries(&mut self, all: Vec<Planned>) {
+        for Planned {
+            service,
+            source,
+            volumes,
+            users,
+        } in all
+        {
+            let users = Vec::from_iter(users.iter().map(String::as_str));
+            for gain in &volumes {
+                if let Some(created) = gain.created {
+                    self.volumes
+                        .named
+                        .bind(&gain.name, source.agent.into(), created, &users);
+                }
+            }
+            self.volumes.carries.insert(
+                service,
+                Proto(CarryRow {
+                    source: Some(source),
+                    volumes,
+                }),
+            );
+            self.record_layer(InstanceId {
+                service,
+                number: source.instance,
+            });
+        }
     }
 }

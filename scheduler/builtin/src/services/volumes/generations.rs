@@ -1,56 +1,17 @@
 //! The generations of volumes, from format level 4. A volume that has never changed its agent has no row.
 
 use shoal_api::site_volumes::VolumeGeneration;
-use shoal_ledger::{Proto, Table};
+use shoal_ledger::Proto;
 
 use super::transfers::Subject;
 use crate::Fleet;
-use crate::services::snapshot::tables;
-use crate::services::{Services, section};
+use crate::services::Volumes;
 
-const TABLE: u16 = 71;
-
-/// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
-#[derive(Clone, Debug)]
-pub(crate) struct Generations {
-    rows: Table<String, Proto<VolumeGeneration>>,
-}
-
-impl Default for Generations {
-    fn default() -> Generations {
-        Generations {
-            rows: Table::new(section(TABLE)),
-        }
-    }
-}
-
-tables!(Generations: rows = TABLE);
-
-impl Generations {
-    pub fn store(&mut self, generation: VolumeGeneration) {
-        self.rows
-            .insert(generation.subject.clone(), Proto(generation));
-    }
-
-    pub fn forget(&mut self, subject: &Subject) {
-        self.rows.remove(&subject.key());
-    }
-
-    pub fn subjects(&self) -> impl Iterator<Item = Subject> {
-        self.rows.iter().map(|(key, _)| Subject::parse(key))
-    }
-}
-
-impl Services {
+impl Volumes {
     /// The current generation of a subject. Its owner is node 0 if the agent is not registered.
     pub fn generation_of(&self, subject: &Subject, fleet: &dyn Fleet) -> Option<VolumeGeneration> {
-        let (key, agent, named) = (subject.key(), self.agent_of(subject)?, &self.volumes.named);
-        let stored = self
-            .volumes
-            .generations
-            .rows
-            .get(&key)
-            .map(|it| it.0.clone());
+        let (key, agent, named) = (subject.key(), self.agent_of(subject)?, &self.named);
+        let stored = self.generations.get(&key).map(|it| it.0.clone());
         Some(VolumeGeneration {
             origin: named.origin(&key).unwrap_or_default(),
             owner: fleet
@@ -61,5 +22,11 @@ impl Services {
             subject: key,
             ..stored.unwrap_or_default()
         })
+    }
+
+    pub(super) fn store_generation(&mut self, generation: VolumeGeneration) {
+        let key = generation.subject.clone();
+        debug_assert!(self.exists(&key), "volume {key} does not exist");
+        self.generations.insert(key, Proto(generation));
     }
 }

@@ -1,16 +1,18 @@
 //! The table of homes. A *home* is the reservation and the sized volumes of one instance index on one agent.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use shoal_api::{AgentId, InstanceId};
-use shoal_ledger::{Row, Table};
+use shoal_api::{AgentId, InstanceId, Timestamp};
+use shoal_ledger::{Proto, Row};
 
 use super::reservations::has_data;
+use super::transfers::Subject;
 use crate::fleet::Fleet;
-use crate::services::snapshot::tables;
-use crate::services::{Claim, Consequence, Due, Moment, Services, section};
+use crate::services::row::ids_of;
+use crate::services::{Claim, Consequence, Due, Moment, ServiceRow, Services, Volumes};
 
 /// The delay before retrying to destroy volumes whose agent is unavailable. Source: ours.
 const WIPE_AGAIN: Duration = Duration::from_secs(30);
@@ -28,71 +30,55 @@ pub struct HomeRow {
 
 impl Row for HomeRow {}
 
-#[derive(Clone, Debug)]
-pub(crate) struct Homes {
-    rows: Table<InstanceId, HomeRow>,
+/// The index of a home.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(super) struct HomeIndexRow {
+    #[prost(uint32, tag = "1")]
+    index: u32,
+    /// When a scale-down last released the index, in nanoseconds since 1970.
+    #[prost(int64, tag = "2")]
+    released: i64,
 }
 
-impl Default for Homes {
-    fn default() -> Homes {
-        Homes {
-            rows: Table::new(section(13)),
-        }
-    }
-}
-
-tables!(Homes: rows = 13);
-
-impl Homes {
-    pub fn get(&self, home: &InstanceId) -> Option<&HomeRow> {
-        self.rows.get(home)
+impl Volumes {
+    /// The index that a home belongs to. `None` at format level 1.
+    pub fn index_of_home(&self, home: InstanceId) -> Option<u32> {
+        self.home_indexes.get(&home).map(|row| row.0.index)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&InstanceId, &HomeRow)> {
-        self.rows.iter()
+    pub(crate) fn set_home_index(&mut self, home: InstanceId, index: u32) {
+        debug_assert!(self.home(home).is_some(), "{home:?} is no home");
+        let row = HomeIndexRow { index, released: 0 };
+        self.home_indexes.insert(home, Proto(row));
     }
 
-    pub fn of_service(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
-        let id = |number| InstanceId { service, number };
-        self.rows
-            .range(id(0)..=id(u64::MAX))
-            .map(|(id, row)| (*id, row))
+    /// The agent of each index that has volumes. No other agent gets such an index, even while this one is away.
+    pub(crate) fn volume_agents(&self, row: &ServiceRow) -> BTreeMap<u32, AgentId> {
+        let homes = self.homes_of(row.number);
+        let homes = homes.filter(|(_, home)| !home.doomed && row.goal.spec.is_resident());
+        homes
+            .filter_map(|(id, home)| Some((self.index_of_home(id)?, home.agent)))
+            .collect()
     }
 
-    pub fn count(&self) -> usize {
-        self.rows.len()
+    pub(crate) fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
+        let rows = self.homes.range(ids_of(service));
+        rows.map(|(id, row)| (*id, row))
     }
 
-    pub fn insert(&mut self, home: InstanceId, row: HomeRow) {
-        self.rows.insert(home, row);
+    pub fn home(&self, home: InstanceId) -> Option<&HomeRow> {
+        self.homes.get(&home)
     }
 
-    /// Marks a home for removal.
-    pub fn retire(&mut self, home: InstanceId) {
-        self.rows.update(&home, |row| row.doomed = true);
+    pub fn has_homes(&self) -> bool {
+        !self.homes.is_empty()
     }
 
-    /// Makes the copy on another agent the authoritative one.
-    pub fn relocate(&mut self, home: InstanceId, agent: AgentId) {
-        self.rows.update(&home, |row| row.agent = agent);
-    }
-
-    /// Records that the instance in a home has ended.
-    pub fn vacate(&mut self, home: InstanceId) -> Option<HomeRow> {
-        self.rows.update(&home, |row| {
-            row.tenant = None;
-            *row
-        })
-    }
-
-    pub(crate) fn remove(&mut self, home: InstanceId) {
-        self.rows.remove(&home);
-    }
-}
-
-impl Services {
-    pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
-        self.volumes.homes.of_service(service)
+    /// The home that an instance occupies.
+    pub fn home_of(&self, instance: InstanceId) -> Option<InstanceId> {
+        let mut all = self.homes_of(instance.service);
+        let own = all.find(|(_, row)| row.tenant == Some(instance));
+        own.map(|(home, _)| home)
     }
 
     /// The homes without a tenant that are not marked for removal.
@@ -102,6 +88,148 @@ impl Services {
         vacant.map(|(id, row)| (id, row.agent))
     }
 
+    /// Whether the home of a claim is new, or is vacant, unlocked and of the instance's index.
+    pub(crate) fn can_occupy(&self, claim: &Claim, index: Option<u32>) -> bool {
+        let home = claim.home.and_then(|home| self.homes.get(&home));
+        let owner = claim.home.and_then(|home| self.index_of_home(home));
+        let is_own = owner.is_none() || owner == index;
+        let is_locked = claim.home.is_some_and(|home| self.transfers.locks(home));
+        is_own && !is_locked && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
+    }
+
+    pub(crate) fn occupy(&mut self, claim: &Claim, index: Option<u32>, agent: AgentId) {
+        if let Some(home) = claim.home {
+            let row = HomeRow {
+                agent,
+                tenant: Some(claim.instance),
+                doomed: false,
+            };
+            self.homes.insert(home, row);
+            if let Some(index) = index {
+                self.set_home_index(home, index);
+            }
+        }
+    }
+
+    /// Vacates the home of a removed instance, and destroys it if it is marked for removal.
+    pub(crate) fn vacate(&mut self, instance: InstanceId, out: &mut Vec<Consequence>) {
+        let Some(home) = self.home_of(instance) else {
+            return;
+        };
+        self.homes.update(&home, |row| row.tenant = None);
+        self.wipe_home(home, out);
+    }
+
+    /// Marks the home of an instance for removal once the instance has stopped.
+    pub(crate) fn retire_home_of(&mut self, instance: InstanceId) {
+        if let Some(home) = self.home_of(instance) {
+            self.retire(home);
+        }
+    }
+
+    /// Destroys all homes of a service, each as soon as it is vacant.
+    pub(crate) fn retire_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
+        let all: Vec<InstanceId> = self.homes_of(service).map(|(home, _)| home).collect();
+        for home in all {
+            self.retire(home);
+            self.wipe_home(home, out);
+        }
+    }
+
+    /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
+    pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
+        let there = self.homes.iter().filter(|(_, row)| row.agent == agent);
+        let there = there.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
+        let there: Vec<InstanceId> = there.map(|(home, _)| *home).collect();
+        for home in there {
+            self.retire(home);
+            self.wipe_home(home, out);
+        }
+    }
+
+    /// Requests the destruction of a home, if it is vacant and marked for removal.
+    pub(crate) fn wipe_home(&self, home: InstanceId, out: &mut Vec<Consequence>) {
+        let row = self.homes.get(&home);
+        let empty = row.filter(|row| row.doomed && row.tenant.is_none());
+        out.extend(empty.map(|row| Consequence::Wipe(home, row.agent)));
+    }
+
+    /// Marks for removal a home that was created, perhaps in part, for a launch that failed.
+    pub fn abandon_home(&mut self, home: InstanceId, agent: AgentId) {
+        let row = HomeRow {
+            agent,
+            tenant: None,
+            doomed: true,
+        };
+        self.homes.insert(home, row);
+    }
+
+    /// Drops the rows of a home whose volumes and reservation are gone.
+    pub fn remove_home(&mut self, home: InstanceId) {
+        self.homes.remove(&home);
+        self.clear_home_index(home);
+        self.generations.remove(&Subject::Home(home).key());
+        self.trash.unlabel(home);
+        self.transfers.forget(&Subject::Home(home));
+    }
+
+    pub(crate) fn homes(&self) -> impl Iterator<Item = (&InstanceId, &HomeRow)> {
+        self.homes.iter()
+    }
+
+    /// The homes of a service that are not marked for removal.
+    pub(crate) fn live_homes(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
+        self.homes_of(service).filter(|(_, row)| !row.doomed)
+    }
+
+    /// Marks a home for removal.
+    pub(crate) fn retire(&mut self, home: InstanceId) {
+        self.homes.update(&home, |row| row.doomed = true);
+    }
+
+    /// Makes the copy on another agent the authoritative one.
+    pub(crate) fn relocate(&mut self, home: InstanceId, agent: AgentId) {
+        self.homes.update(&home, |row| row.agent = agent);
+    }
+
+    /// Records an orphan as the tenant of a home. A mark for removal stays.
+    pub(crate) fn adopt(&mut self, home: InstanceId, agent: AgentId, orphan: InstanceId) {
+        let row = HomeRow {
+            agent,
+            tenant: Some(orphan),
+            doomed: self.home(home).is_some_and(|row| row.doomed),
+        };
+        self.homes.insert(home, row);
+    }
+
+    pub(crate) fn has_unindexed_homes(&self) -> bool {
+        self.homes.len() != self.home_indexes.len()
+    }
+
+    pub(crate) fn clear_home_index(&mut self, home: InstanceId) {
+        self.home_indexes.remove(&home);
+    }
+
+    /// Records when a scale-down released the homes of these indexes.
+    pub(crate) fn mark_released(&mut self, service: u64, indexes: &BTreeSet<u32>, now: Timestamp) {
+        let homes = self.home_indexes.range(ids_of(service));
+        let homes = homes.filter(|(_, row)| indexes.contains(&row.0.index));
+        for home in Vec::from_iter(homes.map(|(home, _)| *home)) {
+            let stamp = |row: &mut Proto<HomeIndexRow>| row.0.released = now.as_nanos();
+            self.home_indexes.update(&home, stamp);
+        }
+    }
+
+    /// The indexes of a service that have a home, the most recently released first.
+    pub(crate) fn reusable_indexes(&self, service: u64) -> impl Iterator<Item = u32> {
+        let homes = self.live_homes(service);
+        let mut rows = Vec::from_iter(homes.filter_map(|(home, _)| self.home_indexes.get(&home)));
+        rows.sort_by_key(|row| (Reverse(row.0.released), row.0.index));
+        rows.into_iter().map(|row| row.0.index)
+    }
+}
+
+impl Services {
     /// The indexes that must not get new volumes. Theirs are in use, or exist in a restored cluster, where a service
     /// may have taken over volumes that are too small for its definition.
     pub fn indexes_with_volumes(&self, service: u64, fleet: &dyn Fleet) -> BTreeSet<u32> {
@@ -114,112 +242,7 @@ impl Services {
             !row.doomed
                 && (row.tenant.is_some() || (self.was_restored() && exists(*home, row.agent)))
         });
-        (homes.filter_map(|(home, _)| self.index_of_home(home))).collect()
-    }
-
-    /// Whether the home of a claim is new, or is vacant, unlocked and of the instance's index.
-    pub(crate) fn can_move_in(&self, claim: &Claim) -> bool {
-        let home = claim.home.and_then(|home| self.volumes.homes.get(&home));
-        let index = claim.home.and_then(|home| self.index_of_home(home));
-        let is_own = index.is_none() || index == self.index_of(claim.instance);
-        let is_locked = claim
-            .home
-            .is_some_and(|home| self.volumes.transfers.locks(home));
-        is_own && !is_locked && home.is_none_or(|row| row.tenant.is_none() && !row.doomed)
-    }
-
-    pub(crate) fn move_in(&mut self, claim: &Claim, agent: AgentId) {
-        if let Some(home) = claim.home {
-            let row = HomeRow {
-                agent,
-                tenant: Some(claim.instance),
-                doomed: false,
-            };
-            self.volumes.homes.insert(home, row);
-            if let Some(index) = self.index_of(claim.instance) {
-                self.set_home_index(home, index);
-            }
-        }
-    }
-
-    /// Vacates the home of a removed instance, and destroys it if it is marked for removal.
-    pub(crate) fn move_out(&mut self, instance: InstanceId, out: &mut Vec<Consequence>) {
-        let Some(home) = self.home_of(instance) else {
-            return;
-        };
-        let left = self.volumes.homes.vacate(home);
-        let left = left.filter(|row| row.doomed);
-        out.extend(left.map(|row| Consequence::Wipe(home, row.agent)));
-    }
-
-    /// The home that an instance occupies.
-    pub fn home_of(&self, instance: InstanceId) -> Option<InstanceId> {
-        let mut all = self.homes_of(instance.service);
-        let own = all.find(|(_, row)| row.tenant == Some(instance));
-        own.map(|(home, _)| home)
-    }
-
-    /// Marks the home of an instance for removal once the instance has stopped.
-    pub(crate) fn doom_home_of(&mut self, instance: InstanceId) {
-        if let Some(home) = self.home_of(instance) {
-            self.volumes.homes.retire(home);
-        }
-    }
-
-    /// Destroys all homes of a service, each as soon as it is vacant.
-    pub(crate) fn doom_homes(&mut self, service: u64, out: &mut Vec<Consequence>) {
-        let all: Vec<InstanceId> = self.homes_of(service).map(|(home, _)| home).collect();
-        for home in all {
-            self.volumes.homes.retire(home);
-            self.wipe_home(home, out);
-        }
-    }
-
-    /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
-    pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
-        let there = self
-            .volumes
-            .homes
-            .iter()
-            .filter(|(_, row)| row.agent == agent);
-        let there =
-            there.filter(|(home, row)| row.doomed || !self.volumes.transfers.can_restore(**home));
-        let there: Vec<InstanceId> = there.map(|(home, _)| *home).collect();
-        for home in there {
-            self.volumes.homes.retire(home);
-            self.wipe_home(home, out);
-        }
-    }
-
-    /// Requests the destruction of a home, if it is vacant and marked for removal.
-    pub(crate) fn wipe_home(&mut self, home: InstanceId, out: &mut Vec<Consequence>) {
-        let row = self.volumes.homes.get(&home);
-        let empty = row.filter(|row| row.doomed && row.tenant.is_none());
-        out.extend(empty.map(|row| Consequence::Wipe(home, row.agent)));
-    }
-
-    /// Marks for removal a home that was created, perhaps in part, for a launch that failed.
-    pub fn abandoned(&mut self, home: InstanceId, agent: AgentId) {
-        let row = HomeRow {
-            agent,
-            tenant: None,
-            doomed: true,
-        };
-        self.volumes.homes.insert(home, row);
-    }
-
-    pub fn has_homes(&self) -> bool {
-        self.volumes.homes.count() > 0
-    }
-
-    pub fn home(&self, home: InstanceId) -> Option<&HomeRow> {
-        self.volumes.homes.get(&home)
-    }
-
-    /// Drops the rows of a home whose volumes and reservation are gone.
-    pub fn wiped(&mut self, home: InstanceId) {
-        self.volumes.forget_home(home);
-        self.indexes.homes.remove(&home);
+        (homes.filter_map(|(home, _)| self.volumes.index_of_home(home))).collect()
     }
 
     /// Schedules another attempt to destroy a home.

@@ -8,15 +8,11 @@ use std::sync::Arc;
 use shoal_api::container::Settings;
 use shoal_api::task::Demand;
 use shoal_api::{InstanceId, ServiceSpec};
-use shoal_ledger::{Proto, Table};
+use shoal_ledger::Proto;
 
 use crate::limits::LAYERS_PER_INDEX;
-use crate::services::launch::Definition;
 use crate::services::row::AgentRef;
-use crate::services::{Goal, Pace, Services};
-
-/// Keyed by service number and index.
-pub(crate) type LayerTable = Table<(u64, u32), Proto<LayersRow>>;
+use crate::services::{Goal, Pace, Services, Volumes};
 
 /// The layers of one index, the oldest first: one for each definition since the last successful deployment.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -61,6 +57,31 @@ impl Goal {
     }
 }
 
+impl Volumes {
+    /// The layers of all indexes of a service.
+    pub(super) fn layers_of(&self, service: u64) -> impl Iterator<Item = Layer> {
+        let rows = self.kept_layers.range((service, 0)..=(service, u32::MAX));
+        rows.flat_map(|(_, row)| row.0.layers.iter().copied())
+    }
+
+    /// The layer that a pending instance would continue.
+    pub(crate) fn predecessor(
+        &self,
+        service: u64,
+        index: Option<u32>,
+        config: u64,
+    ) -> Option<Layer> {
+        let Proto(row) = self.kept_layers.get(&(service, index?))?;
+        let mut all = row.layers.iter().copied();
+        all.find(|it| it.config == config)
+    }
+
+    pub(super) fn remove_layers(&mut self, service: u64) {
+        self.kept_layers
+            .remove_range(&((service, 0)..(service + 1, 0)));
+    }
+}
+
 impl Services {
     /// The layer and the definition of a placed instance.
     pub(super) fn layer_of(&self, id: InstanceId) -> Option<(Layer, &ServiceSpec)> {
@@ -78,12 +99,12 @@ impl Services {
 
     /// Records the layer of an instance that has started, if its agent keeps it.
     pub(crate) fn record_layer(&mut self, id: InstanceId) {
-        let is_kept = |spec| keeps_layers(spec) || self.carry_source(id.service).is_some();
+        let is_kept = |spec| keeps_layers(spec) || self.volumes.carry_source(id.service).is_some();
         let Some((new, _)) = self.layer_of(id).filter(|(_, spec)| is_kept(spec)) else {
             return;
         };
         let key = (id.service, new.index);
-        let known = self.kept_layers.get(&key);
+        let known = self.volumes.kept_layers.get(&key);
         let mut layers = known.map(|row| row.0.layers.clone()).unwrap_or_default();
         match layers.iter_mut().find(|it| it.config == new.config) {
             Some(own) if own.instance > new.instance => {}
@@ -94,20 +115,9 @@ impl Services {
             // A rollback returns to the first.
             layers.remove(1);
         }
-        self.kept_layers.insert(key, Proto(LayersRow { layers }));
-    }
-
-    /// The layers of all indexes of a service.
-    pub(super) fn layers_of(&self, service: u64) -> impl Iterator<Item = Layer> {
-        let rows = self.kept_layers.range((service, 0)..=(service, u32::MAX));
-        rows.flat_map(|(_, row)| row.0.layers.iter().copied())
-    }
-
-    /// The layer that a pending instance would continue.
-    pub(crate) fn predecessor(&self, service: u64, definition: Definition<'_>) -> Option<Layer> {
-        let Proto(row) = self.kept_layers.get(&(service, definition.index?))?;
-        let mut all = row.layers.iter().copied();
-        all.find(|it| it.config == definition.spec.config)
+        self.volumes
+            .kept_layers
+            .insert(key, Proto(LayersRow { layers }));
     }
 
     /// Forgets the layers that a successful deployment has replaced or scaled away. A scale to 0 forgets nothing.
@@ -120,23 +130,20 @@ impl Services {
             is_done.then(|| (row.number, Arc::clone(&row.spec), has_finished))
         });
         for (service, spec, has_finished) in Vec::from_iter(done) {
-            self.finish_carry(service, &spec);
-            let kept = Vec::from_iter(self.layers_of(service).filter(|it| {
+            self.volumes.finish_carry(service, &spec);
+            let kept = Vec::from_iter(self.volumes.layers_of(service).filter(|it| {
                 let is_active = has_finished || self.indexes.active.contains(&(service, it.index));
                 is_active && it.config == spec.config && keeps_layers(&spec)
             }));
-            self.remove_layers(service);
+            self.volumes.remove_layers(service);
             for layer in kept {
                 let row = LayersRow {
                     layers: vec![layer],
                 };
-                self.kept_layers.insert((service, layer.index), Proto(row));
+                self.volumes
+                    .kept_layers
+                    .insert((service, layer.index), Proto(row));
             }
         }
-    }
-
-    pub(crate) fn remove_layers(&mut self, service: u64) {
-        self.kept_layers
-            .remove_range(&((service, 0)..(service + 1, 0)));
     }
 }

@@ -15,24 +15,36 @@ pub(super) mod trash;
 use std::collections::BTreeSet;
 
 use shoal_api::InstanceId;
+use shoal_api::site_volumes::VolumeGeneration;
+use shoal_ledger::{Proto, Table};
 
+use super::section;
 use super::snapshot::tables;
-use generations::Generations;
-use homes::Homes;
+use carry::CarryRow;
+use homes::{HomeIndexRow, HomeRow};
+use layers::LayersRow;
 use named::NamedVolumes;
 use transfers::{Subject, Transfers};
 use trash::TrashMoves;
 
-/// All tables about volumes. `Services` writes them, because snapshots interleave them with its other tables.
+/// The persistent data of services: homes, named volumes and writable layers, and their transfers.
 ///
 /// # Invariants
-/// - a subject is in at most one active transfer;
+/// - only existing homes have an index;
 /// - only existing subjects have a generation;
+/// - a subject is in at most one active transfer;
 /// - a named volume is locked only by an active transfer.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Volumes {
-    pub(super) homes: Homes,
-    pub(super) generations: Generations,
+    homes: Table<InstanceId, HomeRow>,
+    /// Empty at format level 1.
+    home_indexes: Table<InstanceId, Proto<HomeIndexRow>>,
+    /// Keyed by service number and index.
+    kept_layers: Table<(u64, u32), Proto<LayersRow>>,
+    /// Keyed by service number.
+    carries: Table<u64, Proto<CarryRow>>,
+    /// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
+    generations: Table<String, Proto<VolumeGeneration>>,
     pub named: NamedVolumes,
     /// Moves and restores.
     pub transfers: Transfers,
@@ -40,25 +52,35 @@ pub struct Volumes {
     pub trash: TrashMoves,
 }
 
-tables!(Volumes: ; homes, generations, named, transfers, trash);
+impl Default for Volumes {
+    fn default() -> Volumes {
+        Volumes {
+            homes: Table::new(section(13)),
+            home_indexes: Table::new(section(16)),
+            kept_layers: Table::new(section(62)),
+            carries: Table::new(section(63)),
+            generations: Table::new(section(71)),
+            named: NamedVolumes::default(),
+            transfers: Transfers::default(),
+            trash: TrashMoves::default(),
+        }
+    }
+}
+
+tables!(
+    Volumes: homes = 13, home_indexes = 16, kept_layers = 62, carries = 63, generations = 71; named,
+    transfers, trash
+);
 
 impl Volumes {
-    /// Drops the rows of a home that has been dismantled.
-    fn forget_home(&mut self, home: InstanceId) {
-        self.homes.remove(home);
-        self.generations.forget(&Subject::Home(home));
-        self.trash.unlabel(home);
-        self.transfers.forget(&Subject::Home(home));
-    }
-
     /// The first invariant that does not hold, and the subject that breaks it.
     pub(super) fn violation(&self) -> Option<(&'static str, String)> {
-        let is_removed = |subject: &Subject| match subject {
-            Subject::Home(home) => self.homes.get(home).is_none(),
-            Subject::Named(name) => self.named.get(name).is_none(),
-        };
-        if let Some(stray) = self.generations.subjects().find(is_removed) {
-            return Some(("a generation belongs to a volume", stray.key()));
+        let mut indexed = self.home_indexes.iter();
+        if let Some((home, _)) = indexed.find(|(home, _)| !self.homes.contains(home)) {
+            return Some(("index rows have owners", format!("{home:?}")));
+        }
+        if let Some((stray, _)) = self.generations.iter().find(|(key, _)| !self.exists(key)) {
+            return Some(("a generation belongs to a volume", stray.clone()));
         }
         let mut moving = BTreeSet::new();
         let mut subjects = self.transfers.active().flat_map(|it| it.subjects());
@@ -70,5 +92,29 @@ impl Volumes {
             .iter()
             .find(|(name, it)| it.is_locked && !moving.contains(*name))?;
         Some(("only a transfer locks a volume", name.to_owned()))
+    }
+
+    fn exists(&self, key: &str) -> bool {
+        match Subject::parse(key) {
+            Subject::Home(home) => self.homes.contains(&home),
+            Subject::Named(name) => self.named.get(&name).is_some(),
+        }
+    }
+
+    /// Drops the layers and the carry-over of a removed service.
+    pub(super) fn remove_service(&mut self, service: u64) {
+        self.carries.remove(&service);
+        self.remove_layers(service);
+    }
+
+    /// The numbers of the services that have a layer or a carry-over.
+    pub(super) fn services_with_layers(&self) -> impl Iterator<Item = &u64> {
+        let carried = self.carries.iter().map(|(service, _)| service);
+        carried.chain(self.kept_layers.iter().map(|((service, _), _)| service))
+    }
+
+    #[cfg(test)]
+    pub(super) fn carry_count(&self) -> usize {
+        self.carries.len()
     }
 }

@@ -15,7 +15,7 @@ use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
 use crate::services::row::AgentRef;
 use crate::services::snapshot::tables;
-use crate::services::{ServiceRow, Services, section};
+use crate::services::{ServiceRow, Volumes, section};
 use crate::spread::Spread;
 
 const TABLE: u16 = 36;
@@ -161,7 +161,7 @@ fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
     Ok(())
 }
 
-impl Services {
+impl Volumes {
     /// Moves a volume to its agent's trash. The caller has checked that no service, job or task uses it.
     pub(crate) fn remove_named(&mut self, name: &str) -> Result<(), ServiceRefusal> {
         let refuse = |why| {
@@ -169,22 +169,18 @@ impl Services {
                 format!("volume {name} {why}").into(),
             ))
         };
-        let Some((binding, volume)) = self
-            .volumes
-            .named
-            .get(name)
-            .zip(self.volumes.named.owned(name))
-        else {
+        let Some((binding, volume)) = self.named.get(name).zip(self.named.owned(name)) else {
             return refuse("does not exist");
         };
         if binding.is_locked {
             return refuse("is being moved or restored; wait until that has finished");
         }
-        self.volumes.named.rows.remove(&name.to_owned());
+        self.named.rows.remove(&name.to_owned());
         let subject = Subject::Named(name.to_owned());
-        self.volumes.transfers.forget(&subject);
-        self.volumes.generations.forget(&subject);
-        self.volumes.trash.discard(binding.agent, volume);
+        self.transfers.forget(&subject);
+        self.generations.remove(&subject.key());
+        debug_assert_eq!(self.violation(), None);
+        self.trash.discard(binding.agent, volume);
         Ok(())
     }
 
@@ -206,7 +202,7 @@ impl Services {
         let mut agents: BTreeSet<AgentId> = homes.map(|(_, home)| home.agent).collect();
         let spread = Spread::new(&new.task.constraints).in_fleet(fleet);
         for name in new.named_volumes().map(|it| &it.name) {
-            let agent = self.volumes.named.get(name).map(|it| it.agent);
+            let agent = self.named.get(name).map(|it| it.agent);
             agents.extend(agent);
             if let Some(info) = agent
                 .and_then(|it| fleet.agent(it))

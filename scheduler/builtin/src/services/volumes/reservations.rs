@@ -251,8 +251,8 @@ mod tests {
         world.pass(Duration::from_secs(2));
         let services = &world.services;
         let all = services.instances_of(1).map(|(id, _)| {
-            let home = services.home_of(id).unwrap();
-            assert_eq!(services.index_of_home(home), services.index_of(id));
+            let home = services.volumes.home_of(id).unwrap();
+            assert_eq!(services.volumes.index_of_home(home), services.index_of(id));
             (services.index_of(id).unwrap_or_default(), home)
         });
         all.collect()
@@ -339,9 +339,9 @@ mod tests {
         let found = obstacles(&world.services, &id("/db"), free, now);
         assert_eq!(found, [Some(Cause::Scarce("volumes"))]);
         let mut out = Vec::new();
-        world.services.lose_homes_on(down.0, &mut out);
+        world.services.volumes.lose_homes_on(down.0, &mut out);
         assert_eq!(out, [Consequence::Wipe(first.instance, down.0)]);
-        world.services.wiped(first.instance);
+        world.services.volumes.remove_home(first.instance);
         let second = run(&mut world, &mut other);
         assert_eq!(second.home, Some(second.instance));
     }

@@ -180,7 +180,10 @@ impl Services {
         if level2::fixes_containers(now.level) {
             return Ok(());
         }
-        (changes.iter()).try_for_each(|it| self.check_constraints(it, now))?;
+        for change in changes {
+            let row = self.service(&change.service);
+            self.volumes.check_constraints(row, change, now)?;
+        }
         let mut free = BTreeMap::new();
         for ServiceChange {
             service, wanted, ..
@@ -193,7 +196,9 @@ impl Services {
                 )
             };
             let row = self.service(service);
-            self.check_named(row, new, now.fleet).map_err(refusal)?;
+            self.volumes
+                .check_named(row, new, now.fleet)
+                .map_err(refusal)?;
             if let Some(row) = row.filter(|row| row.spec.has_volumes() || new.has_volumes()) {
                 self.check_data(service, row, new).map_err(refusal)?;
                 self.check_room(row, new, now.fleet, &mut free)
@@ -341,7 +346,7 @@ impl Services {
             && change.wanted.spec().is_some_and(|new| !new.is_resident())
         {
             self.label_for_trash(number, level);
-            self.doom_homes(number, out);
+            self.volumes.retire_homes(number, out);
         }
     }
 }

@@ -40,6 +40,15 @@ struct TrashMoveRow {
 
 impl Row for TrashMoveRow {}
 
+fn label(owner: VolumeOwner, is_diverged: bool) -> Proto<TrashLabel> {
+    Proto(TrashLabel {
+        service: owner.service,
+        index: owner.index,
+        users: owner.users,
+        is_diverged,
+    })
+}
+
 /// The volumes that are on their way to a trash. Both tables are empty at format level 1.
 #[derive(Clone, Debug)]
 pub struct TrashMoves {
@@ -97,12 +106,7 @@ impl TrashMoves {
 
     fn record(&mut self, agent: AgentId, volume: OwnedVolume, is_diverged: bool) {
         let OwnedVolume { terms, owner } = volume;
-        let label = Proto(TrashLabel {
-            service: owner.service,
-            index: owner.index,
-            users: owner.users,
-            is_diverged,
-        });
+        let label = label(owner, is_diverged);
         if let Some(key) = terms.volume().map(VolumeKey::of) {
             self.moves
                 .insert((agent, key), TrashMoveRow { terms, label });
@@ -170,7 +174,7 @@ impl Services {
         users.dedup();
         Some(VolumeOwner {
             service: id.to_string(),
-            index: self.index_of_home(home),
+            index: self.volumes.index_of_home(home),
             users,
         })
     }
@@ -180,16 +184,10 @@ impl Services {
         if level1::deletes_volumes_on_removal(level) {
             return;
         }
-        let homes = self.homes_of(service).filter(|(_, row)| !row.doomed);
+        let homes = self.volumes.live_homes(service);
         let owned = homes.filter_map(|(home, _)| Some((home, self.owner_of(home)?)));
         for (home, owner) in owned.collect::<Vec<_>>() {
-            let label = TrashLabel {
-                service: owner.service,
-                index: owner.index,
-                users: owner.users,
-                is_diverged: false,
-            };
-            self.volumes.trash.labels.insert(home, Proto(label));
+            self.volumes.trash.labels.insert(home, label(owner, false));
         }
     }
 }
@@ -262,7 +260,7 @@ mod tests {
             .volumes
             .trash
             .destroyed(home, AGENT, &volumes);
-        world.services.wiped(home);
+        world.services.volumes.remove_home(home);
         let pending = world.services.volumes.trash.pending(AGENT);
         pending.map(|volume| volume.owner.service).collect()
     }

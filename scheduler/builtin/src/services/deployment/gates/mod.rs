@@ -56,7 +56,7 @@ impl Services {
         }
         Some(match &gate.job {
             Some(job) => format!("waiting for the job {job}"),
-            None if self.carry_source(service).is_some() => {
+            None if self.volumes.carry_source(service).is_some() => {
                 "waiting for its agent to prepare the carry-over of its data".to_owned()
             }
             None => "waiting for agents to download images and files".to_owned(),

@@ -134,7 +134,7 @@ impl Services {
             ..row.goal.clone()
         }
         .bounds();
-        !self.carry_overs(row).is_empty()
+        !self.volumes.carry_overs(row).is_empty()
             || (least < instances || stays(row))
                 && self.at_stake(row).next().is_some()
                 && !missing(row).is_empty()
@@ -170,8 +170,9 @@ impl Services {
                     *hosts.entry(placed.agent).or_default() += 1;
                 }
             }
-            let carried = self.carry_overs(row);
+            let carried = self.volumes.carry_overs(row);
             if let Some(source) = self
+                .volumes
                 .carry_source(row.number)
                 .filter(|_| !carried.is_empty())
             {

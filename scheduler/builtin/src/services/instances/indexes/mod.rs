@@ -6,7 +6,6 @@
 mod outcomes;
 pub(crate) mod partial;
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use shoal_api::{FormatLevel, InstanceId, Timestamp};
@@ -52,16 +51,6 @@ pub(crate) struct IndexRow {
     pub(crate) readiness: i32,
 }
 
-/// The index of a home.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct HomeIndexRow {
-    #[prost(uint32, tag = "1")]
-    pub(crate) index: u32,
-    /// When a scale-down last released the index, in nanoseconds since 1970.
-    #[prost(int64, tag = "2")]
-    released: i64,
-}
-
 /// The side tables of the services module that hold indexes.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexTables {
@@ -70,7 +59,6 @@ pub(crate) struct IndexTables {
     pub(crate) moving: Sorted<InstanceId, ()>,
     /// Keyed by service number and index.
     pub(crate) active: Table<(u64, u32), Proto<IndexRow>>,
-    pub(crate) homes: Table<InstanceId, Proto<HomeIndexRow>>,
     /// Keyed by service number.
     pub(crate) ranges: Table<u64, Proto<RangeRow>>,
     /// Keyed by service number and index. Empty below format level 4.
@@ -83,14 +71,14 @@ impl Default for IndexTables {
             identities: Table::new(section(14)),
             moving: Sorted::new(),
             active: Table::new(section(15)),
-            homes: Table::new(section(16)),
+
             ranges: Table::new(section(17)),
             outcomes: Table::new(section(72)),
         }
     }
 }
 
-tables!(IndexTables: identities = 14, active = 15, homes = 16, ranges = 17, outcomes = 72);
+tables!(IndexTables: identities = 14, active = 15, ranges = 17, outcomes = 72);
 
 impl IndexTables {
     /// Derives `moving` after the tables were read from a snapshot.
@@ -106,11 +94,6 @@ impl Services {
     pub fn index_of(&self, instance: InstanceId) -> Option<u32> {
         let row = self.indexes.identities.get(&instance);
         row.map(|row| row.0.index)
-    }
-
-    /// The index that a home belongs to. `None` at format level 1.
-    pub fn index_of_home(&self, home: InstanceId) -> Option<u32> {
-        self.indexes.homes.get(&home).map(|row| row.0.index)
     }
 
     /// The active indexes of a service, in ascending order.
@@ -142,8 +125,8 @@ impl Services {
             return;
         }
         self.set_index(instance, index);
-        if let Some(home) = self.home_of(instance) {
-            self.set_home_index(home, index);
+        if let Some(home) = self.volumes.home_of(instance) {
+            self.volumes.set_home_index(home, index);
         }
         if self.names.contains(&instance.service) {
             self.activate(instance.service, index);
@@ -156,11 +139,6 @@ impl Services {
             ..IdentityRow::default()
         };
         self.indexes.identities.insert(instance, Proto(row));
-    }
-
-    pub(crate) fn set_home_index(&mut self, home: InstanceId, index: u32) {
-        let row = HomeIndexRow { index, released: 0 };
-        self.indexes.homes.insert(home, Proto(row));
     }
 
     pub(crate) fn activate(&mut self, service: u64, index: u32) {
@@ -179,24 +157,14 @@ impl Services {
             }
             self.indexes.active.remove(&key);
         }
-        let homes = self.indexes.homes.range(ids_of(service));
-        let homes = homes.filter(|(_, row)| indexes.contains(&row.0.index));
-        let homes: Vec<InstanceId> = homes.map(|(home, _)| *home).collect();
-        for home in homes {
-            let stamp = |row: &mut Proto<HomeIndexRow>| row.0.released = now.as_nanos();
-            self.indexes.homes.update(&home, stamp);
-        }
+        self.volumes.mark_released(service, indexes, now);
     }
 
     /// The next `count` indexes for a scale-up: those with volumes, the most recently used first, and then the
     /// lowest others.
     pub(crate) fn free_indexes(&self, service: u64, count: usize) -> Vec<u32> {
-        let homes = self.homes_of(service).filter(|(_, row)| !row.doomed);
-        let homes = homes.filter_map(|(home, _)| self.indexes.homes.get(&home));
-        let mut homes: Vec<HomeIndexRow> = homes.map(|row| row.0).collect();
-        homes.sort_by_key(|row| (Reverse(row.released), row.index));
         let mut taken: BTreeSet<u32> = self.indexes_of(service).collect();
-        let all = homes.iter().map(|row| row.index).chain(0..=u32::MAX);
+        let all = self.volumes.reusable_indexes(service).chain(0..=u32::MAX);
         let free = all.filter(|index| taken.insert(*index));
         free.take(count).collect()
     }
@@ -208,8 +176,7 @@ impl Services {
         self.indexes.outcomes.remove_range(&keys);
         self.indexes.ranges.remove(&service);
         self.steady.remove(&service);
-        self.carries.remove(&service);
-        self.remove_layers(service);
+        self.volumes.remove_service(service);
     }
 
     /// Gives every instance and home an index. Called when the ledger leaves format level 1; restarts nothing.
@@ -218,7 +185,7 @@ impl Services {
             self.assign_system_indexes();
         }
         let instances = self.instances.iter().map(|(id, _)| id.service);
-        let homes = self.volumes.homes.iter().map(|(id, _)| id.service);
+        let homes = self.volumes.homes().map(|(id, _)| id.service);
         let services: BTreeSet<u64> = instances.chain(homes).collect();
         for service in services {
             self.assign_home_indexes(service);
@@ -245,7 +212,7 @@ impl Services {
 
     /// Gives an index to those instances and homes of a service that have none.
     pub(crate) fn assign_missing_indexes(&mut self, service: u64) {
-        if self.volumes.homes.count() != self.indexes.homes.len() {
+        if self.volumes.has_unindexed_homes() {
             self.assign_home_indexes(service);
         }
         if self.instances.len() != self.indexes.identities.len() {
@@ -258,14 +225,16 @@ impl Services {
         let homes = self.homes_of(service);
         let mut homes: Vec<_> = homes.map(|(home, row)| (row.tenant, home)).collect();
         homes.sort_by_key(|(tenant, home)| (tenant.is_none(), *home));
-        let known = homes.iter().filter_map(|(_, id)| self.index_of_home(*id));
+        let known = homes
+            .iter()
+            .filter_map(|(_, id)| self.volumes.index_of_home(*id));
         let taken: BTreeSet<u32> = known.chain(self.indexes_of(service)).collect();
         let mut free = (0..=u32::MAX).filter(|index| !taken.contains(index));
         for (tenant, home) in homes {
-            if self.index_of_home(home).is_none() {
+            if self.volumes.index_of_home(home).is_none() {
                 let own = tenant.and_then(|tenant| self.index_of(tenant));
                 let index = own.or_else(|| free.next()).unwrap_or_default();
-                self.set_home_index(home, index);
+                self.volumes.set_home_index(home, index);
             }
         }
     }
@@ -293,8 +262,8 @@ impl Services {
             all.filter(move |index| taken.insert(*index))
         });
         for (is_stopping, _, id, generation) in missing {
-            let index = match self.home_of(id) {
-                Some(home) => self.index_of_home(home),
+            let index = match self.volumes.home_of(id) {
+                Some(home) => self.volumes.index_of_home(home),
                 None if is_resident => self.free_indexes(service, 1).pop(),
                 None => free[generation].next(),
             };
@@ -310,16 +279,14 @@ impl Services {
         let tables = &self.indexes;
         let instances = tables.identities.iter().map(|(id, _)| id);
         let instances = instances.filter(|id| !self.instances.contains(id));
-        let homes = tables.homes.iter().map(|(id, _)| id);
-        let homes = homes.filter(|id| self.home(**id).is_none());
+
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
         let services = services.chain(tables.outcomes.iter().map(|((service, _), _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));
-        let services = services.chain(self.carries.iter().map(|(service, _)| service));
-        let services = services.chain(self.kept_layers.iter().map(|((service, _), _)| service));
+        let services = services.chain(self.volumes.services_with_layers());
         let services = services.filter(|service| !self.names.contains(service));
-        let ids = instances.chain(homes).map(|id| format!("{id:?}"));
+        let ids = instances.map(|id| format!("{id:?}"));
         ids.chain(services.map(u64::to_string)).next()
     }
 }

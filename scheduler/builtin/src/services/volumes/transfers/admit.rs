@@ -12,8 +12,71 @@ use super::{Start, Subject, Transfer};
 use crate::Fleet;
 use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Obstacle, Target};
 use crate::services::volumes::reservations::Plot;
-use crate::services::{Context, ServiceChange, Services, kept, level2, supports_level};
+use crate::services::{
+    Context, ServiceChange, ServiceRow, Services, Volumes, kept, level2, supports_level,
+};
 use crate::spread::Spread;
+
+impl Volumes {
+    /// The homes of a service, each with its agent once the active transfers have finished.
+    pub fn destinations(&self, service: u64) -> impl Iterator<Item = (InstanceId, AgentId)> {
+        let homes = self.live_homes(service);
+        homes.map(|(home, row)| {
+            let transfer = self.transfers.running(&Subject::Home(home));
+            (home, transfer.map_or(row.agent, Transfer::to))
+        })
+    }
+
+    /// Refuses a new constraint that excludes the agent of a service's sized volumes.
+    pub(crate) fn check_constraints(
+        &self,
+        row: Option<&ServiceRow>,
+        change: &ServiceChange,
+        now: Context<'_>,
+    ) -> Result<(), ServiceRefusal> {
+        let id = &change.service;
+        let Some((row, spec)) = row.zip(change.wanted.spec()) else {
+            return Ok(());
+        };
+        let (old, new) = (&row.spec.task.constraints, &spec.task.constraints);
+        let is_pinned = spec.is_resident() && spec.kind != ServiceKind::Everywhere;
+        if old == new || !is_pinned || level2::lacks_transfers(now.level) {
+            return Ok(());
+        }
+        let is_new = |obstacle| {
+            let (Obstacle::Mismatch(at) | Obstacle::Crowded(at)) = obstacle else {
+                return false;
+            };
+            !old.contains(&new[at])
+        };
+        let mut spread = Spread::new(new).in_fleet(now.fleet);
+        for (home, at) in self.live_homes(row.number) {
+            let Some(info) = now.fleet.agent(at.agent) else {
+                continue;
+            };
+            let moving = self.transfers.running(&Subject::Home(home));
+            let target = moving.and_then(|it| now.fleet.agent(it.to()));
+            let mut agents = [info].into_iter().chain(target);
+            if let Some(agent) = agents.find(|it| spread.obstacles(it, true).any(is_new)) {
+                let (name, index) = (&agent.name, self.index_of_home(home).unwrap_or_default());
+                let fix = match moving {
+                    Some(_) => "wait until `shoal volumes move` has finished".to_owned(),
+                    None => format!(
+                        "run `shoal volumes move {id} --index {index} --to AGENT --ignore-constraints`"
+                    ),
+                };
+                let why = format!(
+                    "the new constraints of {id} exclude agent {name}, which has its volumes"
+                );
+                return Err(ServiceRefusal::Volume(
+                    format!("{why}; {fix}, then repeat this change").into(),
+                ));
+            }
+            spread.add(info);
+        }
+        Ok(())
+    }
+}
 
 impl Services {
     /// The operations that reserve and create the volumes on the target.
@@ -42,7 +105,7 @@ impl Services {
             let (id, row) = self
                 .service_of(InstanceId { service, number: 0 })
                 .ok_or("the service is unknown")?;
-            let homes = self.destinations(service);
+            let homes = self.volumes.destinations(service);
             let (moving, staying): (Vec<_>, Vec<_>) =
                 homes.partition(|(home, _)| subjects.contains(&Subject::Home(*home)));
             let staying: Vec<AgentId> = staying.into_iter().map(|(_, agent)| agent).collect();
@@ -65,64 +128,6 @@ impl Services {
             }
         }
         Ok(changes)
-    }
-
-    /// The homes of a service, each with its agent once the active transfers have finished.
-    pub fn destinations(&self, service: u64) -> impl Iterator<Item = (InstanceId, AgentId)> {
-        let homes = self.homes_of(service).filter(|(_, row)| !row.doomed);
-        homes.map(|(home, row)| {
-            let transfer = self.volumes.transfers.running(&Subject::Home(home));
-            (home, transfer.map_or(row.agent, Transfer::to))
-        })
-    }
-
-    /// Refuses a new constraint that excludes the agent of a service's sized volumes.
-    pub(crate) fn check_constraints(
-        &self,
-        change: &ServiceChange,
-        now: Context<'_>,
-    ) -> Result<(), ServiceRefusal> {
-        let id = &change.service;
-        let Some((row, spec)) = self.service(id).zip(change.wanted.spec()) else {
-            return Ok(());
-        };
-        let (old, new) = (&row.spec.task.constraints, &spec.task.constraints);
-        let is_pinned = spec.is_resident() && spec.kind != ServiceKind::Everywhere;
-        if old == new || !is_pinned || level2::lacks_transfers(now.level) {
-            return Ok(());
-        }
-        let is_new = |obstacle| {
-            let (Obstacle::Mismatch(at) | Obstacle::Crowded(at)) = obstacle else {
-                return false;
-            };
-            !old.contains(&new[at])
-        };
-        let mut spread = Spread::new(new).in_fleet(now.fleet);
-        for (home, at) in self.homes_of(row.number).filter(|(_, it)| !it.doomed) {
-            let Some(info) = now.fleet.agent(at.agent) else {
-                continue;
-            };
-            let moving = self.volumes.transfers.running(&Subject::Home(home));
-            let target = moving.and_then(|it| now.fleet.agent(it.to()));
-            let mut agents = [info].into_iter().chain(target);
-            if let Some(agent) = agents.find(|it| spread.obstacles(it, true).any(is_new)) {
-                let (name, index) = (&agent.name, self.index_of_home(home).unwrap_or_default());
-                let fix = match moving {
-                    Some(_) => "wait until `shoal volumes move` has finished".to_owned(),
-                    None => format!(
-                        "run `shoal volumes move {id} --index {index} --to AGENT --ignore-constraints`"
-                    ),
-                };
-                let why = format!(
-                    "the new constraints of {id} exclude agent {name}, which has its volumes"
-                );
-                return Err(ServiceRefusal::Volume(
-                    format!("{why}; {fix}, then repeat this change").into(),
-                ));
-            }
-            spread.add(info);
-        }
-        Ok(())
     }
 }
 

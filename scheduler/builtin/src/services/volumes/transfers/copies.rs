@@ -10,7 +10,7 @@ use super::{Subject, Transfer, VolumeCopy};
 use crate::Fleet;
 use crate::limits::SUPERSEDED_COPIES;
 use crate::services::volumes::reservations::is_volume;
-use crate::services::{Consequence, Services, kept};
+use crate::services::{Consequence, Services, Volumes, kept};
 
 /// One volume that a transfer copies.
 #[derive(Clone, Debug)]
@@ -26,18 +26,87 @@ pub(crate) fn volume_path(terms: &Terms) -> Option<&str> {
     Some(&terms.volume()?.container_path)
 }
 
-impl Services {
+impl Volumes {
     /// The agent with the authoritative copy. `None` if the subject is removed.
     pub fn agent_of(&self, subject: &Subject) -> Option<AgentId> {
         match subject {
             Subject::Home(home) => self.home(*home).filter(|it| !it.doomed).map(|it| it.agent),
-            Subject::Named(name) => self.volumes.named.get(name).map(|it| it.agent),
+            Subject::Named(name) => self.named.get(name).map(|it| it.agent),
         }
     }
 
+    fn former_owner(&self, subject: &Subject) -> VolumeOwner {
+        let last = self.transfers.latest(subject);
+        VolumeOwner {
+            service: last.map_or_else(|| subject.key(), |it| it.name.clone()),
+            index: last.and_then(|it| it.index),
+            users: last.map(|it| it.users.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn supersede(
+        &mut self,
+        subject: &Subject,
+        agent: AgentId,
+        copy: VolumeCopy,
+        fleet: &dyn Fleet,
+    ) {
+        let all = &mut self.transfers.superseded;
+        let gone = all.iter().find(|(key, _)| fleet.agent(key.0).is_none());
+        if all.len() >= SUPERSEDED_COPIES
+            && let Some(key) = gone.map(|(key, _)| key.clone())
+        {
+            all.remove(&key);
+        }
+        all.insert((agent, subject.key()), Proto(copy));
+    }
+
+    /// Forgets a superseded copy, whose volumes are on their way to a trash.
+    pub fn release_copy(&mut self, agent: AgentId, key: &str) {
+        self.transfers.superseded.remove(&(agent, key.to_owned()));
+    }
+
+    /// Keeps a superseded copy out of the trash if it has this volume, which has become authoritative again. That
+    /// happens when a move is cancelled after a restore, and its target then reports a task.
+    pub fn reinstate_copy(&mut self, subject: &Subject, agent: AgentId, volume: &Terms) {
+        let (all, key) = (&mut self.transfers.superseded, (agent, subject.key()));
+        let listed = all.get(&key).map(|row| row.0.volumes()).unwrap_or_default();
+        if listed.iter().any(|it| *it.terms == *volume) {
+            all.remove(&key);
+        }
+    }
+
+    /// Without snapshots, an instance whose agent is gone starts with empty volumes.
+    pub(super) fn forget_snapshots(&mut self, subject: &Subject, out: &mut Vec<Consequence>) {
+        let row = self.transfers.snapshotted.remove(&subject.key());
+        if let Some(home) = subject.home()
+            && row.is_some_and(|it| it.0.is_lost)
+        {
+            self.retire(home);
+            self.wipe_home(home, out);
+        }
+    }
+
+    /// Records that the volumes with snapshots on an agent wait for a restore.
+    pub fn mark_lost(&mut self, agent: AgentId) {
+        let keys = self
+            .transfers
+            .snapshotted
+            .iter()
+            .map(|(key, _)| key.clone());
+        let keys = keys.filter(|key| self.agent_of(&Subject::parse(key)) == Some(agent));
+        for key in keys.collect::<Vec<_>>() {
+            self.transfers
+                .snapshotted
+                .update(&key, |row| row.0.is_lost = true);
+        }
+    }
+}
+
+impl Services {
     /// The volumes of the authoritative copy. A home on an agent that is gone has none.
     pub fn volumes_of(&self, subject: &Subject, fleet: &dyn Fleet) -> Vec<OwnedVolume> {
-        match (subject, self.agent_of(subject)) {
+        match (subject, self.volumes.agent_of(subject)) {
             (Subject::Home(home), Some(agent)) => self.home_volumes(*home, agent, fleet),
             (Subject::Home(_), None) => Vec::new(),
             (Subject::Named(name), _) => Vec::from_iter(self.volumes.named.owned(name)),
@@ -59,7 +128,7 @@ impl Services {
     ) -> Vec<OwnedVolume> {
         let owner = self
             .owner_of(home)
-            .unwrap_or_else(|| self.former_owner(&Subject::Home(home)));
+            .unwrap_or_else(|| self.volumes.former_owner(&Subject::Home(home)));
         let kept = fleet.agent(agent).map(|info| kept(&info.resources, home));
         let volumes = kept.iter().flatten().filter(|it| is_volume(it));
         let terms = volumes.filter_map(|it| it.terms.clone());
@@ -69,15 +138,6 @@ impl Services {
                 owner: owner.clone(),
             })
             .collect()
-    }
-
-    fn former_owner(&self, subject: &Subject) -> VolumeOwner {
-        let last = self.volumes.transfers.latest(subject);
-        VolumeOwner {
-            service: last.map_or_else(|| subject.key(), |it| it.name.clone()),
-            index: last.and_then(|it| it.index),
-            users: last.map(|it| it.users.clone()).unwrap_or_default(),
-        }
     }
 
     /// The volumes of a subject on the target of its transfer.
@@ -95,7 +155,7 @@ impl Services {
                     .volumes
                     .named
                     .owned(name)
-                    .map_or_else(|| self.former_owner(subject), |it| it.owner),
+                    .map_or_else(|| self.volumes.former_owner(subject), |it| it.owner),
             }],
         }
     }
@@ -137,79 +197,13 @@ impl Services {
         }
     }
 
-    pub(crate) fn supersede(
-        &mut self,
-        subject: &Subject,
-        agent: AgentId,
-        copy: VolumeCopy,
-        fleet: &dyn Fleet,
-    ) {
-        let all = &mut self.volumes.transfers.superseded;
-        let gone = all.iter().find(|(key, _)| fleet.agent(key.0).is_none());
-        if all.len() >= SUPERSEDED_COPIES
-            && let Some(key) = gone.map(|(key, _)| key.clone())
-        {
-            all.remove(&key);
-        }
-        all.insert((agent, subject.key()), Proto(copy));
-    }
-
-    /// Forgets a superseded copy, whose volumes are on their way to a trash.
-    pub fn release_copy(&mut self, agent: AgentId, key: &str) {
-        self.volumes
-            .transfers
-            .superseded
-            .remove(&(agent, key.to_owned()));
-    }
-
-    /// Keeps a superseded copy out of the trash if it has this volume, which has become authoritative again. That
-    /// happens when a move is cancelled after a restore, and its target then reports a task.
-    pub fn reinstate_copy(&mut self, subject: &Subject, agent: AgentId, volume: &Terms) {
-        let (all, key) = (
-            &mut self.volumes.transfers.superseded,
-            (agent, subject.key()),
-        );
-        let listed = all.get(&key).map(|row| row.0.volumes()).unwrap_or_default();
-        if listed.iter().any(|it| *it.terms == *volume) {
-            all.remove(&key);
-        }
-    }
-
     pub(crate) fn note_snapshots(&mut self, subject: &Subject, fleet: &dyn Fleet) {
-        if let Some(agent) = self.agent_of(subject) {
+        if let Some(agent) = self.volumes.agent_of(subject) {
             let copy = self.current_copy(subject, agent, fleet);
             self.volumes
                 .transfers
                 .snapshotted
                 .insert(subject.key(), Proto(copy));
-        }
-    }
-
-    /// Without snapshots, an instance whose agent is gone starts with empty volumes.
-    pub(super) fn forget_snapshots(&mut self, subject: &Subject, out: &mut Vec<Consequence>) {
-        let row = self.volumes.transfers.snapshotted.remove(&subject.key());
-        if let Some(home) = subject.home()
-            && row.is_some_and(|it| it.0.is_lost)
-        {
-            self.volumes.homes.retire(home);
-            self.wipe_home(home, out);
-        }
-    }
-
-    /// Records that the volumes with snapshots on an agent wait for a restore.
-    pub fn mark_lost(&mut self, agent: AgentId) {
-        let keys = self
-            .volumes
-            .transfers
-            .snapshotted
-            .iter()
-            .map(|(key, _)| key.clone());
-        let keys = keys.filter(|key| self.agent_of(&Subject::parse(key)) == Some(agent));
-        for key in keys.collect::<Vec<_>>() {
-            self.volumes
-                .transfers
-                .snapshotted
-                .update(&key, |row| row.0.is_lost = true);
         }
     }
 }

@@ -9,10 +9,43 @@ use super::command::Kind;
 use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
 use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
 use crate::services::compat::level3;
-use crate::services::{Consequence, Context, Counter, Services};
+use crate::services::{Consequence, Context, Counter, Services, Volumes};
 
 const IN_DOUBT: &str = "the cluster was restored during this transfer, and no task shows which copy is current; \
                         `shoal volumes move --cancel` uses the source, and puts the target in its trash";
+
+impl Volumes {
+    /// Stores a transfer in a phase, with a new attempt.
+    fn enter_phase(&mut self, phase: Phase, mut transfer: Transfer) {
+        transfer.set_phase(phase);
+        transfer.attempt += 1;
+        for subject in transfer.subjects() {
+            if let Subject::Named(name) = subject {
+                self.named.set_locked(&name, transfer.locks());
+            }
+        }
+        let tables = &mut self.transfers;
+        if phase.is_active() {
+            tables.active.insert(transfer.id, Proto(transfer));
+            return;
+        }
+        tables.active.remove(&transfer.id);
+        if tables.ended.len() >= ENDED_TRANSFERS
+            && let Some((&oldest, _)) = tables.ended.first()
+        {
+            tables.ended.remove(&oldest);
+        }
+        tables.ended.insert(transfer.id, Proto(transfer));
+    }
+
+    /// Suspends the transfers of a restored backup until running tasks show which copy is authoritative.
+    pub(crate) fn doubt_transfers(&mut self) {
+        for mut transfer in self.transfers.active().cloned().collect::<Vec<_>>() {
+            (transfer.is_in_doubt, transfer.error) = (true, Some(IN_DOUBT.to_owned()));
+            self.enter_phase(transfer.phase(), transfer);
+        }
+    }
+}
 
 impl Services {
     /// Records a transfer that has passed its checks, and returns its id.
@@ -48,7 +81,7 @@ impl Services {
             users: volume.map(|it| it.owner.users).unwrap_or_default(),
             ..Transfer::default()
         };
-        self.enter(phase, transfer);
+        self.volumes.enter_phase(phase, transfer);
         id
     }
 
@@ -73,7 +106,9 @@ impl Services {
         match kind {
             None | Some(Kind::Start(_)) => return Err(refusal("cannot start in a batch")),
             Some(Kind::HasSnapshots(key)) => self.note_snapshots(&Subject::parse(&key), now.fleet),
-            Some(Kind::HasNoSnapshots(key)) => self.forget_snapshots(&Subject::parse(&key), out),
+            Some(Kind::HasNoSnapshots(key)) => {
+                self.volumes.forget_snapshots(&Subject::parse(&key), out)
+            }
             Some(Kind::Cancel(())) => {
                 let mut transfer = active.ok_or_else(|| refusal("has already ended"))?;
                 transfer.error = None;
@@ -81,7 +116,7 @@ impl Services {
             }
             Some(Kind::BeginPass(())) => {
                 let transfer = current?;
-                self.enter(transfer.phase(), transfer);
+                self.volumes.enter_phase(transfer.phase(), transfer);
             }
             Some(Kind::Progress(body)) => {
                 let mut transfer = current?;
@@ -105,7 +140,7 @@ impl Services {
             Phase::Copying => {
                 transfer.cutovers += 1;
                 transfer.stopped_nanos = Some(now.wall.as_nanos());
-                self.enter(Phase::Stopping, transfer);
+                self.volumes.enter_phase(Phase::Stopping, transfer);
             }
             Phase::Finishing => self.complete_transfer(transfer, now, out),
             Phase::Stopping | Phase::Done | Phase::Failed | Phase::Cancelled => {}
@@ -124,9 +159,9 @@ impl Services {
         if transfer.failures >= TRANSFER_FAILURES || transfer.cutovers >= TRANSFER_CUTOVERS {
             self.abandon(transfer, Phase::Failed, now, out);
         } else if transfer.snapshot.is_some() {
-            self.enter(Phase::Finishing, transfer);
+            self.volumes.enter_phase(Phase::Finishing, transfer);
         } else {
-            self.enter(Phase::Copying, transfer);
+            self.volumes.enter_phase(Phase::Copying, transfer);
         }
     }
 
@@ -141,7 +176,7 @@ impl Services {
             self.end(*user, out);
         }
         if users.is_empty() {
-            self.enter(Phase::Finishing, transfer);
+            self.volumes.enter_phase(Phase::Finishing, transfer);
         }
     }
 
@@ -154,16 +189,16 @@ impl Services {
     ) {
         let (from, to) = (transfer.from(), transfer.to());
         for subject in transfer.subjects() {
-            if self.agent_of(&subject) != Some(from) {
+            if self.volumes.agent_of(&subject) != Some(from) {
                 continue;
             }
             self.switch_copy(&subject, (from, to), transfer.created(), now, out);
-            let generation = self.generation_of(&subject, now.fleet);
+            let generation = self.volumes.generation_of(&subject, now.fleet);
             if let Some(mut generation) =
                 generation.filter(|_| !level3::lacks_generations(now.level))
             {
                 (generation.transfer, generation.loss) = (transfer.id, None);
-                self.volumes.generations.store(generation);
+                self.volumes.store_generation(generation);
                 if transfer.snapshot.is_some() {
                     self.volumes.transfers.mark_diverged(from, &subject);
                 }
@@ -183,9 +218,9 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let copy = self.current_copy(subject, from, now.fleet);
-        self.supersede(subject, from, copy, now.fleet);
+        self.volumes.supersede(subject, from, copy, now.fleet);
         match subject {
-            Subject::Home(home) => self.volumes.homes.relocate(*home, to),
+            Subject::Home(home) => self.volumes.relocate(*home, to),
             Subject::Named(name) => self.volumes.named.rebind(name, to, created),
         }
         if self.volumes.transfers.has_snapshots(subject) {
@@ -222,9 +257,10 @@ impl Services {
         let (to, fleet) = (transfer.to(), now.fleet);
         for subject in transfer.subjects() {
             // After a restore of the ledger, an orphan may have made the target authoritative.
-            if self.agent_of(&subject) != Some(to) {
+            if self.volumes.agent_of(&subject) != Some(to) {
                 let volumes = self.target_volumes(&transfer, &subject, fleet);
-                self.supersede(&subject, to, VolumeCopy::new(to, &volumes, fleet), fleet);
+                self.volumes
+                    .supersede(&subject, to, VolumeCopy::new(to, &volumes, fleet), fleet);
             }
         }
         self.close(transfer, phase, now, out);
@@ -239,7 +275,7 @@ impl Services {
     ) {
         let services = self.services_using(transfer.subjects());
         (transfer.ended_nanos, transfer.is_in_doubt) = (Some(now.wall.as_nanos()), false);
-        self.enter(phase, transfer);
+        self.volumes.enter_phase(phase, transfer);
         self.replace_pending(services, now, out);
     }
 
@@ -258,37 +294,6 @@ impl Services {
                 self.end(id, out);
             }
             self.settle(service, now, out);
-        }
-    }
-
-    /// Stores a transfer in a phase, with a new attempt.
-    fn enter(&mut self, phase: Phase, mut transfer: Transfer) {
-        transfer.set_phase(phase);
-        transfer.attempt += 1;
-        for subject in transfer.subjects() {
-            if let Subject::Named(name) = subject {
-                self.volumes.named.set_locked(&name, transfer.locks());
-            }
-        }
-        let tables = &mut self.volumes.transfers;
-        if phase.is_active() {
-            tables.active.insert(transfer.id, Proto(transfer));
-            return;
-        }
-        tables.active.remove(&transfer.id);
-        if tables.ended.len() >= ENDED_TRANSFERS
-            && let Some((&oldest, _)) = tables.ended.first()
-        {
-            tables.ended.remove(&oldest);
-        }
-        tables.ended.insert(transfer.id, Proto(transfer));
-    }
-
-    /// Suspends the transfers of a restored backup until running tasks show which copy is authoritative.
-    pub(crate) fn doubt_transfers(&mut self) {
-        for mut transfer in self.volumes.transfers.active().cloned().collect::<Vec<_>>() {
-            (transfer.is_in_doubt, transfer.error) = (true, Some(IN_DOUBT.to_owned()));
-            self.enter(transfer.phase(), transfer);
         }
     }
 
@@ -313,7 +318,7 @@ impl Services {
     /// The instances that use a subject.
     pub fn instances_using(&self, subject: &Subject) -> Vec<InstanceId> {
         if let Some(home) = subject.home() {
-            return Vec::from_iter(self.home(home).and_then(|row| row.tenant));
+            return Vec::from_iter(self.volumes.home(home).and_then(|row| row.tenant));
         }
         let services = self.services_using([subject.clone()]).into_iter();
         services

@@ -13,7 +13,9 @@ const OVERRULED: &str = "the site started the service by itself meanwhile; start
 impl Services {
     /// The owner's agent, if the ledger lacks this generation and can adopt it.
     pub fn adopter(&self, new: &VolumeGeneration, fleet: &dyn Fleet) -> Option<AgentId> {
-        let known = self.generation_of(&Subject::parse(&new.subject), fleet)?;
+        let known = self
+            .volumes
+            .generation_of(&Subject::parse(&new.subject), fleet)?;
         let is_owner = |agent: &AgentId| {
             fleet
                 .agent(*agent)
@@ -33,7 +35,11 @@ impl Services {
         let mut adopted = Vec::new();
         for new in report.generations {
             let subject = Subject::parse(&new.subject);
-            let Some(agents) = self.agent_of(&subject).zip(self.adopter(&new, now.fleet)) else {
+            let Some(agents) = self
+                .volumes
+                .agent_of(&subject)
+                .zip(self.adopter(&new, now.fleet))
+            else {
                 continue;
             };
             if let Some(transfer) = self.volumes.transfers.running(&subject).cloned() {
@@ -76,7 +82,7 @@ impl Services {
                 .reversible_move(subject)
                 .map(|(it, _)| it.from());
             for terms in &volumes {
-                self.reinstate_copy(subject, to, terms);
+                self.volumes.reinstate_copy(subject, to, terms);
                 if let Some(volume) = terms.volume() {
                     self.volumes.trash.confirm(to, VolumeKey::of(volume));
                 }
@@ -89,6 +95,6 @@ impl Services {
                 }
             }
         }
-        self.volumes.generations.store(new);
+        self.volumes.store_generation(new);
     }
 }
