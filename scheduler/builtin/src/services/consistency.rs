@@ -13,21 +13,14 @@ impl Services {
                 detail,
             })
         };
-        if self.names.len() != self.services.len() {
-            return violation("services have names", format!("{}", self.names.len()));
+        if let Some((invariant, detail)) = self.definitions.violation() {
+            return violation(invariant, detail);
         }
-        for (id, row) in self.services.iter() {
-            if self.names.get(&row.number).map(|named| &named.0) != Some(id) {
-                return violation("services have names", format!("{id}"));
-            }
-        }
-        for (id, _) in self.services.iter() {
-            let group = id.parent();
-            if group.is_some_and(|group| !self.groups.contains(&group)) {
-                return violation("services are in groups", format!("{id}"));
-            }
-        }
-        if let Some((number, _)) = self.scales.iter().find(|(id, _)| !self.names.contains(id)) {
+        if let Some((number, _)) = self
+            .scales
+            .iter()
+            .find(|(id, _)| !self.definitions.has_number(id))
+        {
             return violation("who scales itself is there", format!("{number}"));
         }
         let mut waiting = 0;

@@ -1,10 +1,16 @@
 //! Forwards calls from other crates to the parts of [`Services`].
 
+use std::sync::Arc;
+
+use shoal_api::dependencies::Edge;
+use shoal_api::job::JobName;
+use shoal_api::scaling::Scaling;
 use shoal_api::site_volumes::VolumeGeneration;
-use shoal_api::{AgentId, InstanceId, Terms};
+use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, Terms, Timestamp};
+use shoal_ledger::records::Records;
 
 use super::volumes::transfers::Subject;
-use super::{Consequence, HomeRow, Services};
+use super::{Consequence, GroupPast, GroupRow, HomeRow, ServiceRow, Services};
 use crate::fleet::Fleet;
 
 impl Services {
@@ -58,5 +64,65 @@ impl Services {
 
     pub fn generation_of(&self, subject: &Subject, fleet: &dyn Fleet) -> Option<VolumeGeneration> {
         self.volumes.generation_of(subject, fleet)
+    }
+
+    pub fn everywhere(&self) -> impl Iterator<Item = (u64, &ServiceRow)> {
+        self.definitions.system_services()
+    }
+
+    pub fn scaled(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow, &Arc<Scaling>)> {
+        self.definitions.autoscaled()
+    }
+
+    pub fn group(&self, id: &ServiceId) -> Option<&GroupRow> {
+        self.definitions.group(id)
+    }
+
+    pub fn groups_below(&self, group: &str) -> impl Iterator<Item = (&ServiceId, &GroupRow)> {
+        self.definitions.groups_below(group)
+    }
+
+    pub fn services_below(&self, group: &str) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
+        self.definitions.services_below(group)
+    }
+
+    pub fn root_version(&self) -> Option<Timestamp> {
+        self.definitions.root_version()
+    }
+
+    pub fn group_versions(&self, group: &str) -> Vec<Timestamp> {
+        self.definitions.group_versions(group)
+    }
+
+    pub fn at(&self, group: &str, version: Timestamp) -> Option<GroupPast<'_>> {
+        self.definitions.group_at(group, version)
+    }
+
+    pub fn last_crash<'a>(&'a self, id: &ServiceId, row: &'a ServiceRow) -> Option<&'a str> {
+        self.definitions.last_crash(id, row)
+    }
+
+    pub fn is_rolled_back(&self, id: &ServiceId, row: &ServiceRow) -> bool {
+        self.definitions.is_rolled_back(id, row)
+    }
+
+    pub fn upstream<'a>(&'a self, id: &'a ServiceId) -> Vec<&'a ServiceId> {
+        self.definitions.upstream(id)
+    }
+
+    pub fn dependency_edges(&self, id: &ServiceId) -> Vec<Edge> {
+        self.definitions.dependency_edges(id)
+    }
+
+    pub fn job_dependencies(&self, spec: &ServiceSpec) -> Vec<JobName> {
+        self.definitions.job_dependencies(spec)
+    }
+
+    pub fn release_of(&self, id: &ServiceId, configured: Timestamp) -> i64 {
+        self.definitions.release_of(id, configured)
+    }
+
+    pub fn restored_secret(&self, records: &Records, id: &ServiceId, secret: &str) -> Option<u64> {
+        self.definitions.restored_secret(records, id, secret)
     }
 }

@@ -26,8 +26,8 @@ mod volumes;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
-use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, Timestamp};
+use shoal_api::service::{Deployed, DeploymentId};
+use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp};
 use shoal_ledger::{Module, SectionId, StateHash, Table, TableNumber};
 
 pub use command::{
@@ -37,9 +37,9 @@ pub use command::{
 pub use compat::level2;
 pub(crate) use compat::supports_level;
 pub use context::{Context, Moment};
+use definitions::Definitions;
 pub use definitions::dependencies::job_named;
 pub use definitions::groups::GroupPast;
-use definitions::history::VersionRecord;
 pub use definitions::history::{Attribution, Revision};
 pub use definitions::ports::PORTS;
 pub use definitions::secret_fallback::{SecretFallback, secrets_of};
@@ -69,7 +69,7 @@ pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
 };
-use row::{Count, Due, Mark, Named, RootRow};
+use row::{Count, Due, Mark};
 pub use scheduling::filter::obstacles;
 pub use scheduling::forecast::{Forecast, NoPlacement};
 pub use scheduling::planner::{Backlog, Planner};
@@ -120,17 +120,12 @@ enum Counter {
 /// Instances and homes can outlive their service.
 #[derive(Clone, Debug)]
 pub struct Services {
-    services: Table<ServiceId, ServiceRow>,
-    names: Table<u64, Named>,
+    pub definitions: Definitions,
     instances: Table<InstanceId, InstanceRow>,
     queue: Table<InstanceId, Mark>,
-    versions: Table<(ServiceId, Timestamp), VersionRow>,
-    version_records: Table<(ServiceId, Timestamp), shoal_ledger::Proto<VersionRecord>>,
     deployments: Table<u64, DeploymentRow>,
     due: Table<(Instant, Due), Mark>,
     counters: Table<Counter, Count>,
-    groups: Table<ServiceId, GroupRow>,
-    roots: Table<Timestamp, RootRow>,
     scales: Table<u64, ScaleRow>,
     health: Table<InstanceId, HealthRow>,
     pub volumes: Volumes,
@@ -150,17 +145,12 @@ pub struct Services {
 impl Default for Services {
     fn default() -> Services {
         Services {
-            services: Table::new(section(1)),
-            names: Table::new(section(2)),
+            definitions: Definitions::default(),
             instances: Table::new(section(3)),
             queue: Table::new(section(4)),
-            versions: Table::new(section(5)),
-            version_records: Table::new(section(20)),
             deployments: Table::new(section(6)),
             due: Table::new(section(7)),
             counters: Table::new(section(8)),
-            groups: Table::new(section(9)),
-            roots: Table::new(section(10)),
             scales: Table::new(section(11)),
             health: Table::new(section(12)),
             volumes: Volumes::default(),
@@ -178,43 +168,20 @@ impl Default for Services {
 }
 
 tables!(
-    Services: services = 1, names = 2, instances = 3, queue = 4, versions = 5, deployments = 6,
-    due = 7, counters = 8, groups = 9, roots = 10, scales = 11, health = 12, version_records = 20,
-    dark = 31, gates = 39, gate_runs = 40, failures = 50, overrides = 53, steady = 54,
-    verifications = 70; volumes, indexes, recovery
+    Services: instances = 3, queue = 4, deployments = 6, due = 7, counters = 8, scales = 11,
+    health = 12, dark = 31, gates = 39, gate_runs = 40, failures = 50, overrides = 53, steady = 54,
+    verifications = 70; definitions, volumes, indexes, recovery
 );
 
 impl Services {
-    /// A hash that changes whenever a service is added, changed or removed.
-    pub fn definitions_hash(&self) -> StateHash {
-        self.services.hash()
-    }
-
-    pub fn service(&self, id: &ServiceId) -> Option<&ServiceRow> {
-        self.services.get(id)
-    }
-
-    /// All services, ordered by path.
-    pub fn services(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
-        self.services.iter()
-    }
-
     /// The service of an instance. `None` once the service is removed.
     pub fn service_of(&self, instance: InstanceId) -> Option<(&ServiceId, &ServiceRow)> {
-        let Named(id) = self.names.get(&instance.service)?;
-        self.services.get(id).map(|row| (id, row))
+        self.lookup(instance.service)
     }
 
     /// The service with that number.
     pub fn numbered(&self, service: u64) -> Option<&ServiceRow> {
-        self.services.get(&self.names.get(&service)?.0)
-    }
-
-    /// The system services, each with its number.
-    pub fn everywhere(&self) -> impl Iterator<Item = (u64, &ServiceRow)> {
-        let all = self.services.iter().map(|(_, row)| row);
-        let all = all.filter(|row| row.spec.kind == ServiceKind::Everywhere);
-        all.map(|row| (row.number, row))
+        Some(self.lookup(service)?.1)
     }
 
     pub fn instance(&self, id: InstanceId) -> Option<&InstanceRow> {
@@ -226,13 +193,6 @@ impl Services {
         let id = |number| InstanceId { service, number };
         let rows = self.instances.range(id(0)..=id(u64::MAX));
         rows.map(|(id, row)| (*id, row))
-    }
-
-    /// The retained versions of a service, oldest first.
-    pub fn versions(&self, id: &ServiceId) -> impl Iterator<Item = (Timestamp, &VersionRow)> {
-        let key = |nanos| (id.clone(), Timestamp::from_nanos(nanos));
-        let rows = self.versions.range(key(i64::MIN)..=key(i64::MAX));
-        rows.map(|((_, version), row)| (*version, row))
     }
 
     /// The deployments that are running or have just succeeded, oldest first.
@@ -299,7 +259,7 @@ impl Services {
         if self.counter(Counter::Roles) == 0 {
             return BTreeSet::new();
         }
-        let waiting = self.definitions(now);
+        let waiting = self.pending_definitions(now);
         waiting
             .map(|(_, _, definition)| definition.spec.holding.role.clone())
             .collect()
@@ -370,7 +330,7 @@ impl Services {
                 return Ok(self.kill(now, &instances, scale, out));
             }
             ServicesCommand::EndDelay(service) => {
-                let ended = self.services.update(&service, |row| {
+                let ended = self.definitions.update(&service, |row| {
                     row.delay = Delay::default();
                     row.number
                 });
@@ -385,7 +345,7 @@ impl Services {
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::AdoptGenerations(it) => self.adopt_generations(it.0, now, out),
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
-            ServicesCommand::Attribute(it) => self.attribute(&it.0),
+            ServicesCommand::Attribute(it) => self.definitions.attribute(&it.0),
             ServicesCommand::Verified(it) => self.verified(it.0, now, out),
             ServicesCommand::Tick => self.tick(now, out),
             ServicesCommand::Measured(all) => self.measured(all, now, out),
@@ -429,5 +389,36 @@ impl Services {
 
     pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
         self.volumes.homes_of(service)
+    }
+
+    /// Records that a service has a role, if `spec` names one.
+    fn note_role(&mut self, spec: &ServiceSpec) {
+        if spec.holding.role != Role::any() && self.counter(Counter::Roles) == 0 {
+            self.set(Counter::Roles, 1);
+        }
+    }
+
+    pub fn service(&self, id: &ServiceId) -> Option<&ServiceRow> {
+        self.definitions.service(id)
+    }
+
+    /// All services, ordered by path.
+    pub fn services(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
+        self.definitions.services()
+    }
+
+    /// The path and the row of the service with this number.
+    fn lookup(&self, service: u64) -> Option<(&ServiceId, &ServiceRow)> {
+        self.definitions.lookup(service)
+    }
+
+    /// The retained versions of a service, oldest first.
+    pub fn versions(&self, id: &ServiceId) -> impl Iterator<Item = (Timestamp, &VersionRow)> {
+        self.definitions.versions(id)
+    }
+
+    /// A hash that changes whenever a service is added, changed or removed.
+    pub fn definitions_hash(&self) -> StateHash {
+        self.definitions.hash()
     }
 }

@@ -8,8 +8,8 @@ use shoal_api::holding::Holding;
 use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
 use shoal_api::service::{
-    Backoff, Constraint, Field, ProbePort, Rule, ServiceHealth, ServicePort, ServiceProbe, Share,
-    TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
+    Backoff, Constraint, Field, ProbePort, Rule, ServiceHealth, ServiceKind, ServicePort,
+    ServiceProbe, Share, TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
 };
 use shoal_api::standing::Restarts;
 use shoal_api::{
@@ -270,7 +270,7 @@ impl World {
 
     /// The services below a group at a version, and the groups.
     fn past(&self, group: &str, version: Timestamp) -> (Vec<String>, Vec<String>) {
-        let past = self.services.at(group, version).unwrap();
+        let past = self.services.definitions.group_at(group, version).unwrap();
         let services = past
             .services
             .iter()
@@ -801,12 +801,12 @@ fn groups_need_others_and_share_no_name() {
     assert!(matches!(refused, Err(ServiceRefusal::Clash(_))));
     // A group that is not empty is not removed.
     world.group("/shop/a", GroupWanted::Nothing).unwrap();
-    assert!(world.services.group(&id("/shop/a")).is_some());
+    assert!(world.services.definitions.group(&id("/shop/a")).is_some());
     world
         .group("/empty", GroupWanted::There(Vec::new()))
         .unwrap();
     world.set(&[("/empty", spec(1, 1))]).unwrap();
-    assert!(world.services.group(&id("/empty")).is_none());
+    assert!(world.services.definitions.group(&id("/empty")).is_none());
 }
 
 #[test]
@@ -846,15 +846,24 @@ fn groups_are_remembered_as_they_were() {
     for (version, expected) in versions.iter().zip(&expected) {
         assert_eq!(world.past("/a", *version), *expected);
     }
-    assert_eq!(world.services.group_versions("/a"), versions[..3]);
-    assert_eq!(world.services.group_versions("/a/b").len(), 2);
-    assert_eq!(world.services.group_versions("").len(), 4);
+    assert_eq!(
+        world.services.definitions.group_versions("/a"),
+        versions[..3]
+    );
+    assert_eq!(world.services.definitions.group_versions("/a/b").len(), 2);
+    assert_eq!(world.services.definitions.group_versions("").len(), 4);
     // Pruning eventually drops all versions of a removed service.
     for config in 0..crate::limits::ROOT_VERSIONS as u64 {
         world.pass(Duration::from_secs(2));
         world.set(&[("/c/z", spec(0, config))]).unwrap();
     }
-    assert!(world.services.at("/a", versions[0]).is_none());
+    assert!(
+        world
+            .services
+            .definitions
+            .group_at("/a", versions[0])
+            .is_none()
+    );
     assert_eq!(world.services.versions(&id("/a/b/y")).count(), 0);
     assert_eq!(world.services.versions(&id("/a/x")).count(), 2);
 }

@@ -10,7 +10,7 @@ use shoal_api::dependencies::Edge;
 use shoal_api::job::JobName;
 use shoal_api::{FormatLevel, ServiceId, ServiceRefusal, ServiceSpec};
 
-use crate::extension::WORKLOAD_PREFIX;
+use super::{Definitions, has_native_format};
 use crate::services::compat::level3;
 use crate::services::{GroupChange, GroupWanted, ServiceChange, Services, Wanted};
 
@@ -40,28 +40,28 @@ enum Mark {
 
 /// The dependency graph of services and groups as it would be after a change.
 struct Future<'a> {
-    services: &'a Services,
+    current: &'a Definitions,
     changed: BTreeMap<&'a ServiceId, Option<&'a ServiceSpec>>,
     groups: BTreeMap<&'a ServiceId, &'a GroupWanted>,
 }
 
 impl<'a> Future<'a> {
     fn new(
-        services: &'a Services,
+        current: &'a Definitions,
         changes: &'a [ServiceChange],
         groups: &'a [GroupChange],
     ) -> Future<'a> {
         let changed = changes.iter().map(|change| {
             let spec = match &change.wanted {
                 Wanted::Spec(spec) | Wanted::Kept(spec) => Some(&**spec),
-                Wanted::Restart => services.definition(&change.service),
+                Wanted::Restart => current.spec(&change.service),
                 Wanted::Nothing => None,
             };
             (&change.service, spec)
         });
         let groups = groups.iter().map(|change| (&change.group, &change.wanted));
         Future {
-            services,
+            current,
             changed: changed.collect(),
             groups: groups.collect(),
         }
@@ -70,13 +70,13 @@ impl<'a> Future<'a> {
     fn spec(&self, id: &ServiceId) -> Option<&'a ServiceSpec> {
         match self.changed.get(id) {
             Some(spec) => *spec,
-            None => self.services.definition(id),
+            None => self.current.spec(id),
         }
     }
 
     /// The services below a path.
     fn below(&self, path: &str) -> Vec<&'a ServiceId> {
-        let old = self.services.services_below(path).map(|(id, _)| id);
+        let old = self.current.services_below(path).map(|(id, _)| id);
         let old = old.filter(|id| !self.changed.contains_key(id));
         let new = self.changed.range::<ServiceId, _>(ServiceId::below(path));
         let new = new.filter(|(_, spec)| spec.is_some());
@@ -88,7 +88,7 @@ impl<'a> Future<'a> {
             Some(GroupWanted::There(needs)) => needs,
             Some(GroupWanted::Nothing) => &[],
             None => {
-                let row = self.services.group(group);
+                let row = self.current.group(group);
                 row.map_or(&[][..], |row| &row.dependencies)
             }
         }
@@ -111,7 +111,7 @@ impl<'a> Future<'a> {
                 let own = own.and_then(|id| match self.changed.get_key_value(&id) {
                     Some((id, spec)) => spec.is_some().then_some(*id),
                     None => self
-                        .services
+                        .current
                         .services
                         .range(&id..=&id)
                         .next()
@@ -144,20 +144,9 @@ impl<'a> Future<'a> {
     }
 }
 
-impl Services {
-    fn definition(&self, id: &ServiceId) -> Option<&ServiceSpec> {
+impl Definitions {
+    fn spec(&self, id: &ServiceId) -> Option<&ServiceSpec> {
         self.services.get(id).map(|row| &*row.spec)
-    }
-
-    /// Checks that these services and groups, taken alone, have a deployment order.
-    ///
-    /// # Errors
-    /// [`ServiceRefusal::Cycle`] and [`ServiceRefusal::Clash`].
-    pub fn check_order(
-        changes: &[ServiceChange],
-        groups: &[GroupChange],
-    ) -> Result<(), ServiceRefusal> {
-        Services::default().layers(changes, groups).map(drop)
     }
 
     /// The services that a service depends on, directly or through others.
@@ -307,13 +296,26 @@ impl Services {
 
     /// The dependencies of a native service that name no service or group, as names of jobs.
     pub fn job_dependencies(&self, spec: &ServiceSpec) -> Vec<JobName> {
-        let is_native = spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
+        let is_native = has_native_format(spec);
         let others = spec.dependencies.iter().filter(|path| {
             is_native
                 && ServiceId::new(path).is_ok_and(|id| !self.services.contains(&id))
                 && self.services_below(path).next().is_none()
         });
         others.filter_map(|path| job_named(path)).collect()
+    }
+}
+
+impl Services {
+    /// Checks that these services and groups, taken alone, have a deployment order.
+    ///
+    /// # Errors
+    /// [`ServiceRefusal::Cycle`] and [`ServiceRefusal::Clash`].
+    pub fn check_order(
+        changes: &[ServiceChange],
+        groups: &[GroupChange],
+    ) -> Result<(), ServiceRefusal> {
+        Definitions::default().layers(changes, groups).map(drop)
     }
 }
 
@@ -335,10 +337,7 @@ pub(crate) fn is_ordered(spec: &ServiceSpec) -> bool {
 
 /// A definition in Marathon's format keeps Marathon's rules, in which dependencies order only deployments.
 fn stops_in_order(spec: &ServiceSpec) -> bool {
-    is_ordered(spec)
-        || spec
-            .definition
-            .starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes())
+    is_ordered(spec) || has_native_format(spec)
 }
 
 /// The job that a dependency can name. As for the prefix of a token, an underscore stands for a slash.

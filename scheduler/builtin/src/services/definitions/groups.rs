@@ -9,10 +9,13 @@ use std::sync::Arc;
 
 use shoal_api::{ServiceId, Timestamp};
 
+use super::Definitions;
 use crate::limits::ROOT_VERSIONS;
-use crate::services::{
-    GroupChange, GroupRow, GroupWanted, RootRow, ServiceRow, Services, VersionRow,
-};
+use crate::services::row::RootRow;
+use crate::services::{Context, GroupChange, GroupRow, GroupWanted, ServiceRow, VersionRow};
+
+/// The API shows versions in milliseconds, so they must differ by at least one.
+const MILLISECOND: i64 = 1_000_000;
 
 /// The contents of a group at an earlier version.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +25,15 @@ pub struct GroupPast<'a> {
     pub groups: BTreeMap<ServiceId, Vec<Arc<str>>>,
 }
 
-impl Services {
+impl Definitions {
+    /// A version that is later than all others, even at millisecond precision.
+    pub(crate) fn new_version(&self, now: Context<'_>) -> Timestamp {
+        let last = self.root_version().map(Timestamp::as_nanos);
+        let last = last.unwrap_or(i64::MIN);
+        let wall = now.wall.as_nanos() / MILLISECOND * MILLISECOND;
+        Timestamp::from_nanos(wall.max(last.saturating_add(MILLISECOND)))
+    }
+
     /// One group; the root has no row.
     pub fn group(&self, id: &ServiceId) -> Option<&GroupRow> {
         self.groups.get(id)
@@ -55,7 +66,7 @@ impl Services {
     }
 
     /// The contents of a group at a root version. `None` if that version is not retained.
-    pub fn at(&self, group: &str, version: Timestamp) -> Option<GroupPast<'_>> {
+    pub fn group_at(&self, group: &str, version: Timestamp) -> Option<GroupPast<'_>> {
         self.roots.get(&version)?;
         let services = self.services_below(group);
         let mut services: BTreeMap<&ServiceId, Timestamp> =
@@ -101,7 +112,7 @@ impl Services {
     }
 
     /// Whether any service or group lies below a path.
-    fn is_group(&self, id: &ServiceId) -> bool {
+    fn has_children(&self, id: &ServiceId) -> bool {
         let path = id.as_str();
         self.services_below(path).next().is_some() || self.groups_below(path).next().is_some()
     }
@@ -139,7 +150,7 @@ impl Services {
                     };
                     self.groups.insert(group.clone(), row);
                 }
-                GroupWanted::Nothing if self.is_group(&group) => continue,
+                GroupWanted::Nothing if self.has_children(&group) => continue,
                 GroupWanted::Nothing => drop(self.groups.remove(&group)),
             }
             let wanted = was.map_or(GroupWanted::Nothing, GroupWanted::There);
@@ -147,7 +158,7 @@ impl Services {
         }
         for group in touched {
             let known = self.groups.update(&group, |row| row.version = version);
-            if known.is_none() && self.is_group(&group) {
+            if known.is_none() && self.has_children(&group) {
                 let row = GroupRow {
                     dependencies: Vec::new(),
                     version,
@@ -161,7 +172,7 @@ impl Services {
     }
 
     /// Stores the undo record of a change, and prunes those beyond [`ROOT_VERSIONS`].
-    pub(crate) fn remember_root(&mut self, version: Timestamp, row: RootRow) {
+    pub(crate) fn store_root(&mut self, version: Timestamp, row: RootRow) {
         self.roots.insert(version, row);
         while self.roots.len() > ROOT_VERSIONS {
             let Some((oldest, row)) = self.roots.first() else {

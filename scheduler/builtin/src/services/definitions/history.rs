@@ -11,6 +11,7 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{Instant, ServiceId, ServiceSpec, TaskState, Timestamp};
 use shoal_ledger::Proto;
 
+use super::Definitions;
 use crate::limits::{CRASH_LOOP_FAILURES, CRASH_LOOP_WINDOW, STABLE_UPTIME};
 use crate::services::compat::{level1, level3};
 use crate::services::{Counter, Moment, Pace, Seen, ServiceRow, Services, ServicesCommand};
@@ -77,34 +78,7 @@ pub struct Revision<'a> {
     pub failed_task: Option<&'a str>,
 }
 
-impl Services {
-    /// The retained versions of a service, oldest first.
-    pub fn history(&self, id: &ServiceId, now: Instant) -> Vec<Revision<'_>> {
-        let (recovered, serving) = (self.recovered(id, now), self.serving(id, now));
-        let failure = |version| {
-            let record = self.record(id, version)?;
-            let is_recovered = recovered.is_some_and(|versions| versions.contains(&version));
-            record.failure.as_deref().filter(|_| !is_recovered)
-        };
-        let mut number = 0;
-        let revisions = self.versions(id).map(|(version, row)| {
-            let (own, first) = (self.record(id, version), self.record(id, row.configured));
-            number = own.map_or(number + 1, |r| r.number);
-            Revision {
-                spec: &row.spec,
-                author: own.and_then(|it| it.author.as_deref()),
-                is_rollback: own.is_some_and(|it| it.is_rollback),
-                is_incomplete: first.is_some_and(|it| it.is_incomplete)
-                    && serving != Some(row.configured),
-                failed_task: first.and_then(|it| it.failed_task.as_deref()),
-                number,
-                version,
-                failure: failure(version).or_else(|| failure(row.configured)),
-            }
-        });
-        revisions.collect()
-    }
-
+impl Definitions {
     /// How an instance of the configuration that is being rolled out last failed.
     pub fn last_crash<'a>(&'a self, id: &ServiceId, row: &'a ServiceRow) -> Option<&'a str> {
         let record = self.record(id, row.goal.configured);
@@ -116,18 +90,6 @@ impl Services {
     pub fn is_rolled_back(&self, id: &ServiceId, row: &ServiceRow) -> bool {
         let record = self.record(id, row.version);
         record.is_some_and(|record| record.is_rollback)
-    }
-
-    /// Records that a deployment is an automatic rollback.
-    pub(crate) fn record_rollback(&mut self, deployment: DeploymentId) {
-        self.next(Counter::Rollbacks);
-        let Some(row) = self.deployment(deployment) else {
-            return;
-        };
-        let (version, steps) = (row.version, Arc::clone(&row.steps));
-        for action in steps.iter().flatten() {
-            self.update_record(&action.service, version, |r| r.is_rollback = true);
-        }
     }
 
     pub(crate) fn attribute(&mut self, attribution: &Attribution) {
@@ -176,16 +138,6 @@ impl Services {
         }
     }
 
-    /// The configuration that all instances serve. Its deployment may have ended before that.
-    fn serving(&self, id: &ServiceId, now: Instant) -> Option<Timestamp> {
-        let row = self
-            .services
-            .get(id)
-            .filter(|it| it.goal.former.is_none())?;
-        let uptime = self.uptime(row, now);
-        (!uptime.is_zero() && uptime < Duration::MAX).then_some(row.goal.configured)
-    }
-
     fn record(&self, id: &ServiceId, version: Timestamp) -> Option<&VersionRecord> {
         let record = self.version_records.get(&(id.clone(), version));
         record.map(|record| &record.0)
@@ -194,29 +146,6 @@ impl Services {
     fn update_record(&mut self, id: &ServiceId, at: Timestamp, f: impl FnOnce(&mut VersionRecord)) {
         let key = (id.clone(), at);
         self.version_records.update(&key, |record| f(&mut record.0));
-    }
-
-    /// The versions that a service runs, if it is fully rolled out and stable. Their earlier failures are void.
-    fn recovered(&self, id: &ServiceId, now: Instant) -> Option<[Timestamp; 2]> {
-        let row = self.services.get(id)?;
-        let goal = &row.goal;
-        let is_rolled_out = goal.pace == Pace::Goes && goal.former.is_none() && goal.instances > 0;
-        (is_rolled_out && self.uptime(row, now) >= STABLE_UPTIME)
-            .then_some([goal.version, goal.configured])
-    }
-
-    /// Stores the numbers of new versions, and of those from format level 1, and clears void failures.
-    pub(crate) fn update_history(&mut self, id: &ServiceId, now: Moment) {
-        if level1::keeps_no_history(now.level) {
-            return;
-        }
-        if self.serving(id, now.time).is_some() {
-            self.complete_release(id);
-        }
-        for version in self.recovered(id, now.time).into_iter().flatten() {
-            self.update_record(id, version, |record| record.failure = None);
-        }
-        self.number_versions(id);
     }
 
     fn number_versions(&mut self, id: &ServiceId) {
@@ -283,5 +212,81 @@ impl Services {
             ));
         }
         all
+    }
+}
+
+impl Services {
+    /// The retained versions of a service, oldest first.
+    pub fn history(&self, id: &ServiceId, now: Instant) -> Vec<Revision<'_>> {
+        let (recovered, serving) = (self.recovered(id, now), self.serving(id, now));
+        let failure = |version| {
+            let record = self.definitions.record(id, version)?;
+            let is_recovered = recovered.is_some_and(|versions| versions.contains(&version));
+            record.failure.as_deref().filter(|_| !is_recovered)
+        };
+        let mut number = 0;
+        let revisions = self.versions(id).map(|(version, row)| {
+            let (own, first) = (
+                self.definitions.record(id, version),
+                self.definitions.record(id, row.configured),
+            );
+            number = own.map_or(number + 1, |r| r.number);
+            Revision {
+                spec: &row.spec,
+                author: own.and_then(|it| it.author.as_deref()),
+                is_rollback: own.is_some_and(|it| it.is_rollback),
+                is_incomplete: first.is_some_and(|it| it.is_incomplete)
+                    && serving != Some(row.configured),
+                failed_task: first.and_then(|it| it.failed_task.as_deref()),
+                number,
+                version,
+                failure: failure(version).or_else(|| failure(row.configured)),
+            }
+        });
+        revisions.collect()
+    }
+
+    /// Records that a deployment is an automatic rollback.
+    pub(crate) fn record_rollback(&mut self, deployment: DeploymentId) {
+        self.next(Counter::Rollbacks);
+        let Some(row) = self.deployment(deployment) else {
+            return;
+        };
+        let (version, steps) = (row.version, Arc::clone(&row.steps));
+        for action in steps.iter().flatten() {
+            self.definitions
+                .update_record(&action.service, version, |r| r.is_rollback = true);
+        }
+    }
+
+    /// The configuration that all instances serve. Its deployment may have ended before that.
+    fn serving(&self, id: &ServiceId, now: Instant) -> Option<Timestamp> {
+        let row = self.service(id).filter(|it| it.goal.former.is_none())?;
+        let uptime = self.uptime(row, now);
+        (!uptime.is_zero() && uptime < Duration::MAX).then_some(row.goal.configured)
+    }
+
+    /// The versions that a service runs, if it is fully rolled out and stable. Their earlier failures are void.
+    fn recovered(&self, id: &ServiceId, now: Instant) -> Option<[Timestamp; 2]> {
+        let row = self.service(id)?;
+        let goal = &row.goal;
+        let is_rolled_out = goal.pace == Pace::Goes && goal.former.is_none() && goal.instances > 0;
+        (is_rolled_out && self.uptime(row, now) >= STABLE_UPTIME)
+            .then_some([goal.version, goal.configured])
+    }
+
+    /// Stores the numbers of new versions, and of those from format level 1, and clears void failures.
+    pub(crate) fn update_history(&mut self, id: &ServiceId, now: Moment) {
+        if level1::keeps_no_history(now.level) {
+            return;
+        }
+        if self.serving(id, now.time).is_some() {
+            self.definitions.complete_release(id);
+        }
+        for version in self.recovered(id, now.time).into_iter().flatten() {
+            self.definitions
+                .update_record(id, version, |record| record.failure = None);
+        }
+        self.definitions.number_versions(id);
     }
 }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use shoal_api::{ServiceRefusal, ServiceSpec};
 
-use crate::services::{ServiceChange, Services};
+use super::Definitions;
+use crate::services::ServiceChange;
 
 /// The range of assigned service ports. Source: Marathon's `local_port_min` and `local_port_max`. Marathon's range ends
 /// at 20000; ours is larger, so that more than 10,000 services can have a port each.
 pub const PORTS: Range<u16> = 10_000..60_000;
 
-impl Services {
+impl Definitions {
     /// Replaces each port 0. A service keeps the ports that it was assigned before.
-    pub(crate) fn give_ports(&self, changes: &mut [ServiceChange]) -> Result<(), ServiceRefusal> {
+    pub(crate) fn assign_ports(&self, changes: &mut [ServiceChange]) -> Result<(), ServiceRefusal> {
         // A pod has no service ports: clients use the ports of its instances.
         let asks =
             |spec: &ServiceSpec| !spec.is_pod() && spec.ports.iter().any(|port| port.port == 0);

@@ -8,8 +8,9 @@ use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_ledger::records::{Record, Records};
 
+use super::Definitions;
 use crate::limits::SECRET_FALLBACKS;
-use crate::services::{ServiceRow, Services};
+use crate::services::ServiceRow;
 
 /// Exists while a service rotates a secret, and after a failure until the secret is set again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -90,7 +91,7 @@ pub fn secrets_of(spec: &ServiceSpec) -> BTreeSet<&str> {
     names
 }
 
-impl Services {
+impl Definitions {
     /// The version of a secret that launches of a service get in place of the latest. A rollback takes effect here at
     /// once, before the controller has pinned the version.
     pub fn restored_secret(&self, records: &Records, id: &ServiceId, secret: &str) -> Option<u64> {

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shoal_api::scaling::{Measured, Scaling};
-use shoal_api::{InstanceId, Instant, ServiceId, ServiceSpec, Timestamp};
+use shoal_api::scaling::Measured;
+use shoal_api::{Instant, ServiceSpec, Timestamp};
 use shoal_ledger::Row;
 
 use crate::limits::SERVICE_INSTANCES;
-use crate::services::{Consequence, Context, ServiceRow, Services};
+use crate::services::{Consequence, Context, Services};
 
 /// The metrics of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,12 +56,6 @@ pub struct Resized {
 impl Row for ScaleRow {}
 
 impl Services {
-    /// The autoscaled services, ordered by path.
-    pub fn scaled(&self) -> impl Iterator<Item = (&ServiceId, &ServiceRow, &Arc<Scaling>)> {
-        let all = self.services.iter();
-        all.filter_map(|(id, row)| Some((id, row, row.spec.kind.scaling()?)))
-    }
-
     /// The autoscaling state of a service. `None` before its first measurement.
     pub fn scale(&self, service: u64) -> Option<&ScaleRow> {
         self.scales.get(&service)
@@ -79,8 +73,7 @@ impl Services {
         let deployed: BTreeSet<u64> = actions.map(|action| action.number).collect();
         for one in all {
             let service = one.service;
-            let any = InstanceId { service, number: 0 };
-            let row = self.service_of(any).map(|(_, row)| row);
+            let row = self.numbered(service);
             let Some(row) = row.filter(|row| row.version == one.version) else {
                 continue;
             };
@@ -131,15 +124,14 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let any = InstanceId { service, number: 0 };
-        let Some((id, row)) = self.service_of(any) else {
+        let Some((id, row)) = self.lookup(service) else {
             return;
         };
         let id = id.clone();
         let mut spec = ServiceSpec::clone(&row.spec);
         spec.instances = count;
         let spec = Arc::new(spec);
-        self.services.update(&id, |row| {
+        self.definitions.update(&id, |row| {
             let goal = &mut row.goal;
             let kind = std::mem::discriminant(&spec.kind);
             if goal.instances > 0 && std::mem::discriminant(&goal.spec.kind) == kind {
@@ -176,7 +168,7 @@ mod tests {
 
     use std::time::Duration;
 
-    use shoal_api::scaling::Measure;
+    use shoal_api::scaling::{Measure, Scaling};
     use shoal_api::service::ServiceKind;
 
     use super::*;

@@ -5,25 +5,22 @@ use std::sync::Arc;
 
 use shoal_api::service::{Deployed, DeploymentId, ServiceKind};
 use shoal_api::{
-    FormatLevel, InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp,
+    FormatLevel, InstanceId, Instant, ServiceId, ServiceRefusal, ServiceSpec, Timestamp,
 };
 
 use crate::limits::{
-    DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICE_VERSIONS,
-    SERVICES,
+    DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICES,
 };
 use crate::reasons::reason;
 use crate::services::instances::indexes::partial::Reach;
+use crate::services::row::RootRow;
 use crate::services::sites::check_exclusive;
 use crate::services::volumes::resize;
 use crate::services::{
     Action, ActionKind, Consequence, Context, Counter, Delay, DeploymentRow, Done, Due, Goal,
-    GroupChange, Named, Others, Pace, RootRow, Scale, ServiceChange, ServiceRow, Services, Story,
-    Turn, VersionRow, Wanted, level2,
+    GroupChange, Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted,
+    level2,
 };
-
-/// The API shows versions in milliseconds, so they must differ by at least one.
-const MILLISECOND: i64 = 1_000_000;
 
 /// The changes of one deployment.
 pub(crate) struct Order {
@@ -74,23 +71,23 @@ impl Services {
         } = order;
         self.count(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
-        self.check_site_sizes(&changes)?;
+        self.definitions.check_site_sizes(&changes)?;
         check_exclusive(&changes)?;
-        let version = self.new_version(now);
+        let version = self.definitions.new_version(now);
         let checked = if undoes.is_none() { &changes[..] } else { &[] };
         let carries = self.plan_carries(checked, version, now.fleet)?;
         self.check_volumes(checked, now)?;
-        let mut layers = self.layers(&changes, &groups)?;
-        layers.extend(self.stop_layers(&changes, now.level));
+        let mut layers = self.definitions.layers(&changes, &groups)?;
+        layers.extend(self.definitions.stop_layers(&changes, now.level));
         let locked = self.admit(&changes, others)?;
-        self.give_ports(&mut changes)?;
+        self.definitions.assign_ports(&mut changes)?;
         let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
         for deployment in locked {
             self.fail(deployment, Arc::clone(&why), now, out);
         }
         self.begin_carries(carries);
         let before = changes.iter().map(|change| {
-            let row = self.services.get(&change.service);
+            let row = self.service(&change.service);
             (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
         });
         let before: Vec<_> = before.collect();
@@ -98,12 +95,12 @@ impl Services {
         let actions = self.write_changes(version, changes, &layers, now, out);
         self.limit_updates(&before, &reach, undoes.is_some());
         let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
-        let groups = self.write_groups(version, &ids, groups);
+        let groups = self.definitions.write_groups(version, &ids, groups);
         let root = RootRow {
             services: were,
             groups: groups.clone(),
         };
-        self.remember_root(version, root);
+        self.definitions.store_root(version, root);
         let number = self.next(Counter::LastDeployment);
         let row = DeploymentRow {
             version,
@@ -117,7 +114,7 @@ impl Services {
             done: Done::Not,
         };
         out.push(Consequence::Told(Story {
-            written: self.written(&ids),
+            written: self.definitions.specs(&ids),
             before: row.before.clone(),
             ..row.story(number, Turn::Began)
         }));
@@ -151,24 +148,16 @@ impl Services {
         }
     }
 
-    /// The definitions of those services in `ids` that exist.
-    fn written(&self, ids: &[ServiceId]) -> Vec<(ServiceId, Arc<ServiceSpec>)> {
-        let there = ids.iter().filter_map(|id| {
-            let row = self.services.get(id)?;
-            Some((id.clone(), Arc::clone(&row.spec)))
-        });
-        there.collect()
-    }
-
     fn check_change(
         &self,
         changes: &[ServiceChange],
         groups: &[GroupChange],
         level: FormatLevel,
     ) -> Result<(), ServiceRefusal> {
-        let (mut services, mut instances) = (self.services.len(), self.instances.len() as u64);
+        let (mut services, known_groups) = self.definitions.counts();
+        let mut instances = self.instances.len() as u64;
         for change in changes {
-            let row = self.services.get(&change.service);
+            let row = self.service(&change.service);
             if row.is_none() && change.wanted.spec().is_none() {
                 return Err(ServiceRefusal::NotFound(change.service.clone()));
             }
@@ -196,7 +185,7 @@ impl Services {
         if services > SERVICES {
             return Err(too_many("services", SERVICES as u64));
         }
-        if self.groups.len() + groups.len() > GROUPS {
+        if known_groups + groups.len() > GROUPS {
             return Err(too_many("groups", GROUPS as u64));
         }
         match instances > SERVICE_INSTANCES {
@@ -215,14 +204,6 @@ impl Services {
             touched.any(|id| ids.binary_search(&id).is_ok())
         });
         touching.map(|(id, _)| DeploymentId(*id)).collect()
-    }
-
-    /// A version that is later than all others, even at millisecond precision.
-    fn new_version(&self, now: Context<'_>) -> Timestamp {
-        let last = self.root_version().map(Timestamp::as_nanos);
-        let last = last.unwrap_or(i64::MIN);
-        let wall = now.wall.as_nanos() / MILLISECOND * MILLISECOND;
-        Timestamp::from_nanos(wall.max(last.saturating_add(MILLISECOND)))
     }
 
     /// Writes the new versions and returns the actions that roll them out.
@@ -246,7 +227,7 @@ impl Services {
             self.convert_outcomes(&change, now.time);
             self.write_change((version, now.level), change, layer, &mut actions, out);
             self.update_history(&id, *now);
-            self.begin_release(&id, *now);
+            self.definitions.begin_release(&id, *now);
         }
         actions
     }
@@ -262,7 +243,7 @@ impl Services {
         let ServiceChange {
             service, wanted, ..
         } = change;
-        let known = self.services.get(&service);
+        let known = self.service(&service);
         let spec = wanted.spec().or(known.map(|row| &*row.spec));
         let pod = spec.is_some_and(ServiceSpec::is_pod);
         let mut act = |phase, kind, service: &ServiceId, number| {
@@ -324,6 +305,7 @@ impl Services {
         spec: Arc<ServiceSpec>,
         level: FormatLevel,
     ) -> u64 {
+        self.note_role(&spec);
         let taken_over = self.take_unknown_number(id, &spec, level);
         let number = taken_over.unwrap_or_else(|| self.next(Counter::LastService));
         let row = ServiceRow {
@@ -347,9 +329,7 @@ impl Services {
             room: None,
             gave: None,
         };
-        self.remember(id, &row);
-        self.services.insert(id.clone(), row);
-        self.names.insert(number, Named(id.clone()));
+        self.definitions.insert(id, row);
         self.keep_orphans(id, number);
         number
     }
@@ -367,7 +347,7 @@ impl Services {
             .service(id)
             .filter(|it| is_restart && it.spec.main_settings().docker_rules);
         let spec = spec.or(revived.map(|row| self.declared(id, row)));
-        let changed = self.services.update(id, |row| {
+        let changed = self.definitions.update(id, |row| {
             let spec = spec.unwrap_or_else(|| Arc::clone(&row.spec));
             if row.spec.instances != spec.instances {
                 row.scaled = version;
@@ -388,26 +368,8 @@ impl Services {
         if changed.spec.kind.scaling().is_none() {
             self.scales.remove(&changed.number);
         }
-        self.remember(id, &changed);
-    }
-
-    /// Stores the newest version of a service, and prunes those beyond [`SERVICE_VERSIONS`].
-    fn remember(&mut self, id: &ServiceId, row: &ServiceRow) {
-        if row.spec.holding.role != Role::any() && self.counter(Counter::Roles) == 0 {
-            self.set(Counter::Roles, 1);
-        }
-        let kept = VersionRow {
-            spec: Arc::clone(&row.spec),
-            scaled: row.scaled,
-            configured: row.configured,
-        };
-        self.versions.insert((id.clone(), row.version), kept);
-        let known: Vec<Timestamp> = self.versions(id).map(|(version, _)| version).collect();
-        let over = known.len().saturating_sub(SERVICE_VERSIONS);
-        for version in &known[..over] {
-            self.versions.remove(&(id.clone(), *version));
-            self.version_records.remove(&(id.clone(), *version));
-        }
+        self.note_role(&changed.spec);
+        self.definitions.store_version(id, &changed);
     }
 
     /// Removes a service. If `layer` is above 0, its placed instances run until that step begins.
@@ -426,8 +388,7 @@ impl Services {
         }
         self.volumes.retire_homes(number, out);
         self.remove_orphans(id, number, out);
-        self.services.remove(id);
-        self.names.remove(&number);
+        self.definitions.remove(id);
         self.overrides.remove(&number);
         self.scales.remove(&number);
         self.failures.remove(&number);
@@ -458,7 +419,7 @@ impl Services {
         let Some((told, touched)) = told else { return };
         self.drop_gates(deployment);
         for (service, _) in &touched {
-            self.services
+            self.definitions
                 .update(service, |row| row.goal.pace = Pace::Held);
         }
         out.push(told);
@@ -565,7 +526,7 @@ impl Services {
             let Some(spec) = change.wanted.spec_mut().filter(|spec| spec.instances > 0) else {
                 continue;
             };
-            let old = self.services.get(&change.service).map(|row| &row.spec);
+            let old = self.service(&change.service).map(|row| &row.spec);
             spec.instances = match &spec.kind {
                 ServiceKind::Counted if spec.tracks_finished() => spec.instances,
                 ServiceKind::Counted => {
@@ -598,14 +559,13 @@ impl Services {
     /// How many instances have exited with 0 and stay finished, since the service was last scaled.
     pub fn finished(&self, id: &ServiceId) -> u32 {
         let row = self
-            .services
-            .get(id)
+            .service(id)
             .filter(|row| row.spec.supervision().stays_finished);
         let finished = row.and_then(|row| {
             if row.spec.tracks_finished() {
                 return Some(row.spec.instances - self.unfinished(row));
             }
-            let scaled = self.versions.get(&(id.clone(), row.scaled))?;
+            let scaled = self.definitions.version(id, row.scaled)?;
             scaled.spec.instances.checked_sub(row.spec.instances)
         });
         finished.unwrap_or(0)
@@ -630,8 +590,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         for (service, count) in sizes {
-            let any = InstanceId { service, number: 0 };
-            let Some((_, row)) = self.service_of(any) else {
+            let Some(row) = self.numbered(service) else {
                 continue;
             };
             if row.spec.kind != ServiceKind::Everywhere || row.spec.instances == 0 || count == 0 {

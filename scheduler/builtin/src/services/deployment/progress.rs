@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use shoal_api::ServiceRefusal;
 use shoal_api::service::{Deployed, DeploymentId};
-use shoal_api::{InstanceId, ServiceRefusal};
 
 use super::change::Order;
 use crate::reasons::reason;
@@ -71,8 +71,7 @@ impl Services {
 
     /// Whether all canaries of a service's current step are serving, and more instances remain to update.
     pub fn is_at_stop(&self, service: u64) -> bool {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any) else {
+        let Some(row) = self.numbered(service) else {
             return false;
         };
         let (trial, instances) = (&row.goal.spec.trial, row.goal.instances);
@@ -86,8 +85,7 @@ impl Services {
 
     /// The number of serving instances of the goal's configuration.
     pub(crate) fn proved(&self, service: u64) -> u32 {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any) else {
+        let Some(row) = self.numbered(service) else {
             return 0;
         };
         let new = self.instances_of(service);
@@ -113,7 +111,7 @@ impl Services {
                 continue;
             }
             let count = self.placed_newest(action.number);
-            self.services.update(&action.service, |row| {
+            self.definitions.update(&action.service, |row| {
                 if row.number == action.number {
                     row.goal.pace = Pace::Upto(count);
                 }
@@ -124,8 +122,7 @@ impl Services {
 
     /// The number of placed instances of the goal's configuration that are not stopping.
     fn placed_newest(&self, service: u64) -> u32 {
-        let any = InstanceId { service, number: 0 };
-        let configured = self.service_of(any).map(|(_, row)| row.goal.configured);
+        let configured = self.lookup(service).map(|(_, row)| row.goal.configured);
         let new = self.instances_of(service);
         let new = new.filter(|(_, one)| Some(one.configured) == configured);
         let stays = |placed: &Placed| placed.fate == Fate::Stays;
@@ -145,7 +142,7 @@ impl Services {
             }
             self.clear_index_delays(action.number, now.time);
             let proved = self.proved(action.number);
-            self.services.update(&action.service, |row| {
+            self.definitions.update(&action.service, |row| {
                 if row.number == action.number {
                     let goal = &mut row.goal;
                     let next = goal.spec.trial.next_after(proved, goal.instances);
@@ -163,8 +160,7 @@ impl Services {
 
     /// Begins the next batch of an update once all earlier ones have passed their watch time.
     pub(crate) fn begin_batch(&mut self, service: u64, now: Context<'_>) {
-        let any = InstanceId { service, number: 0 };
-        let Some((id, row)) = self.service_of(any) else {
+        let Some((id, row)) = self.lookup(service) else {
             return;
         };
         let (goal, trial) = (&row.goal, &row.goal.spec.trial);
@@ -187,15 +183,14 @@ impl Services {
         }
         let next = trial.next_after(count, goal.instances);
         let id = id.clone();
-        self.services.update(&id, |row| {
+        self.definitions.update(&id, |row| {
             row.goal.pace = next.map_or(Pace::Goes, Pace::Upto);
         });
     }
 
     /// Schedules reconciliations at the deadline of an update, and at the end of its watch time.
     pub(crate) fn remind_of_limit(&mut self, service: u64) {
-        let any = InstanceId { service, number: 0 };
-        let goal = self.service_of(any).map(|(_, row)| &row.goal);
+        let goal = self.lookup(service).map(|(_, row)| &row.goal);
         let end = goal.and_then(|goal| Some(goal.since + goal.spec.trial.limit?));
         // Instances that an earlier deployment started may not have served for the watch time yet.
         let watched = goal.and_then(|goal| Some(goal.since + goal.guard()?));
@@ -209,8 +204,7 @@ impl Services {
         if self.gates.contains(&service) {
             return self.judge_gate(service, now, out);
         }
-        let any = InstanceId { service, number: 0 };
-        let Some((id, row)) = self.service_of(any) else {
+        let Some((id, row)) = self.lookup(service) else {
             return;
         };
         let (goal, trial) = (&row.goal, &row.goal.spec.trial);
@@ -237,7 +231,10 @@ impl Services {
             return;
         }
         let is_brief = level1::keeps_no_history(now.level);
-        let crash = self.last_crash(id, row).filter(|text| !text.is_empty());
+        let crash = self
+            .definitions
+            .last_crash(id, row)
+            .filter(|text| !text.is_empty());
         let why = match (failed, crash.filter(|_| !is_brief), goal.failures) {
             (false, ..) => reason(
                 now.level,
@@ -298,8 +295,7 @@ impl Services {
 
     /// Whether all desired instances have passed their watch time, even if others are still stopping.
     fn all_serve(&self, service: u64, now: Context<'_>) -> bool {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any) else {
+        let Some(row) = self.numbered(service) else {
             return false;
         };
         let (goal, watch) = (&row.goal, row.goal.watch());
@@ -313,8 +309,7 @@ impl Services {
 
     /// Pauses the deployment of a service that has reached its restart limit.
     fn halt(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let any = InstanceId { service, number: 0 };
-        let found = self.service_of(any);
+        let found = self.lookup(service);
         let Some((id, row)) =
             found.filter(|(_, row)| row.delay.is_for_ever() || self.is_stalled(row))
         else {
@@ -386,7 +381,7 @@ impl Services {
         let (before, groups) =
             row.map_or((&[][..], &[][..]), |row| (&row.before[..], &row.groups[..]));
         let changes = before.iter().filter_map(|(service, spec)| {
-            let known = self.services.get(service).map(|row| row.version);
+            let known = self.service(service).map(|row| row.version);
             let wanted = match spec {
                 Some(spec) => Wanted::Spec(Box::new(self.rollback_target(service, spec))),
                 None if known.is_none() || created == Created::Keep => return None,
@@ -411,8 +406,8 @@ mod tests {
 
     use std::time::Duration;
 
-    use shoal_api::ServiceSpec;
     use shoal_api::service::{Share, Trial};
+    use shoal_api::{InstanceId, ServiceSpec};
 
     use super::*;
     use crate::services::ServicesCommand;

@@ -9,16 +9,14 @@ use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{Instant, ServiceId, ServiceSpec};
 
 use crate::services::compat::level3;
+use crate::services::definitions::has_native_format;
 use crate::services::{
     ActionKind, Counter, Fate, Goal, Moment, ServiceChange, ServiceRow, Services, level2,
 };
 
 /// Whether the rules for native releases apply. A definition in Marathon's format keeps Marathon's rules.
 pub(super) fn is_release(spec: &ServiceSpec, now: Moment) -> bool {
-    !level3::lacks_release_checks(now.level)
-        && spec
-            .definition
-            .starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes())
+    !level3::lacks_release_checks(now.level) && has_native_format(spec)
 }
 
 impl Goal {
@@ -72,7 +70,7 @@ impl Services {
         let mut changes = changes.to_vec();
         self.count(&mut changes);
         let is_current = |change: &ServiceChange| {
-            let row = self.services.get(&change.service);
+            let row = self.service(&change.service);
             row.zip(change.wanted.spec()).is_some_and(|(row, wanted)| {
                 let (spec, goal) = (&row.spec, &row.goal);
                 (spec.config, &spec.definition) == (wanted.config, &wanted.definition)
@@ -98,7 +96,7 @@ impl Services {
         let is_replaceable = |id: &DeploymentId| {
             self.deployment(*id).is_some_and(|row| {
                 let (mut actions, step) = (row.steps.iter().flatten(), row.step().iter());
-                let mut rows = step.filter_map(|action| self.services.get(&action.service));
+                let mut rows = step.filter_map(|action| self.service(&action.service));
                 actions.all(|action| changed.binary_search(&&action.service).is_ok())
                     && rows.any(is_failing)
             })
@@ -132,13 +130,14 @@ impl Services {
         let (version, steps) = (row.version, Arc::clone(&row.steps));
         let actions = steps.iter().flatten();
         for action in actions.filter(|action| culprit.is_none_or(|one| one == action.number)) {
-            self.mark_failed(&action.service, version, why);
+            self.definitions.mark_failed(&action.service, version, why);
             // The update may continue one that an earlier version began.
-            if let Some(row) = self.services.get(&action.service)
+            if let Some(row) = self.service(&action.service)
                 && action.kind == ActionKind::Restart
                 && !row.goal.goes_back()
             {
-                self.mark_failed(&action.service, row.configured, why);
+                self.definitions
+                    .mark_failed(&action.service, row.configured, why);
             }
         }
     }
@@ -151,8 +150,7 @@ impl Services {
             .into_iter()
             .flat_map(|it| &it.before);
         before.filter(|(_, spec)| spec.is_none()).all(|(id, _)| {
-            self.services
-                .get(id)
+            self.service(id)
                 .is_some_and(|it| it.number != service && is_release(&it.spec, now))
         })
     }
@@ -162,7 +160,8 @@ impl Services {
         let mut has_written = false;
         self.deployments.update(&number, |deployment| {
             for (id, before) in &mut deployment.before {
-                let Some(row) = self.services.get(id).filter(|it| is_release(&it.spec, now)) else {
+                let row = self.definitions.service(id);
+                let Some(row) = row.filter(|it| is_release(&it.spec, now)) else {
                     continue;
                 };
                 has_written |= row.goal.version == deployment.version
@@ -190,7 +189,7 @@ impl Services {
             self.withdraw_restart(id);
         }
         for action in actions.iter().filter(|a| a.kind == ActionKind::Restart) {
-            let row = self.services.get(&action.service);
+            let row = self.service(&action.service);
             let row = row.filter(|row| row.goal.version == version && !row.goal.goes_back());
             let Some(former) = row.and_then(|row| row.goal.former.clone()) else {
                 continue;
@@ -211,7 +210,7 @@ impl Services {
                 });
             }
             // After a restart, only this timestamp distinguishes the old instances from the new.
-            self.services.update(&action.service, |row| {
+            self.definitions.update(&action.service, |row| {
                 if row.spec.config == former.spec.config {
                     row.configured = former.configured;
                 }

@@ -40,7 +40,7 @@ impl Services {
         let instances = self
             .numbered(action.number)
             .map_or(0, |row| self.unfinished(row));
-        self.services.update(&action.service, |row| {
+        self.definitions.update(&action.service, |row| {
             if row.number == action.number {
                 aim(row, action.kind, instances, now.time);
             }
@@ -48,7 +48,7 @@ impl Services {
         if !level1::counts_instances(now.level) {
             self.sync_agents(action.number, now, out);
         }
-        self.services.update(&action.service, |row| {
+        self.definitions.update(&action.service, |row| {
             let first = first_stop(row, action.kind).filter(|_| is_judged);
             if let Some(first) = first.filter(|_| row.number == action.number) {
                 row.goal.pace = Pace::Upto(first);
@@ -93,15 +93,15 @@ impl Services {
     /// Drops the definition that a finished action replaced.
     fn finish_action(&mut self, action: &Action, now: Context<'_>, out: &mut Vec<Consequence>) {
         self.end_verification(action.number, *now);
-        let row = self.services.get(&action.service);
+        let row = self.service(&action.service);
         if row.is_none_or(|row| row.number != action.number) {
             return;
         }
         if level1::counts_instances(now.level) {
-            self.services
+            self.definitions
                 .update(&action.service, |row| row.goal.former = None);
         } else if action.kind != ActionKind::Start {
-            self.complete_release(&action.service);
+            self.definitions.complete_release(&action.service);
             self.finish_update(&action.service);
             self.sync_agents(action.number, now, out);
             self.keep(action.number, now, out);
@@ -132,7 +132,7 @@ impl Services {
             ActionKind::Start => true,
             ActionKind::Stop => self.is_stopped(action.number, *now),
             ActionKind::Scale | ActionKind::Restart => {
-                let row = self.services.get(&action.service);
+                let row = self.service(&action.service);
                 row.filter(|row| row.number == action.number)
                     .is_none_or(|row| {
                         !self.gates.contains(&row.number) && self.is_reached(row, now)

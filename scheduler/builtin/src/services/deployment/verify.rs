@@ -191,8 +191,8 @@ impl Services {
         match result.defect {
             Some(_) if is_paused => return,
             Some(Defect { task, why }) => {
-                self.record_failed_task(&id, &task, *now);
-                self.services.update(&id, |it| {
+                self.definitions.record_failed_task(&id, &task, *now);
+                self.definitions.update(&id, |it| {
                     it.goal.failures = it.goal.failures.saturating_add(1)
                 });
                 return self.fail_update(deployment, service, why, now, out);

@@ -244,10 +244,10 @@ impl Services {
         let Some(service) = updated.map(|(service, _)| service.clone()) else {
             return false;
         };
-        self.services.update(&service, |row| {
+        self.definitions.update(&service, |row| {
             row.goal.failures = row.goal.failures.saturating_add(1);
         });
-        self.record_crash(&service, seen, now);
+        self.definitions.record_crash(&service, seen, now);
         true
     }
 }

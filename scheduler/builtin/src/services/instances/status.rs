@@ -216,7 +216,7 @@ impl Services {
                 message: Arc::from(cause),
                 ..seen.as_failure(row, now)
             });
-            self.services
+            self.definitions
                 .update(&service, |row| row.failure = Some(failure));
         }
     }
@@ -332,7 +332,7 @@ impl Services {
             }
             return;
         }
-        self.services.update(&service, |row| {
+        self.definitions.update(&service, |row| {
             let goal = &mut row.goal;
             // An outdated instance does not lower the goal, because its replacement must still run.
             if goal.configured == one.configured {
@@ -379,7 +379,7 @@ impl Services {
         let failure =
             (seen.state != TaskState::Finished).then(|| Arc::new(seen.as_failure(row, now)));
         let counts = configured == known.goal.configured && seen.is_own_failure(now);
-        self.services.update(&service, |row| {
+        self.definitions.update(&service, |row| {
             row.delay = match key {
                 // The service does not wait, but the detection of crash loops reads its delay.
                 Some(_) => Delay {
@@ -398,7 +398,7 @@ impl Services {
             self.set_index_delay(key, configured, delay);
         }
         if counts {
-            self.record_crash(&service, seen, now);
+            self.definitions.record_crash(&service, seen, now);
         }
         if delay.until > now.time && !delay.is_for_ever() {
             self.remind(delay.until, Due::Service(id.service));

@@ -10,6 +10,8 @@ use shoal_api::check::Probe;
 use shoal_api::task::Demand;
 use shoal_api::{FormatLevel, ServiceSpec};
 
+use crate::services::definitions::has_native_format;
+
 #[derive(Debug, Default, Deserialize)]
 struct Definition {
     #[serde(rename = "healthChecks")]
@@ -28,7 +30,7 @@ pub(super) fn direct_to_host(demands: &mut [Demand], spec: &ServiceSpec, agent_v
     if is_old || (!spec.is_checked() && spec.readiness.is_none()) {
         return;
     }
-    let is_native = (spec.definition).starts_with(crate::extension::WORKLOAD_PREFIX.as_bytes());
+    let is_native = has_native_format(spec);
     let definition: Definition = match is_native {
         true => Definition::default(),
         false => serde_json::from_slice(&spec.definition).unwrap_or_default(),

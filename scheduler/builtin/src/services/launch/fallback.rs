@@ -37,7 +37,7 @@ impl Services {
             .site()
             .filter(|_| !level2::lacks_overrides(now.level))?;
         Some(Delegation {
-            release: self.release_of(id, configured),
+            release: self.definitions.release_of(id, configured),
             previous: self.previous(id, configured, now.time),
             known: self.known_override(row.number),
             delay: row.delay.until.since(now.time),

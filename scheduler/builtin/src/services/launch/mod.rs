@@ -102,7 +102,7 @@ impl Services {
     }
 
     /// The newest and the former definition of each service with instances that are ready for placement.
-    pub(super) fn definitions(
+    pub(super) fn pending_definitions(
         &self,
         now: Instant,
     ) -> impl Iterator<Item = (&ServiceId, &ServiceRow, Definition<'_>)> {

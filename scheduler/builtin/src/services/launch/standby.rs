@@ -7,7 +7,7 @@ use shoal_api::site::SiteTask;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, AgentInfo, InstanceId, Resources, ServiceId, TaskId, TaskSpec};
 
-use super::{Definition, build, fallback};
+use super::{Definition, build, definitions_of, fallback};
 use crate::placement::{FixedPorts, Needs};
 use crate::services::{Delegation, ServiceRow};
 
@@ -61,24 +61,9 @@ impl Standby<'_> {
             service: row.number,
             number: self.serial,
         };
-        let goal = &row.goal;
-        let former = goal
-            .former
-            .iter()
-            .map(|it| (&it.spec, it.version, it.configured));
-        let mut both = [(&goal.spec, goal.version, goal.configured)]
-            .into_iter()
-            .chain(former);
-        let (spec, version, configured) = both.find(|(spec, ..)| spec.config == self.config)?;
-        let definition = Definition {
-            spec,
-            version,
-            configured,
-            index: Some(self.index),
-            delegation: self.delegation,
-            volumes: None,
-        };
-        let mut needs = Needs::service(spec);
+        let mut definition = definitions_of(row).find(|it| it.spec.config == self.config)?;
+        (definition.index, definition.delegation) = (Some(self.index), self.delegation);
+        let mut needs = Needs::service(definition.spec);
         needs.avoided_ports = Some(self.avoided_ports);
         let fit = needs.fit(free, instance)?;
         fallback::launch(definition, &fit.ports, agent.1, |definition, ports| {

@@ -84,7 +84,7 @@ impl Services {
         if self.is_on_hold(*now) {
             return Vec::new();
         }
-        let all = self.services.iter().map(|(_, row)| row);
+        let all = self.services().map(|(_, row)| row);
         let system = all.filter(|row| row.goal.spec.kind == ServiceKind::Everywhere);
         let outdated = system.filter(|row| {
             let stored = Layout {
@@ -124,8 +124,7 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let any = InstanceId { service, number: 0 };
-        let found = self.service_of(any).filter(|_| !self.is_on_hold(*now));
+        let found = self.lookup(service).filter(|_| !self.is_on_hold(*now));
         let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.kind == ServiceKind::Everywhere)
         else {
             return;
@@ -155,7 +154,7 @@ impl Services {
         for instance in misplaced {
             self.end(instance, out);
         }
-        self.services.update(&id, |row| {
+        self.definitions.update(&id, |row| {
             row.goal.instances = layout.instances;
             let is_on = row.spec.kind == ServiceKind::Everywhere && row.spec.instances > 0;
             if is_on && layout.instances > 0 && row.spec.instances != layout.instances {

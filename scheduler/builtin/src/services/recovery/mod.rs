@@ -136,8 +136,7 @@ impl Services {
         }
         self.follow_recreated_services(now, out);
         self.recovery.row.update(&(), |row| row.0.hold_until = None);
-        let all: Vec<u64> = self.names.iter().map(|(number, _)| *number).collect();
-        for service in all {
+        for service in Vec::from_iter(self.definitions.numbers()) {
             self.restart_limit(service, *now);
             self.sync_agents(service, now, out);
             self.settle(service, now, out);
@@ -162,9 +161,9 @@ impl Services {
 
     /// The hold does not count against the time limit of a running update.
     fn restart_limit(&mut self, service: u64, now: Moment) {
-        let found = self.service_of(InstanceId { service, number: 0 });
+        let found = self.lookup(service);
         if let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.trial.limit.is_some()) {
-            self.services
+            self.definitions
                 .update(&id.clone(), |row| row.goal.since = now.time);
             self.remind_of_limit(service);
         }

@@ -154,7 +154,7 @@ impl Services {
             self.remove_unknown(&path, id.service, out);
         }
         // A cancelled deployment keeps the instances that it left. One that only scaled left none to keep.
-        self.services.update(&path, |row| {
+        self.definitions.update(&path, |row| {
             if row.goal.pace == Pace::Held && row.goal.former.is_none() {
                 row.goal.pace = Pace::Goes;
             }

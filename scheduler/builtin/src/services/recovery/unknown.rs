@@ -70,7 +70,7 @@ impl Services {
     pub fn ownerless_reservations(&self, free: &Resources) -> Resources {
         let is_ownerless = |home: InstanceId| {
             self.volumes.home(home).is_none_or(|it| {
-                !it.doomed && it.tenant.is_none() && !self.names.contains(&home.service)
+                !it.doomed && it.tenant.is_none() && !self.definitions.has_number(&home.service)
             })
         };
         free.filter(|it| &*it.name != "disk" && held_by([it]).is_some_and(is_ownerless))
@@ -79,7 +79,7 @@ impl Services {
     /// The newer service that replaces the orphans of an unknown one. Orphans with volumes are left to the operator.
     fn successor(&self, number: u64, path: &ServiceId) -> Option<&ServiceRow> {
         let has_volumes = self.homes_of(number).next().is_some();
-        let newer = self.services.get(path);
+        let newer = self.service(path);
         newer.filter(|newer| newer.number > number && !has_volumes)
     }
 
@@ -129,7 +129,7 @@ impl Services {
 
     /// Records the service of an orphan, unless the ledger knows it.
     pub(super) fn note_service(&mut self, number: u64, path: &ServiceId, is_pod: bool) {
-        if !self.names.contains(&number) && !self.recovery.unknown.contains(&number) {
+        if !self.definitions.has_number(&number) && !self.recovery.unknown.contains(&number) {
             let row = UnknownService {
                 path: path.as_str().to_owned(),
                 is_pod,
@@ -182,7 +182,7 @@ impl Services {
         for index in &indexes {
             self.activate(number, *index);
         }
-        self.services.update(path, |row| {
+        self.definitions.update(path, |row| {
             row.goal.instances = indexes.len() as u32;
             row.goal.pace = Pace::Held;
         });
@@ -238,7 +238,7 @@ impl Services {
         let paths = self.recovery.unknown.iter();
         let paths = paths.filter_map(|(_, row)| ServiceId::new(&row.0.path).ok());
         for path in paths.collect::<Vec<ServiceId>>() {
-            let Some(row) = self.services.get(&path) else {
+            let Some(row) = self.service(&path) else {
                 continue;
             };
             let is_empty = self.instances_of(row.number).next().is_none();

@@ -242,12 +242,14 @@ impl Backlog {
 
 impl Turn {
     fn all(services: &Services, now: Instant) -> impl Iterator<Item = Turn> {
-        services.definitions(now).map(|(_, row, definition)| Turn {
-            priority: Reverse(definition.spec.level()),
-            service: row.number,
-            configured: definition.configured,
-            version: row.goal.version,
-        })
+        services
+            .pending_definitions(now)
+            .map(|(_, row, definition)| Turn {
+                priority: Reverse(definition.spec.level()),
+                service: row.number,
+                configured: definition.configured,
+                version: row.goal.version,
+            })
     }
 
     /// The highest priority goes first, and then the oldest service.
@@ -261,7 +263,7 @@ impl Turn {
         now: Context<'_>,
     ) -> Option<(&'a ServiceId, &'a ServiceRow, Definition<'a>)> {
         let service = self.service;
-        let (id, row) = services.service_of(InstanceId { service, number: 0 })?;
+        let (id, row) = services.lookup(service)?;
         let mut definition = definitions_of(row).find(|it| it.configured == self.configured)?;
         definition.delegation = services.delegation((id, row), self.configured, *now);
         Some((id, row, definition))

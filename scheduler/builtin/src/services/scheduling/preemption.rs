@@ -149,10 +149,14 @@ impl Services {
     /// One instance of each definition that may preempt, highest priority first. If there are more than
     /// [`PREEMPTION_LOOKS`], the selection rotates every second.
     fn pressing(&self, now: Moment) -> Vec<Pressing<'_>> {
-        let definitions = self.definitions(now.time).filter(|(_, row, definition)| {
-            let spec = definition.spec;
-            spec.priority.is_some() && !spec.is_resident() && !self.has_room_coming(row, now.time)
-        });
+        let definitions = self
+            .pending_definitions(now.time)
+            .filter(|(_, row, definition)| {
+                let spec = definition.spec;
+                spec.priority.is_some()
+                    && !spec.is_resident()
+                    && !self.has_room_coming(row, now.time)
+            });
         let mut all: Vec<Pressing<'_>> = definitions
             .filter_map(|(_, row, definition)| {
                 let mut waiting = self.instances_of(row.number).filter(|(_, one)| {
@@ -186,8 +190,7 @@ impl Services {
 
     /// How many more instances of a service may be preempted.
     fn spare(&self, service: u64) -> u32 {
-        let any = InstanceId { service, number: 0 };
-        let Some((_, row)) = self.service_of(any) else {
+        let Some(row) = self.numbered(service) else {
             return 0;
         };
         let Some(priority) = row.goal.spec.priority else {
@@ -299,18 +302,14 @@ impl Services {
             ended: count as u32,
             at: now.wall,
         };
-        self.services
+        self.definitions
             .update(&service, |row| row.room = Some(Box::new(room)));
         out.extend(slots.into_iter().map(Consequence::EndSlot));
         for id in ended {
             self.end(id, out);
         }
         for (number, ended) in counts {
-            let any = InstanceId {
-                service: number,
-                number: 0,
-            };
-            let Some(other) = self.service_of(any).map(|(id, _)| id.clone()) else {
+            let Some(other) = self.lookup(number).map(|(id, _)| id.clone()) else {
                 continue;
             };
             let given = RoomGiven {
@@ -318,7 +317,7 @@ impl Services {
                 ended,
                 at: now.wall,
             };
-            self.services
+            self.definitions
                 .update(&other, |row| row.gave = Some(Box::new(given)));
             self.settle(number, now, out);
         }

@@ -4,14 +4,12 @@
 
 pub(super) mod overrides;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::{InstanceId, Instant, Plant, ServiceRefusal, ServiceSpec};
 
 use super::instances::is_inactive;
-use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services, Stage, Wanted};
-use crate::limits::SITE_SERVICES;
+use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services, Stage};
 
 impl Services {
     /// Whether a service is paused because its site is dark.
@@ -36,7 +34,7 @@ impl Services {
             true => self.dark.insert(service, Mark),
             false => self.dark.remove(&service),
         };
-        let found = self.service_of(InstanceId { service, number: 0 });
+        let found = self.lookup(service);
         let Some((id, row)) = found.filter(|_| was_dark.is_some() != is_dark) else {
             return;
         };
@@ -55,7 +53,8 @@ impl Services {
             self.remind_of_lost(service, since, &spec);
         }
         if !is_dark {
-            self.services.update(&id, |row| row.goal.since = now.time);
+            self.definitions
+                .update(&id, |row| row.goal.since = now.time);
             self.remind_of_limit(service);
             self.settle(service, now, out);
         }
@@ -72,38 +71,6 @@ impl Services {
             true => Instant::NEVER,
             false => now.time,
         }
-    }
-
-    /// Refuses changes that would bring a site above [`SITE_SERVICES`].
-    pub(super) fn check_site_sizes(&self, changes: &[ServiceChange]) -> Result<(), ServiceRefusal> {
-        let site_of = |spec: &ServiceSpec| spec.site().map(|policy| Arc::clone(&policy.site));
-        let mut sizes: BTreeMap<Arc<str>, isize> = BTreeMap::new();
-        for change in changes.iter().filter(|one| one.wanted != Wanted::Restart) {
-            let old = self.service(&change.service).map(|row| &*row.spec);
-            for (spec, amount) in [(old, -1), (change.wanted.spec(), 1)] {
-                if let Some(site) = spec.and_then(site_of) {
-                    *sizes.entry(site).or_default() += amount;
-                }
-            }
-        }
-        sizes.retain(|_, growth| *growth > 0);
-        let all = (!sizes.is_empty()).then(|| self.services());
-        for site in all
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, row)| site_of(&row.spec))
-        {
-            sizes.entry(site).and_modify(|size| *size += 1);
-        }
-        let full = sizes
-            .iter()
-            .find(|(_, size)| size.unsigned_abs() > SITE_SERVICES);
-        full.map_or(Ok(()), |(site, _)| {
-            Err(ServiceRefusal::TooMany {
-                what: Arc::from(format!("services in site {site}")),
-                limit: SITE_SERVICES as u64,
-            })
-        })
     }
 
     /// Kills an inactive instance of a site service that has returned, if its replacement is healthy. After a reboot

@@ -4,7 +4,7 @@
 //! continues an update.
 
 use shoal_api::overrides::{Action, Override};
-use shoal_api::{FormatLevel, InstanceId, Instant, ServiceId, Timestamp};
+use shoal_api::{FormatLevel, Instant, ServiceId, Timestamp};
 use shoal_ledger::Proto;
 
 use crate::limits::SERVICE_VERSIONS;
@@ -34,13 +34,16 @@ impl Services {
     /// The suspension or the rollback that is in force for some instances of a service.
     pub fn override_of(&self, id: &ServiceId) -> Option<&Override> {
         let row = self.service(id)?;
-        let (known, releases) = (self.known_override(row.number)?, self.releases(id));
+        let (known, releases) = (
+            self.known_override(row.number)?,
+            self.definitions.releases(id),
+        );
         let mut instances = self.instances_of(row.number);
         let is_left = instances.any(|(_, it)| releases.get(&it.configured) == Some(&known.release));
         let release = if is_left {
             known.release
         } else {
-            self.release_of(id, row.goal.configured)
+            self.definitions.release_of(id, row.goal.configured)
         };
         known.governs(release).then_some(known)
     }
@@ -65,9 +68,9 @@ impl Services {
     /// The override of a service, unless a new release has been applied since.
     pub fn unsuperseded_override(&self, service: u64) -> Option<&Override> {
         let known = self.known_override(service)?;
-        let (id, row) = self.service_of(InstanceId { service, number: 0 })?;
+        let (id, row) = self.lookup(service)?;
         known
-            .governs(self.release_of(id, row.configured))
+            .governs(self.definitions.release_of(id, row.configured))
             .then_some(known)
     }
 
@@ -100,7 +103,7 @@ impl Services {
             .find(|(_, it)| it.configured == configured)?;
         let (row, releases) = (
             self.overrides.get(&self.service(id)?.number),
-            self.releases(id),
+            self.definitions.releases(id),
         );
         let all = self.versions(id).zip(self.history(id, now));
         let good = all.filter(|((version, it), revision)| {
@@ -129,7 +132,8 @@ impl Services {
             return;
         };
         if self.unsuperseded_override(service).is_some() {
-            self.services.update(&id, |row| row.goal.since = now.time);
+            self.definitions
+                .update(&id, |row| row.goal.since = now.time);
             self.remind_of_limit(service);
         }
         self.update_override(service, |row| {
@@ -154,7 +158,7 @@ impl Services {
     /// Decides whether instances wait out their backoff on their agents. A partition during the backoff would otherwise
     /// leave the site without a task to roll back.
     pub(crate) fn delegate_backoff(&mut self, service: u64, now: Context<'_>) {
-        let Some((id, row)) = self.service_of(InstanceId { service, number: 0 }) else {
+        let Some((id, row)) = self.lookup(service) else {
             return;
         };
         if row.delay.until <= now.time || level2::lacks_overrides(now.level) {

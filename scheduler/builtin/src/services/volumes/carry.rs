@@ -276,10 +276,7 @@ impl Services {
     /// The layer with the data of a single instance, and its definition.
     fn holder<'a>(&'a self, row: &'a ServiceRow) -> Option<(Layer, &'a ServiceSpec)> {
         let defined = |layer: Layer| {
-            let (id, _) = self.service_of(InstanceId {
-                service: row.number,
-                number: 0,
-            })?;
+            let (id, _) = self.lookup(row.number)?;
             let versions = self.versions(id).map(|(_, it)| &it.spec);
             let mut all = versions.chain(row.goal.former.as_ref().map(|it| &it.spec));
             Some((layer, &**all.find(|it| it.config == layer.config)?))

@@ -86,7 +86,7 @@ impl Services {
     /// The layer and the definition of a placed instance.
     pub(super) fn layer_of(&self, id: InstanceId) -> Option<(Layer, &ServiceSpec)> {
         let ((service, row), instance) = (self.service_of(id)?, self.instance(id)?);
-        let version = self.versions.get(&(service.clone(), instance.version));
+        let version = self.definitions.version(service, instance.version);
         let spec = version.map_or(row.goal.definition(instance.configured), |it| &it.spec);
         let layer = Layer {
             agent: instance.placed()?.agent.into(),

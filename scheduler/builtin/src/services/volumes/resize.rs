@@ -14,9 +14,9 @@ use shoal_api::{
 };
 
 use super::reservations::{is_volume, new_volumes, terms_of};
-use crate::extension::WORKLOAD_PREFIX;
 use crate::fleet::Fleet;
 use crate::placement::{Filter, Needs, Target};
+use crate::services::definitions::has_native_format;
 use crate::services::{
     Consequence, Context, ServiceChange, ServiceRow, Services, kept, level2, volume_id,
 };
@@ -162,10 +162,10 @@ fn excess(one: &Resources, other: &Resources) -> Option<Resources> {
 
 /// Whether this kind of update may change a home at all. Marathon's API keeps its rule that a home is fixed.
 pub(crate) fn can_follow(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> bool {
-    let is_native = |spec: &ServiceSpec| spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
     let has_same_volumes = old.holding == new.holding;
-    let may_resize =
-        is_native(old) || is_native(new) || (has_same_volumes && old.is_pod() != new.is_pod());
+    let may_resize = has_native_format(old)
+        || has_native_format(new)
+        || (has_same_volumes && old.is_pod() != new.is_pod());
     (has_same_volumes && old.task.resources == new.task.resources)
         || (may_resize && !level2::fixes_containers(level))
 }

@@ -45,7 +45,7 @@ impl Services {
                 .service(id)
                 .and_then(|it| it.spec.supervision().ordered)
                 .unwrap_or_default();
-            for (path, other) in self.direct_upstream(id) {
+            for (path, other) in self.definitions.direct_upstream(id) {
                 let is_start_enough = starts.iter().any(|it| **it == *path);
                 if !seen.insert((other, is_start_enough)) {
                     continue;
@@ -121,14 +121,12 @@ impl Services {
     }
 
     pub(super) fn describe_wait(&self, one: &Awaited) -> Option<String> {
-        let event = match self.numbered(one.service)?.spec.supervision().is_oneshot {
+        let (id, row) = self.lookup(one.service)?;
+        let event = match row.spec.supervision().is_oneshot {
             _ if one.is_start_enough => "start",
             true => "complete",
             false => "become healthy",
         };
-        Some(format!(
-            "waiting for {} to {event}",
-            self.names.get(&one.service)?.0
-        ))
+        Some(format!("waiting for {id} to {event}"))
     }
 }

@@ -49,7 +49,7 @@ impl Services {
             {
                 continue;
             }
-            let names = self.job_dependencies(&row.spec);
+            let names = self.definitions.job_dependencies(&row.spec);
             let awaited = names.iter().try_fold(None, |first, name| {
                 let is_done = self.run_job(deployment, name, jobs, *now)?;
                 Ok::<_, String>(first.or((!is_done).then(|| name.to_string())))

@@ -90,7 +90,7 @@ impl Services {
             since: now.time.as_nanos(),
             is_prefetching: is_update && self.needs_prefetch(row),
             needs_jobs: (is_update || row.goal.instances == 0)
-                && !self.job_dependencies(&row.spec).is_empty(),
+                && !self.definitions.job_dependencies(&row.spec).is_empty(),
             job: None,
             awaited: Vec::new(),
         };
@@ -213,7 +213,8 @@ impl Services {
     fn before_gate(&self, row: &ServiceRow) -> Option<Former> {
         let goal = &row.goal;
         let is_ahead = self.gates.contains(&row.number)
-            || goal.configured != row.configured && !self.job_dependencies(&row.spec).is_empty();
+            || goal.configured != row.configured
+                && !self.definitions.job_dependencies(&row.spec).is_empty();
         let former = goal
             .former
             .as_deref()
@@ -230,7 +231,7 @@ impl Services {
     /// The definition that a rollback restores. A rollback has no gate, so it must not deploy a `previous` definition
     /// that was superseded at its own.
     pub(super) fn rollback_target(&self, id: &ServiceId, previous: &ServiceSpec) -> ServiceSpec {
-        let ran = self.services.get(id).and_then(|row| self.before_gate(row));
+        let ran = self.service(id).and_then(|row| self.before_gate(row));
         let ran = ran
             .as_ref()
             .map(|it| &*it.spec)
@@ -243,10 +244,10 @@ impl Services {
 
     /// Makes the rollback of a restart that has not passed its gate keep the instances.
     pub(super) fn withdraw_restart(&mut self, id: &ServiceId) {
-        let Some(ran) = self.services.get(id).and_then(|row| self.before_gate(row)) else {
+        let Some(ran) = self.service(id).and_then(|row| self.before_gate(row)) else {
             return;
         };
-        self.services.update(id, |row| {
+        self.definitions.update(id, |row| {
             if row.spec.config == ran.spec.config && row.configured != ran.configured {
                 // This gives the rollback an action for the service, so that its history records the rollback.
                 let (spec, version, configured) =

@@ -147,7 +147,7 @@ impl Stack {
 
     fn assert_rolled_back(&self, instances: &[InstanceId]) {
         let services = &self.world.services;
-        assert!(services.is_rolled_back(&id("/web"), self.web()));
+        assert!(services.definitions.is_rolled_back(&id("/web"), self.web()));
         assert!(services.deployments().all(|(_, row)| !row.runs()));
         assert_eq!(
             (self.web().spec.config, &self.instances()[..]),

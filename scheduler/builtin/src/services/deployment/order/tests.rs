@@ -180,7 +180,12 @@ fn a_native_service_without_the_rule_stops_first_from_level_4() {
         known: None,
         wanted: Wanted::Nothing,
     });
-    let layer = |level| world.services.stop_layers(&changes, FormatLevel(level))[&id("/db")];
+    let layer = |level| {
+        world
+            .services
+            .definitions
+            .stop_layers(&changes, FormatLevel(level))[&id("/db")]
+    };
     assert_eq!([3, 4].map(layer), [0, 1]);
 }
 
@@ -197,7 +202,7 @@ fn edges_lead_through_a_oneshot_and_keep_the_stricter_condition() {
             ("/web", web),
         ])
         .unwrap();
-    let edges = world.services.dependency_edges(&id("/web"));
+    let edges = world.services.definitions.dependency_edges(&id("/web"));
     let found = edges
         .iter()
         .map(|it| (it.dependency.as_str(), it.is_start_enough));

@@ -184,14 +184,14 @@ fn version_numbers_survive_an_upgrade_and_pruning() {
     world.now.level = FormatLevel::FIRST;
     for config in 1..=60 {
         if config == 4 {
-            assert!(world.services.version_records.is_empty());
+            assert_eq!(world.services.definitions.record_count(), 0);
             world.now.level = FormatLevel::NEWEST;
         }
         deploy(&mut world, spec(0, config));
     }
     let expected: Vec<_> = (11..=60).map(|number| (number, false)).collect();
     assert_eq!(history(&world), expected);
-    assert_eq!(world.services.version_records.len(), SERVICE_VERSIONS);
+    assert_eq!(world.services.definitions.record_count(), SERVICE_VERSIONS);
 }
 
 #[test]

@@ -128,7 +128,7 @@ impl Services {
         if let Some(home) = self.volumes.home_of(instance) {
             self.volumes.set_home_index(home, index);
         }
-        if self.names.contains(&instance.service) {
+        if self.definitions.has_number(&instance.service) {
             self.activate(instance.service, index);
         }
     }
@@ -195,7 +195,11 @@ impl Services {
 
     /// An index of a system service belongs to one agent, so instances must not share one, even during an update.
     fn assign_system_indexes(&mut self) {
-        for service in Vec::from_iter(self.everywhere().map(|(service, _)| service)) {
+        for service in Vec::from_iter(
+            self.definitions
+                .system_services()
+                .map(|(service, _)| service),
+        ) {
             if self.identified(service).any(|it| it.2.is_some())
                 || self.homes_of(service).next().is_some()
             {
@@ -285,7 +289,7 @@ impl Services {
         let services = services.chain(tables.outcomes.iter().map(|((service, _), _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));
         let services = services.chain(self.volumes.services_with_layers());
-        let services = services.filter(|service| !self.names.contains(service));
+        let services = services.filter(|service| !self.definitions.has_number(service));
         let ids = instances.map(|id| format!("{id:?}"));
         ids.chain(services.map(u64::to_string)).next()
     }

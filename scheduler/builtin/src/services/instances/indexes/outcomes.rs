@@ -201,7 +201,7 @@ impl Services {
         if self.indexes.active.contains(&key) {
             self.release(key.0, &BTreeSet::from([key.1]), now.wall);
             self.mark_finished(key);
-            self.services.update(id, |row| {
+            self.definitions.update(id, |row| {
                 row.goal.instances = row.goal.instances.saturating_sub(1)
             });
         }
@@ -259,7 +259,7 @@ impl Services {
             }
             _ => {}
         }
-        self.services.update(id, |row| row.spec = Arc::new(spec));
+        self.definitions.update(id, |row| row.spec = Arc::new(spec));
         if !new.restarts_per_index() {
             self.clear_index_delays(service, now);
         }

@@ -108,7 +108,7 @@ impl Services {
         reach: &Reach,
         is_rollback: bool,
     ) {
-        let Some(row) = self.services.get(id) else {
+        let Some(row) = self.service(id) else {
             return;
         };
         let configured = row.configured.as_nanos();
@@ -152,7 +152,7 @@ impl Services {
 
     /// Completes the update of a service. The former definition is dropped unless some indexes keep it.
     pub(crate) fn finish_update(&mut self, id: &ServiceId) {
-        let Some(row) = self.services.get(id) else {
+        let Some(row) = self.service(id) else {
             return;
         };
         let (service, range) = (row.number, self.range_of(row));
@@ -161,7 +161,7 @@ impl Services {
         if !is_partial {
             self.indexes.ranges.remove(&service);
         }
-        self.services.update(id, |row| {
+        self.definitions.update(id, |row| {
             row.goal.pace = Pace::Goes;
             if !is_partial {
                 row.goal.former = None;
