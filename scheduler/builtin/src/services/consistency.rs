@@ -2,7 +2,7 @@
 
 use shoal_ledger::{Module, Violation};
 
-use super::{Services, Stage};
+use super::Services;
 
 impl Services {
     pub(super) fn check_tables(&self) -> Result<(), Violation> {
@@ -23,24 +23,14 @@ impl Services {
         {
             return violation("who scales itself is there", format!("{number}"));
         }
-        let mut waiting = 0;
-        for (id, row) in self.instances.iter() {
-            let waits = matches!(row.stage, Stage::Waiting { .. });
-            waiting += usize::from(waits);
-            if waits != self.queue.contains(id) {
-                return violation("waiting instances are queued", format!("{id:?}"));
-            }
+        if let Some((invariant, detail)) = self.instances.violation() {
+            return violation(invariant, detail);
+        }
+        for (id, row) in self.instances.iter().filter(|it| it.1.placed().is_none()) {
             let service = self.numbered(id.service);
-            if waits && !service.is_some_and(|service| self.wants(service, row.configured)) {
+            if !service.is_some_and(|service| self.indexes.wants(service, row.configured)) {
                 return violation("who waits is wanted", format!("{id:?}"));
             }
-        }
-        if waiting != self.queue.len() {
-            return violation("waiting instances are queued", format!("{waiting}"));
-        }
-        let mut health = self.health.iter();
-        if let Some((id, _)) = health.find(|(id, _)| !self.instances.contains(id)) {
-            return violation("health is of instances", format!("{id:?}"));
         }
         let mut tenants = self.volumes.homes().filter_map(|(_, row)| row.tenant);
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {

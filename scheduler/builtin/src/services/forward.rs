@@ -6,11 +6,13 @@ use shoal_api::dependencies::Edge;
 use shoal_api::job::JobName;
 use shoal_api::scaling::Scaling;
 use shoal_api::site_volumes::VolumeGeneration;
-use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec, Terms, Timestamp};
+use shoal_api::{AgentId, InstanceId, Instant, ServiceId, ServiceSpec, Terms, Timestamp};
 use shoal_ledger::records::Records;
 
 use super::volumes::transfers::Subject;
-use super::{Consequence, GroupPast, GroupRow, HomeRow, ServiceRow, Services};
+use super::{
+    Consequence, Delay, GroupPast, GroupRow, HealthRow, HomeRow, Move, ServiceRow, Services,
+};
 use crate::fleet::Fleet;
 
 impl Services {
@@ -124,5 +126,69 @@ impl Services {
 
     pub fn restored_secret(&self, records: &Records, id: &ServiceId, secret: &str) -> Option<u64> {
         self.definitions.restored_secret(records, id, secret)
+    }
+
+    pub fn queued(&self) -> usize {
+        self.instances.pending_count()
+    }
+
+    pub fn health(&self, id: InstanceId) -> Option<&HealthRow> {
+        self.instances.health(id)
+    }
+
+    pub fn excuse(&mut self, id: InstanceId) {
+        self.instances.excuse(id)
+    }
+
+    pub fn cancel_migration(&mut self, instance: InstanceId) {
+        self.instances.cancel_migration(instance)
+    }
+
+    pub fn is_migrating(&self, instance: InstanceId) -> bool {
+        self.instances.is_migrating(instance)
+    }
+
+    pub fn migration_target(&self, instance: InstanceId) -> Option<AgentId> {
+        self.instances.migration_target(instance)
+    }
+
+    pub fn moves(&self) -> impl Iterator<Item = Move> {
+        self.instances.moves()
+    }
+
+    pub fn replacement_of(&self, instance: InstanceId) -> Option<InstanceId> {
+        self.instances.replacement_of(instance)
+    }
+
+    pub fn indexes_of(&self, service: u64) -> impl Iterator<Item = u32> {
+        self.indexes.active(service)
+    }
+
+    pub fn finished_indexes(&self, service: u64) -> impl Iterator<Item = u32> {
+        self.indexes.finished(service)
+    }
+
+    pub fn unfinished(&self, row: &ServiceRow) -> u32 {
+        self.indexes.unfinished(row)
+    }
+
+    pub fn index_delays(
+        &self,
+        service: u64,
+        configured: Timestamp,
+    ) -> impl Iterator<Item = (u32, Delay)> {
+        self.indexes.delays(service, configured)
+    }
+
+    pub fn backoff_end(&self, row: &ServiceRow, now: Instant) -> Instant {
+        self.indexes.backoff_end(row, now)
+    }
+
+    pub fn exhaustion(&self, row: &ServiceRow) -> Option<String> {
+        self.indexes.exhaustion(row)
+    }
+
+    pub fn awaits_retry(&self, row: &ServiceRow) -> bool {
+        self.indexes.awaits_retry(row)
     }
 }

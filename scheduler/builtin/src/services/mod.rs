@@ -53,9 +53,10 @@ pub use events::{Heard, MigrationEvent, News, Part, Story, Turn};
 pub use instances::containers::ContainerRow;
 pub use instances::failures::AgentFailures;
 use instances::failures::FailureTable;
-use instances::indexes::IndexTables;
+use instances::indexes::Indexes;
 use instances::indexes::partial::Reach;
 pub use instances::migrate::Move;
+use instances::table::Instances;
 pub use launch::fallback::Delegation;
 pub use launch::standby::Standby;
 pub use launch::{INDEX_VARIABLE, build_tasks, places};
@@ -121,15 +122,13 @@ enum Counter {
 #[derive(Clone, Debug)]
 pub struct Services {
     pub definitions: Definitions,
-    instances: Table<InstanceId, InstanceRow>,
-    queue: Table<InstanceId, Mark>,
     deployments: Table<u64, DeploymentRow>,
     due: Table<(Instant, Due), Mark>,
     counters: Table<Counter, Count>,
     scales: Table<u64, ScaleRow>,
-    health: Table<InstanceId, HealthRow>,
+    pub instances: Instances,
     pub volumes: Volumes,
-    indexes: IndexTables,
+    pub indexes: Indexes,
     recovery: Recovery,
     /// The services that are paused because their site is dark.
     dark: Table<u64, Mark>,
@@ -146,15 +145,13 @@ impl Default for Services {
     fn default() -> Services {
         Services {
             definitions: Definitions::default(),
-            instances: Table::new(section(3)),
-            queue: Table::new(section(4)),
             deployments: Table::new(section(6)),
             due: Table::new(section(7)),
             counters: Table::new(section(8)),
             scales: Table::new(section(11)),
-            health: Table::new(section(12)),
+            instances: Instances::default(),
             volumes: Volumes::default(),
-            indexes: IndexTables::default(),
+            indexes: Indexes::default(),
             recovery: Recovery::default(),
             overrides: Table::new(section(53)),
             gates: Table::new(section(39)),
@@ -168,9 +165,9 @@ impl Default for Services {
 }
 
 tables!(
-    Services: instances = 3, queue = 4, deployments = 6, due = 7, counters = 8, scales = 11,
-    health = 12, dark = 31, gates = 39, gate_runs = 40, failures = 50, overrides = 53, steady = 54,
-    verifications = 70; definitions, volumes, indexes, recovery
+    Services: deployments = 6, due = 7, counters = 8, scales = 11, dark = 31, gates = 39,
+    gate_runs = 40, failures = 50, overrides = 53, steady = 54, verifications = 70; definitions,
+    instances, volumes, indexes, recovery
 );
 
 impl Services {
@@ -186,13 +183,6 @@ impl Services {
 
     pub fn instance(&self, id: InstanceId) -> Option<&InstanceRow> {
         self.instances.get(&id)
-    }
-
-    /// The instances of a service, oldest first.
-    pub fn instances_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &InstanceRow)> {
-        let id = |number| InstanceId { service, number };
-        let rows = self.instances.range(id(0)..=id(u64::MAX));
-        rows.map(|(id, row)| (*id, row))
     }
 
     /// The deployments that are running or have just succeeded, oldest first.
@@ -226,32 +216,11 @@ impl Services {
         self.counter(Counter::LastInstance)
     }
 
-    /// The number of pending instances.
-    pub fn queued(&self) -> usize {
-        self.queue.len()
-    }
-
     /// The services with pending instances that are ready for placement.
     pub fn waiting(&self, now: Instant) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
-        let mut next = InstanceId {
-            service: 0,
-            number: 0,
-        };
-        std::iter::from_fn(move || {
-            loop {
-                let (id, _) = self.queue.range(next..).next()?;
-                next = InstanceId {
-                    service: id.service + 1,
-                    number: 0,
-                };
-                let found = self.service_of(*id);
-                if let Some((id, row)) =
-                    found.filter(|(_, row)| row.delay.until <= now || self.launches_early(row))
-                {
-                    return Some((id, row));
-                }
-            }
-        })
+        let all = self.instances.pending_services();
+        let all = all.filter_map(|service| self.lookup(service));
+        all.filter(move |(_, row)| row.delay.until <= now || self.launches_early(row))
     }
 
     /// The roles of the instances that are ready for placement. Empty if no service has ever had a role.
@@ -420,5 +389,15 @@ impl Services {
     /// A hash that changes whenever a service is added, changed or removed.
     pub fn definitions_hash(&self) -> StateHash {
         self.definitions.hash()
+    }
+
+    /// The instances of a service, oldest first.
+    pub fn instances_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &InstanceRow)> {
+        self.instances.of_service(service)
+    }
+
+    /// The index of an instance. `None` at format level 1.
+    pub fn index_of(&self, instance: InstanceId) -> Option<u32> {
+        self.instances.index_of(instance)
     }
 }

@@ -261,16 +261,6 @@ impl InstanceRow {
     }
 }
 
-impl Stage {
-    /// Marks a placed instance as stopping. Returns false if it is pending or already stopping.
-    pub(super) fn end(&mut self) -> bool {
-        match self {
-            Stage::Waiting { .. } => false,
-            Stage::Placed(placed) => std::mem::replace(&mut placed.fate, Fate::Ends) == Fate::Stays,
-        }
-    }
-}
-
 impl Placed {
     /// Whether the instance is *serving*: running, not stopping, ready, and healthy if it has health checks.
     pub fn serves(&self) -> bool {

@@ -131,7 +131,7 @@ impl Module for Services {
         // Snapshots of early builds lack this module.
         if snapshot.version(section(1)).is_some() {
             services.fill(snapshot)?;
-            services.indexes.rebuild_moving();
+            services.instances.rebuild_moving();
         }
         Ok(services)
     }

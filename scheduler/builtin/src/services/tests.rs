@@ -937,7 +937,11 @@ fn what_has_no_surplus_waits_for_the_end_of_the_last() {
         .services
         .apply(world.now.with(&world.agents), kill, &mut out)
         .unwrap();
-    assert_eq!(world.services.queued(), 0, "it may run still");
+    assert_eq!(
+        world.services.instances.pending_count(),
+        0,
+        "it may run still"
+    );
     world.follow(out);
     assert_eq!(world.place().len(), 1);
 }
@@ -981,7 +985,7 @@ fn who_fails_its_health_check_too_often_is_known_for_it() {
         let seen = seen(TaskState::Running, Some(healthy), &refused);
         world.services.examined(instance, &seen, now, &mut out);
     }
-    let row = world.services.health(instance).unwrap();
+    let row = world.services.instances.health(instance).unwrap();
     assert_eq!((row.failures, row.last_good), (2, Some(now.wall)));
     assert_eq!(out.len(), 2, "each failure is told");
     let killed = seen(TaskState::Killed, Some(false), &ended);
@@ -995,7 +999,7 @@ fn who_fails_its_health_check_too_often_is_known_for_it() {
             .is_none()
     );
     world.services.observe(instance, &killed, now, &mut out);
-    assert!(world.services.health(instance).is_none());
+    assert!(world.services.instances.health(instance).is_none());
 }
 
 #[test]

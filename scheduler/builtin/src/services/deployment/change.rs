@@ -392,7 +392,9 @@ impl Services {
         self.overrides.remove(&number);
         self.scales.remove(&number);
         self.failures.remove(&number);
-        self.remove_indexes(number);
+        self.indexes.remove_service(number);
+        self.steady.remove(&number);
+        self.volumes.remove_service(number);
     }
 
     /// Ends an unfinished deployment. Its services keep their current instances.
@@ -532,7 +534,7 @@ impl Services {
                 ServiceKind::Counted => {
                     let left = self
                         .service(&change.service)
-                        .map_or(0, |row| self.unfinished(row));
+                        .map_or(0, |row| self.indexes.unfinished(row));
                     let finished = self.finished(&change.service);
                     let same = old.filter(|old| {
                         is_kept
@@ -563,7 +565,7 @@ impl Services {
             .filter(|row| row.spec.supervision().stays_finished);
         let finished = row.and_then(|row| {
             if row.spec.tracks_finished() {
-                return Some(row.spec.instances - self.unfinished(row));
+                return Some(row.spec.instances - self.indexes.unfinished(row));
             }
             let scaled = self.definitions.version(id, row.scaled)?;
             scaled.spec.instances.checked_sub(row.spec.instances)
@@ -613,10 +615,10 @@ impl Left {
     fn of(services: &Services, row: &ServiceRow) -> Left {
         match row.goal.configured != row.configured
             || row.goal.former.is_some()
-            || services.awaits_retry(row)
+            || services.indexes.awaits_retry(row)
         {
             true => Left::Older,
-            false => Left::Count(services.covered(row)),
+            false => Left::Count(services.indexes.covered(row)),
         }
     }
 }

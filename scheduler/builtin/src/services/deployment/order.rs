@@ -33,7 +33,8 @@ impl Services {
             .get(&deployment)
             .is_some_and(|it| it.current > 0)
         {
-            self.stop_removed(&action.service, action.number, out);
+            self.instances
+                .stop_removed(&action.service, action.number, out);
         }
     }
 
@@ -42,22 +43,8 @@ impl Services {
         let row = self.deployments.get(&deployment).into_iter();
         let later = row.flat_map(|row| row.steps.iter().skip(row.current as usize + 1).flatten());
         for action in Vec::from_iter(later.filter(|it| it.kind == ActionKind::Stop).cloned()) {
-            self.stop_removed(&action.service, action.number, out);
-        }
-    }
-
-    /// Stops the instances of a service that has no row.
-    pub(crate) fn stop_removed(
-        &mut self,
-        path: &ServiceId,
-        number: u64,
-        out: &mut Vec<Consequence>,
-    ) {
-        for id in Vec::from_iter(self.instances_of(number).map(|(id, _)| id)) {
-            let placed = self.instances.get(&id).and_then(|row| row.placed());
-            let tasks = placed.into_iter().flat_map(|placed| placed.tasks(id, path));
-            out.extend(tasks.map(|task| Consequence::Kill(task, None)));
-            self.instances.update(&id, |row| row.stage.end());
+            self.instances
+                .stop_removed(&action.service, action.number, out);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::reasons::reason;
 use crate::services::compat::level1;
 use crate::services::{
     ActionKind, Cancel, Consequence, Context, Delay, DeploymentRow, Due, Fate, Others, Pace,
-    Placed, ServiceChange, Services, Steer, Wanted,
+    ServiceChange, Services, Steer, Wanted,
 };
 
 /// What a rollback does with the services that its deployment has created.
@@ -88,9 +88,7 @@ impl Services {
         let Some(row) = self.numbered(service) else {
             return 0;
         };
-        let new = self.instances_of(service);
-        let new = new.filter(|(_, one)| one.configured == row.goal.configured);
-        let serving = new.filter(|(_, one)| one.placed().is_some_and(Placed::serves));
+        let serving = self.instances.placed_of_goal(row).filter(|it| it.serves());
         u32::try_from(serving.count()).unwrap_or(u32::MAX)
     }
 
@@ -122,11 +120,9 @@ impl Services {
 
     /// The number of placed instances of the goal's configuration that are not stopping.
     fn placed_newest(&self, service: u64) -> u32 {
-        let configured = self.lookup(service).map(|(_, row)| row.goal.configured);
-        let new = self.instances_of(service);
-        let new = new.filter(|(_, one)| Some(one.configured) == configured);
-        let stays = |placed: &Placed| placed.fate == Fate::Stays;
-        let placed = new.filter(|(_, one)| one.placed().is_some_and(stays));
+        let row = self.numbered(service).into_iter();
+        let new = row.flat_map(|row| self.instances.placed_of_goal(row));
+        let placed = new.filter(|it| it.fate == Fate::Stays);
         u32::try_from(placed.count()).unwrap_or(u32::MAX)
     }
 
@@ -168,9 +164,7 @@ impl Services {
         if !trial.goes_on(count, goal.instances) {
             return;
         }
-        let new = self.instances_of(service);
-        let new = new.filter(|(_, one)| one.configured == goal.configured);
-        let placed = new.filter_map(|(_, one)| one.placed());
+        let placed = self.instances.placed_of_goal(row);
         let proved = placed.filter(|one| one.has_served(goal.watch(), now.time));
         // Instances that have finished may have lowered the goal.
         let is_missing = proved.count() < count.min(goal.instances) as usize;
@@ -299,9 +293,8 @@ impl Services {
             return false;
         };
         let (goal, watch) = (&row.goal, row.goal.watch());
-        let new = self.instances_of(service);
-        let new = new.filter(|(_, one)| one.configured == goal.configured);
-        let stay = new.filter_map(|(_, one)| one.placed().filter(|one| one.fate == Fate::Stays));
+        let new = self.instances.placed_of_goal(row);
+        let stay = new.filter(|it| it.fate == Fate::Stays);
         let serving = stay.filter(|one| one.has_served(watch, now.time));
         serving.count() >= goal.instances as usize
             && (goal.instances == 0 || !goal.spec.supervision().is_oneshot)
@@ -321,7 +314,10 @@ impl Services {
             format!("{id} reached its restart limit of {failures} failures"),
             format!("{id} was given up after {failures} failures"),
         );
-        let why = self.exhaustion(row).map_or(why, |it| format!("{id}: {it}"));
+        let why = self
+            .indexes
+            .exhaustion(row)
+            .map_or(why, |it| format!("{id}: {it}"));
         let waiting = self.deployments.iter().find(|(_, row)| {
             let mut step = row.step().iter();
             row.paused.is_none()

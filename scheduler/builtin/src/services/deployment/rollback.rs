@@ -47,7 +47,7 @@ impl Services {
     /// How long all reachable instances of the newest configuration have served without interruption.
     /// [`Duration::MAX`] if there are none.
     pub fn uptime(&self, row: &ServiceRow, now: Instant) -> Duration {
-        if self.has_delayed_index(row, now) {
+        if self.indexes.has_delayed(row, now) {
             return Duration::ZERO;
         }
         let instances = self.instances_of(row.number).map(|(_, instance)| instance);
@@ -74,10 +74,11 @@ impl Services {
             row.zip(change.wanted.spec()).is_some_and(|(row, wanted)| {
                 let (spec, goal) = (&row.spec, &row.goal);
                 (spec.config, &spec.definition) == (wanted.config, &wanted.definition)
-                    && (spec.instances, self.covered(row)) == (wanted.instances, wanted.instances)
+                    && (spec.instances, self.indexes.covered(row))
+                        == (wanted.instances, wanted.instances)
                     && goal.configured == row.configured
                     && goal.former.is_none()
-                    && !self.awaits_retry(row)
+                    && !self.indexes.awaits_retry(row)
             })
         };
         changes.iter().all(is_current) && self.locked_by(&changes).is_empty()
@@ -199,8 +200,9 @@ impl Services {
                 continue;
             };
             // A later stage of a partial update rolls back to the stage before it.
-            if row.is_some_and(|row| row.spec.config == spec.config && self.range_of(row).is_some())
-            {
+            if row.is_some_and(|row| {
+                row.spec.config == spec.config && self.indexes.range_of(row).is_some()
+            }) {
                 continue;
             }
             if spec.config != former.spec.config {

@@ -39,7 +39,7 @@ impl Services {
         self.reset_outcomes(action, now.time);
         let instances = self
             .numbered(action.number)
-            .map_or(0, |row| self.unfinished(row));
+            .map_or(0, |row| self.indexes.unfinished(row));
         self.definitions.update(&action.service, |row| {
             if row.number == action.number {
                 aim(row, action.kind, instances, now.time);
@@ -130,7 +130,7 @@ impl Services {
     pub(super) fn is_done(&self, action: &Action, now: Context<'_>) -> bool {
         match action.kind {
             ActionKind::Start => true,
-            ActionKind::Stop => self.is_stopped(action.number, *now),
+            ActionKind::Stop => self.instances.is_stopped(action.number, *now),
             ActionKind::Scale | ActionKind::Restart => {
                 let row = self.service(&action.service);
                 row.filter(|row| row.number == action.number)

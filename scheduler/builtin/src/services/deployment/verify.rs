@@ -9,7 +9,7 @@ use shoal_ledger::{Proto, Table};
 
 use super::rollback::is_release;
 use crate::services::{
-    Action, ActionKind, Consequence, Context, Due, Moment, ServiceRow, Services, Stage,
+    Action, ActionKind, Consequence, Context, Due, Moment, ServiceRow, Services,
 };
 
 /// By service number. Each belongs to the current step of a running deployment.
@@ -148,11 +148,8 @@ impl Services {
         }
         // A superseded deployment may have started these without verifying them.
         for id in Vec::from_iter(new.iter().map(|(id, _)| *id)) {
-            self.instances.update(&id, |it| {
-                if let Stage::Placed(placed) = &mut it.stage {
-                    placed.steady = None;
-                }
-            });
+            self.instances
+                .update_placed(id, |placed| placed.steady = None);
         }
         let paths = Vec::new();
         self.verifications
@@ -222,10 +219,8 @@ impl Services {
     }
 
     fn start_watch(&mut self, id: InstanceId, now: Moment) {
-        self.instances.update(&id, |it| {
-            if let Stage::Placed(placed) = &mut it.stage
-                && placed.serves()
-            {
+        self.instances.update_placed(id, |placed| {
+            if placed.serves() {
                 placed.steady.get_or_insert(now.time);
             }
         });

@@ -201,8 +201,7 @@ impl Services {
         }
         let cause = placed.containers[cause].clone();
         let placed = Placed::clone(placed);
-        self.instances
-            .update(&id, |own| own.stage = row.stage.clone());
+        self.instances.update_placed(id, |it| *it = placed.clone());
         let service = ServiceId::of_task(seen.task);
         let task = service.and_then(|service| id.container_task(&service, &cause.name).ok());
         let whole = Seen {

@@ -8,16 +8,9 @@ use shoal_api::service::ServiceProbe;
 use shoal_api::task::Command;
 use shoal_api::{InstanceId, TaskState};
 
-use crate::services::{
-    Consequence, Fate, HealthRow, Heard, InstanceRow, Moment, Seen, Services, Stage,
-};
+use crate::services::{Consequence, Fate, Heard, Moment, Seen, Services};
 
 impl Services {
-    /// The health check history of an instance. `None` until a result counts.
-    pub fn health(&self, id: InstanceId) -> Option<&HealthRow> {
-        self.health.get(&id)
-    }
-
     /// Records a health check result. Agents report every failure, but only the first success in a row.
     pub fn examined(
         &mut self,
@@ -26,14 +19,14 @@ impl Services {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) {
-        let placed = self.instances.get(&id).and_then(InstanceRow::placed);
+        let placed = self.instances.placed(id);
         let (Some(placed), Some(is_good)) = (placed, seen.findings.healthy) else {
             return;
         };
         let container = placed.container_of(seen.task);
         let known = match container {
             Some(at) => placed.containers[at].health.as_ref(),
-            None => self.health.get(&id),
+            None => self.instances.health(id),
         };
         let mut row = known.cloned().unwrap_or_default();
         if is_good {
@@ -48,14 +41,11 @@ impl Services {
             self.tell_of_part((id, placed.part(container)), placed, what, None, out);
         }
         let Some(at) = container else {
-            self.health.insert(id, row);
+            self.instances.set_health(id, row);
             return;
         };
-        self.instances.update(&id, |own| {
-            if let Stage::Placed(placed) = &mut own.stage {
-                placed.containers[at].health = Some(row);
-            }
-        });
+        self.instances
+            .update_placed(id, |placed| placed.containers[at].health = Some(row));
     }
 
     /// The reason for a kill, if failed health checks caused it. The agent reports only how the process exited.
@@ -72,7 +62,7 @@ impl Services {
         let (container, spec) = (placed.container_of(seen.task), self.definition_of(id)?);
         let row = match container {
             Some(at) => placed.containers[at].health.as_ref()?,
-            None => self.health.get(&id)?,
+            None => self.instances.health(id)?,
         };
         // An unhealthy task may have been killed for another reason.
         let checks = spec.health_of(container).iter();

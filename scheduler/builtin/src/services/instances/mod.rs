@@ -6,6 +6,7 @@ mod health;
 pub(super) mod indexes;
 pub(super) mod migrate;
 pub(super) mod status;
+pub(super) mod table;
 
 use shoal_api::service::Unreachable;
 use shoal_api::{InstanceId, Instant, ServiceSpec};
@@ -19,14 +20,14 @@ impl Services {
             return;
         };
         let Some(placed) = row.placed() else {
-            self.remove_instance(id);
+            self.instances.remove(id);
             return;
         };
         let grace = self.definition_of(id).and_then(|spec| spec.task.kill_grace);
         let found = self.service_of(id);
         let tasks = found.map(|(service, _)| placed.tasks(id, service));
-        let told = self.instances.update(&id, |row| row.stage.end());
-        if let (Some(tasks), Some(true)) = (tasks, told) {
+        let is_first = self.instances.mark_stopping(id);
+        if let Some(tasks) = tasks.filter(|_| is_first) {
             let kills = tasks.into_iter();
             out.extend(kills.map(|task| Consequence::Kill(task, grace)));
         }
@@ -35,17 +36,8 @@ impl Services {
     /// Kills and removes an instance without waiting for its terminal status.
     pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         self.end(id, out);
-        self.remove_instance(id);
+        self.instances.remove(id);
         self.volumes.vacate(id, out);
-    }
-
-    /// Removes the rows of an instance.
-    pub(super) fn remove_instance(&mut self, id: InstanceId) {
-        self.queue.remove(&id);
-        self.instances.remove(&id);
-        self.health.remove(&id);
-        self.indexes.identities.remove(&id);
-        self.indexes.moving.remove(&id);
     }
 }
 

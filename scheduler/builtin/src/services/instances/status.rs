@@ -55,7 +55,7 @@ impl Services {
         seen.sort_unstable();
         seen.dedup();
         seen.len() == claims.len()
-            && seen.iter().all(|id| self.queue.contains(id))
+            && seen.iter().all(|id| self.instances.is_pending(id))
             && claims.iter().all(|claim| {
                 self.volumes
                     .can_occupy(claim, self.index_of(claim.instance))
@@ -72,8 +72,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let id = claim.instance;
-        let was = self.queue.remove(&id);
-        assert!(was.is_some(), "instance {id:?} is placed without waiting");
+
         self.volumes.occupy(claim, self.index_of(id), agent);
         let spec = self.definition_of(id);
         let ready = spec.as_ref().is_none_or(|spec| spec.readiness.is_none());
@@ -99,8 +98,7 @@ impl Services {
         };
         let what = (Heard::State(TaskState::Staging), &Arc::from(""));
         self.tell_of(id, &placed, what, None, out);
-        self.instances
-            .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
+        self.instances.place(id, placed);
     }
 
     /// The definition that an instance runs.
@@ -276,8 +274,7 @@ impl Services {
         }
         // A task that is still starting does not affect reconciliation.
         let matters = placed.state == TaskState::Running || placed.lost != was.lost;
-        self.instances
-            .update(&id, |row| row.stage = Stage::Placed(Box::new(placed)));
+        self.instances.update_placed(id, |it| *it = placed);
         if was.lost.is_some() && !is_lost {
             self.yield_to_replacement(id, &was, now, out);
         }
@@ -303,7 +300,7 @@ impl Services {
             self.volumes.clear_home_index(home);
         }
         let index = self.index_of(id);
-        self.remove_instance(id);
+        self.instances.remove(id);
         self.volumes.vacate(id, out);
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
@@ -366,12 +363,12 @@ impl Services {
             .limit
             .filter(|_| has_run || !spec.supervision().stays_finished);
         // The failure of an outdated instance must not delay its replacement.
-        let is_wanted = self.wants(known, configured)
+        let is_wanted = self.indexes.wants(known, configured)
             && seen.state != TaskState::Killed
             && !seen.is_interruption(now);
         let index = index.filter(|_| is_wanted && spec.restarts_per_index());
         let key = index.map(|index| (id.service, index));
-        let last = key.map_or(known.delay, |key| self.index_delay(key, configured));
+        let last = key.map_or(known.delay, |key| self.indexes.delay(key, configured));
         let delay = match is_wanted {
             true => last.after_failure(spec.backoff, limit, now.time),
             false => last,
@@ -395,7 +392,7 @@ impl Services {
             }
         });
         if let Some(key) = key {
-            self.set_index_delay(key, configured, delay);
+            self.indexes.set_delay(key, configured, delay);
         }
         if counts {
             self.definitions.record_crash(&service, seen, now);

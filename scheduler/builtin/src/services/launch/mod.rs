@@ -88,7 +88,7 @@ impl Services {
         row: &ServiceRow,
         definition: Definition<'d>,
     ) -> impl Iterator<Item = (InstanceId, Definition<'d>)> {
-        let all = self.identified(row.number);
+        let all = self.instances.identified(row.number);
         all.filter_map(move |(id, instance, identity)| {
             let is_own = instance.configured == definition.configured;
             let index = identity.map(|identity| identity.index);

@@ -17,8 +17,8 @@ use shoal_api::{InstanceId, Instant, ServiceSpec};
 use super::compat::level1;
 use super::instances::is_inactive;
 use super::{
-    Consequence, Context, Counter, Due, Fate, Goal, InstanceRow, Mark, Moment, ServiceRow,
-    Services, Stage,
+    Consequence, Context, Counter, Due, Fate, Goal, InstanceRow, Moment, ServiceRow, Services,
+    Stage,
 };
 use rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
 use steady::Trigger;
@@ -68,7 +68,11 @@ impl Services {
         self.assign_missing_indexes(service);
         if goal.spec.kind != ServiceKind::Everywhere {
             self.scale_indexes(service, now, out);
-        } else if self.index_rows(service).any(|(_, row)| row.agent.is_none()) {
+        } else if self
+            .indexes
+            .rows(service)
+            .any(|(_, row)| row.agent.is_none())
+        {
             self.sync_agents(service, now, out);
         }
         // Dropping a pending instance makes room at once, so decide again after that.
@@ -81,26 +85,26 @@ impl Services {
             return;
         };
         let wanted = row.goal.instances as usize;
-        let active = self.indexes_of(service).count();
+        let active = self.indexes.active(service).count();
         if row.goal.spec.has_dense_indexes() {
-            let finished = BTreeSet::from_iter(self.finished_indexes(service));
-            let mut surplus = BTreeSet::from_iter(self.indexes_of(service));
+            let finished = BTreeSet::from_iter(self.indexes.finished(service));
+            let mut surplus = BTreeSet::from_iter(self.indexes.active(service));
             for index in (0..=u32::MAX)
                 .filter(|it| !finished.contains(it))
                 .take(wanted)
             {
                 if !surplus.remove(&index) {
-                    self.activate(service, index);
+                    self.indexes.activate(service, index);
                 }
             }
             self.stop_indexes(service, &surplus, *now, out);
         } else if active < wanted {
             for index in self.free_indexes(service, wanted - active) {
-                self.activate(service, index);
+                self.indexes.activate(service, index);
             }
         } else if active > wanted {
             let members = self.members(row, now.time);
-            let replicas = Replica::all(self.index_rows(service), &members);
+            let replicas = Replica::all(self.indexes.rows(service), &members);
             let all = replicas.iter().map(Replica::candidate).collect();
             let released = balance::choose(all, active - wanted, &row.goal.spec, now.fleet);
             self.stop_indexes(service, &BTreeSet::from_iter(released), *now, out);
@@ -118,8 +122,9 @@ impl Services {
         if released.is_empty() {
             return;
         }
-        self.release(service, released, now.wall);
-        let surplus = self.identified(service).filter(|(.., identity)| {
+        self.indexes.release(service, released);
+        self.volumes.mark_released(service, released, now.wall);
+        let surplus = self.instances.identified(service).filter(|(.., identity)| {
             identity.is_some_and(|identity| released.contains(&identity.index))
         });
         for id in surplus.map(|(id, ..)| id).collect::<Vec<_>>() {
@@ -140,18 +145,19 @@ impl Services {
             .chain([(Generation::Newest, row.goal.configured)])
         {
             let waiting = self
-                .index_delays(row.number, configured)
+                .indexes
+                .delays(row.number, configured)
                 .filter(|(_, it)| it.until > now.time);
             delayed.extend(waiting.map(|(index, _)| (index, generation)));
         }
         let rollout = Rollout {
             delayed,
             goal: &row.goal,
-            range: self.range_of(row),
+            range: self.indexes.range_of(row),
             fleet: now.fleet,
             total: members.len(),
         };
-        let mut actions = rollout.decide(Replica::all(self.index_rows(row.number), members));
+        let mut actions = rollout.decide(Replica::all(self.indexes.rows(row.number), members));
         if now.plants.has(shoal_api::Plant::StopBeforeReplacement) {
             let migrating = members.iter().filter(|member| member.is_migrating);
             actions.stop.extend(migrating.map(|member| member.id));
@@ -174,7 +180,7 @@ impl Services {
         if self.verifications.contains(&service) {
             actions.keep_until_replaced(&members);
         }
-        let mut active = self.indexes_of(service).peekable();
+        let mut active = self.indexes.active(service).peekable();
         let strays = members.iter().filter(|member| {
             while active.next_if(|index| *index < member.index).is_some() {}
             active.peek() != Some(&member.index) && member.progress != Progress::Stopping
@@ -182,14 +188,14 @@ impl Services {
         actions.stop.extend(strays.map(|member| member.id));
         drop(active);
         self.mark_steady(service, &members, *now);
-        let drops_pending = actions.stop.iter().any(|id| self.queue.contains(id));
+        let drops_pending = actions.stop.iter().any(|id| self.instances.is_pending(id));
         for id in actions.stop {
             self.end(id, out);
         }
         if !drops_pending {
             for (index, generation) in actions.start {
                 if let Some(id) = self.start(service, generation, *now) {
-                    self.set_index(id, index);
+                    self.instances.set_index(id, index);
                 }
             }
         }
@@ -199,7 +205,7 @@ impl Services {
     /// The instances of a service that are not inactive: by index, and within an index the most useful first.
     fn members(&self, row: &ServiceRow, now: Instant) -> Vec<Member> {
         let (goal, spec) = (&row.goal, &row.goal.spec);
-        let all = self.identified(row.number);
+        let all = self.instances.identified(row.number);
         let members = all.filter_map(|(id, instance, identity)| {
             let (identity, is_newest) = (identity?, instance.configured == goal.configured);
             let progress = match instance.placed() {
@@ -238,12 +244,12 @@ impl Services {
         if self.holds_update(row) {
             return false;
         }
-        let (goal, range) = (&row.goal, self.range_of(row));
+        let (goal, range) = (&row.goal, self.indexes.range_of(row));
         if goal.spec.kind == ServiceKind::Everywhere {
             return self.is_system_reached(row, now);
         }
         let mut available = 0;
-        for (_, instance, identity) in self.identified(row.number) {
+        for (_, instance, identity) in self.instances.identified(row.number) {
             let Stage::Placed(placed) = &instance.stage else {
                 return false;
             };
@@ -260,13 +266,6 @@ impl Services {
         }
         // Each instance that finishes lowers the goal.
         available == goal.instances && (available == 0 || !goal.spec.supervision().is_oneshot)
-    }
-
-    /// Whether all instances of a removed service have stopped. From level 2, unreachable ones are not awaited.
-    pub(super) fn is_stopped(&self, service: u64, now: Moment) -> bool {
-        let is_lost = |row: &InstanceRow| row.placed().is_some_and(|placed| placed.lost.is_some());
-        let mut all = self.instances_of(service);
-        all.all(|(_, row)| is_lost(row) && !level1::counts_instances(now.level))
     }
 
     /// Expunges the instances that are unreachable beyond `expungeAfterSeconds`. One that returns is killed.
@@ -297,10 +296,10 @@ impl Services {
         };
         let outdated = self
             .instances_of(service)
-            .filter(|(_, one)| one.placed().is_none() && !self.wants(row, one.configured));
+            .filter(|(_, one)| one.placed().is_none() && !self.indexes.wants(row, one.configured));
         let outdated: Vec<InstanceId> = outdated.map(|(id, _)| id).collect();
         for id in outdated {
-            self.remove_instance(id);
+            self.instances.remove(id);
         }
     }
 
@@ -319,7 +318,7 @@ impl Services {
             stage: Stage::Waiting { since: now.wall },
         };
         self.instances.insert(id, row);
-        self.queue.insert(id, Mark);
+
         Some(id)
     }
 

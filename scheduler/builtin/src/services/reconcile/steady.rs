@@ -7,7 +7,7 @@ use shoal_api::service::ServiceKind;
 use shoal_api::{InstanceId, TaskState};
 
 use super::rolling::{Generation, Member};
-use crate::services::{Goal, InstanceRow, Mark, Moment, Pace, Services, level2};
+use crate::services::{Goal, Mark, Moment, Pace, Services, level2};
 
 /// Why a service is reconciled. The greater cause includes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +21,7 @@ pub enum Trigger {
 impl Services {
     /// Classifies a status update before it is [observed](Services::observe).
     pub fn trigger(&self, id: InstanceId, state: TaskState) -> Trigger {
-        let placed = self.instances.get(&id).and_then(InstanceRow::placed);
+        let placed = self.instances.placed(id);
         match state == TaskState::Running && placed.is_some_and(|it| it.lost.is_none()) {
             true => Trigger::Progress,
             false => Trigger::Other,

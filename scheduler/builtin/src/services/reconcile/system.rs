@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceSpec};
-use shoal_ledger::Proto;
 
 use super::rolling::{Generation, Member, Progress};
 use crate::fleet::Fleet;
@@ -74,7 +73,7 @@ impl Services {
         if row.goal.spec.kind != ServiceKind::Everywhere {
             return row.goal.bounds();
         }
-        let rows = self.index_rows(row.number);
+        let rows = self.indexes.rows(row.number);
         let ready = rows.filter(|(_, row)| row.readiness() == Readiness::Ready);
         (minimum_healthy(&row.goal.spec, ready.count()), u32::MAX)
     }
@@ -88,7 +87,7 @@ impl Services {
         let system = all.filter(|row| row.goal.spec.kind == ServiceKind::Everywhere);
         let outdated = system.filter(|row| {
             let stored = Layout {
-                rows: self.index_rows(row.number).collect(),
+                rows: self.indexes.rows(row.number).collect(),
                 instances: row.goal.instances,
             };
             // An update passes over a disconnected agent, which can return before its layout is stored.
@@ -134,22 +133,17 @@ impl Services {
         let Some(layout) = self.numbered(service).map(|row| self.layout(row, now)) else {
             return;
         };
-        let stored: BTreeMap<u32, IndexRow> = self.index_rows(service).collect();
-        for index in stored.keys().filter(|key| !layout.rows.contains_key(key)) {
-            self.indexes.active.remove(&(service, *index));
-        }
-        for (index, row) in &layout.rows {
-            if stored.get(index) != Some(row) {
-                self.indexes.active.insert((service, *index), Proto(*row));
-            }
-        }
-        let misplaced = self.identified(service).filter(|(_, instance, identity)| {
-            let row = identity.and_then(|identity| layout.rows.get(&identity.index));
-            let agent = row.and_then(|row| row.agent).map(AgentId::from);
-            instance
-                .placed()
-                .is_some_and(|own| Some(own.agent) != agent)
-        });
+        self.indexes.replace(service, &layout.rows);
+        let misplaced = self
+            .instances
+            .identified(service)
+            .filter(|(_, instance, identity)| {
+                let row = identity.and_then(|identity| layout.rows.get(&identity.index));
+                let agent = row.and_then(|row| row.agent).map(AgentId::from);
+                instance
+                    .placed()
+                    .is_some_and(|own| Some(own.agent) != agent)
+            });
         let misplaced: Vec<InstanceId> = misplaced.map(|(id, ..)| id).collect();
         for instance in misplaced {
             self.end(instance, out);
@@ -184,10 +178,10 @@ impl Services {
                 running.entry(agent).or_insert(*member);
             }
         }
-        let stored = self.index_rows(row.number);
+        let stored = self.indexes.rows(row.number);
         let stored = stored.filter_map(|(index, row)| Some((AgentId::from(row.agent?), index)));
         let stored: BTreeMap<AgentId, u32> = stored.collect();
-        let used = self.identified(row.number);
+        let used = self.instances.identified(row.number);
         let used = used.filter_map(|(.., identity)| Some(identity?.index));
         let used: BTreeSet<u32> = used.chain(stored.values().copied()).collect();
         let volumes = self.volumes.volume_agents(row);
@@ -234,7 +228,7 @@ impl Services {
     /// Whether an update of a system service is done: every agent that can take the newest definition serves it,
     /// and at least one does.
     pub(super) fn is_system_reached(&self, row: &ServiceRow, now: Context<'_>) -> bool {
-        let range = self.range_of(row);
+        let range = self.indexes.range_of(row);
         let (mut available, mut stopping) = (BTreeSet::new(), BTreeSet::new());
         for member in self.members(row, now.time) {
             let is_in_range = range.is_none_or(|range| range.contains(member.index));
@@ -248,7 +242,7 @@ impl Services {
         if row.goal.instances == 0 {
             return stopping.is_empty();
         }
-        let mut rows = self.index_rows(row.number);
+        let mut rows = self.indexes.rows(row.number);
         !available.is_empty()
             && rows.all(|(index, row)| {
                 row.readiness() != Readiness::Ready || available.contains(&index)

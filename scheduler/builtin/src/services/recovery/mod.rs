@@ -79,8 +79,7 @@ impl Services {
         }
         self.volumes.doubt_transfers();
         // An instance that waits in the backup may have been launched since. Its id must not be used again.
-        let waiting: Vec<InstanceId> = self.queue.iter().map(|(id, _)| *id).collect();
-        for id in waiting {
+        for id in Vec::from_iter(self.instances.pending(..)) {
             self.end(id, &mut Vec::new());
         }
         self.recovery.awaited = Table::new(section(27));
@@ -154,7 +153,7 @@ impl Services {
             .filter(|(_, row)| row.runs() && row.paused.is_none());
         let done = running.map(|(_, row)| row.step()).filter(|step| {
             step.iter()
-                .all(|it| it.kind == ActionKind::Stop && self.is_stopped(it.number, now))
+                .all(|it| it.kind == ActionKind::Stop && self.instances.is_stopped(it.number, now))
         });
         done.filter_map(|step| Some(step.first()?.number)).collect()
     }

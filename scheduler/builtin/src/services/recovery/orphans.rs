@@ -196,11 +196,6 @@ impl Services {
         self.volumes.adopt(home, orphan.agent, orphan.instance);
     }
 
-    /// Marks an instance that ended between the backup and the restore, so that its end does not count as a failure.
-    pub fn excuse(&mut self, id: InstanceId) {
-        self.instances.update(&id, |row| row.stage.end());
-    }
-
     /// Observes a task whose last status update went to the lost ledger. The caller reconciles its service.
     ///
     /// An agent reports a passing check once and a failing health check every time. So a running task without a known
@@ -213,18 +208,15 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let is_running = seen.state == TaskState::Running;
-        let is_checked = self.instances.update(&id, |row| {
-            let Stage::Placed(placed) = &mut row.stage else {
-                return false;
-            };
+        let is_checked = self.instances.update_placed(id, |placed| {
             placed.ready |= is_running;
             let container = placed.container_of(seen.task);
             container.map_or(placed.checked, |at| placed.containers[at].health.is_some())
         });
-        let Some(is_checked) = is_checked else {
+        if !self.instances.contains(&id) {
             return;
-        };
-        let presumed = (is_checked && is_running).then_some(true);
+        }
+        let presumed = (is_checked == Some(true) && is_running).then_some(true);
         let findings = Findings {
             healthy: seen.findings.healthy.or(presumed),
             ..seen.findings

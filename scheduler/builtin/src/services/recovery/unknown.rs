@@ -180,7 +180,7 @@ impl Services {
             return;
         }
         for index in &indexes {
-            self.activate(number, *index);
+            self.indexes.activate(number, *index);
         }
         self.definitions.update(path, |row| {
             row.goal.instances = indexes.len() as u32;
@@ -219,7 +219,7 @@ impl Services {
         number: u64,
         out: &mut Vec<Consequence>,
     ) {
-        self.stop_removed(path, number, out);
+        self.instances.stop_removed(path, number, out);
         let homes = self.volumes.live_homes(number);
         for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
             self.volumes.remove_home(home);

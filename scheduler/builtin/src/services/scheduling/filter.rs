@@ -8,8 +8,8 @@ use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, Resources, ServiceId, Se
 use super::stateful;
 use crate::limits::BALANCE_WAIT;
 use crate::placement::{ANY_INSTANCE, Affinity, Cause, Filter, Needs, Obstacle, Target};
-use crate::services::instances::indexes::IdentityRow;
 use crate::services::instances::is_inactive;
+use crate::services::instances::table::IdentityRow;
 use crate::services::launch::Definition;
 use crate::services::volumes::resize::Resize;
 use crate::services::{Context, Fate, InstanceRow, ServiceRow, Services, supports_level};
@@ -24,7 +24,7 @@ impl Services {
     ) -> Filter<'a> {
         let mut filter = Filter::new(Needs::service(spec), now.fleet, []);
         filter.is_system = row.goal.spec.kind == ServiceKind::Everywhere;
-        filter.is_pinned = filter.is_system && self.indexes_of(row.number).next().is_some();
+        filter.is_pinned = filter.is_system && self.indexes.active(row.number).next().is_some();
         self.find_affinities(&mut filter, row.number);
         if filter.is_system {
             let placed = self.instances_of(row.number);
@@ -45,7 +45,7 @@ impl Services {
     fn find_affinities(&self, filter: &mut Filter<'_>, service: u64) {
         let mut by_index: BTreeMap<u32, Affinity> = BTreeMap::new();
         if filter.is_pinned {
-            let rows = self.index_rows(service);
+            let rows = self.indexes.rows(service);
             let pins = rows.filter_map(|(index, row)| Some((index, row.agent?.into())));
             by_index.extend(pins.map(|(index, agent)| (index, Affinity::Only(agent))));
         }
@@ -59,7 +59,7 @@ impl Services {
                 .or_insert(Affinity::Only(agent));
         }
         // A replacement is younger than the instance that it replaces, and so comes later.
-        for (id, instance, identity) in self.identified(service) {
+        for (id, instance, identity) in self.instances.identified(service) {
             let Some(identity) = identity else { continue };
             match instance.placed() {
                 Some(placed) if identity.is_migrating => {
@@ -82,8 +82,12 @@ impl Services {
             let is_gone = |placed| is_inactive(placed, &row.goal.spec, now.time);
             !instance.placed().is_some_and(is_gone) && !identity.is_some_and(|own| own.is_migrating)
         };
-        let all: Vec<_> = self.identified(row.number).filter(is_counted).collect();
-        let holds_groups = filter.spread.has_groups() && self.waits_for_balance(row, now);
+        let all: Vec<_> = self
+            .instances
+            .identified(row.number)
+            .filter(is_counted)
+            .collect();
+        let holds_groups = filter.spread.has_groups() && self.instances.waits_for_balance(row, now);
         let mut seen = BTreeSet::new();
         for (_, instance, identity) in all.into_iter().rev() {
             let placed = instance.placed();
@@ -106,13 +110,6 @@ impl Services {
         }
     }
 
-    /// Whether pending instances still wait for a better offer than those at hand.
-    fn waits_for_balance(&self, row: &ServiceRow, now: Context<'_>) -> bool {
-        let all = self.instances_of(row.number);
-        let since = all.filter_map(|(_, one)| one.waits_since()).min();
-        !since.is_some_and(|it| crate::has_elapsed(it, BALANCE_WAIT, now.wall))
-    }
-
     /// The agents of a site service's site. An instance waits for an offer from the emptiest on which it fits.
     pub(super) fn awaited_agents<'a>(
         &self,
@@ -123,7 +120,7 @@ impl Services {
         let is_system = row.goal.spec.kind == ServiceKind::Everywhere;
         let Some(policy) = spec
             .site()
-            .filter(|_| !is_system && self.waits_for_balance(row, now))
+            .filter(|_| !is_system && self.instances.waits_for_balance(row, now))
         else {
             return Vec::new();
         };
@@ -187,7 +184,7 @@ impl Services {
         let agent = layer.agent.into();
         let waits = self.numbered(instance.service).is_some_and(|row| {
             (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
-                || self.waits_for_balance(row, now)
+                || self.instances.waits_for_balance(row, now)
         });
         if waits
             && excluded.iter().all(|it| !it.contains(&agent))
@@ -212,7 +209,7 @@ impl Services {
         }
         let fits = |it: &Target<'_>| filter.fit(ANY_INSTANCE, it).is_some();
         let waits = (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
-            || self.waits_for_balance(row, now);
+            || self.instances.waits_for_balance(row, now);
         // An idle standby gives up its room meanwhile.
         let has_standbys =
             row.goal.former.is_none() && definition.spec.site().is_some_and(|it| it.standby > 0);

@@ -70,7 +70,7 @@ impl<'a> Forecast<'a> {
         let (mut unplaced, mut search) = (BTreeMap::new(), Search::new(&self.targets));
         for (service, spec) in rows {
             let mut filter = self.filter(service, spec, |id| {
-                services.is_migrating(id) || instances.contains(&id)
+                services.instances.is_migrating(id) || instances.contains(&id)
             });
             let mut cause = None;
             for id in instances.iter().filter(|id| id.service == service) {

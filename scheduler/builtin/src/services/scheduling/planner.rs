@@ -228,7 +228,8 @@ impl Backlog {
         let has_changed = |turn: &Turn| {
             let service = turn.service;
             let id = |number| InstanceId { service, number };
-            let mut newer = services.queue.range(id(self.newest + 1)..=id(u64::MAX));
+            let newer = id(self.newest + 1)..=id(u64::MAX);
+            let mut newer = services.instances.pending(newer);
             let row = services.numbered(service);
             newer.next().is_some() || row.is_none_or(|it| it.goal.version != turn.version)
         };

@@ -178,7 +178,7 @@ impl Services {
     /// Whether an instance that has preempted is still pending, and its hold has not expired.
     fn has_room_coming(&self, row: &ServiceRow, now: Instant) -> bool {
         let made = row.room.as_ref().filter(|room| room.until > now);
-        made.is_some_and(|room| self.queue.contains(&room.instance))
+        made.is_some_and(|room| self.instances.is_pending(&room.instance))
     }
 
     /// The agent that is held for this service after a preemption.
@@ -276,7 +276,7 @@ impl Services {
         let found = found.filter(|(_, row)| {
             row.goal.spec.priority.is_some() && !self.has_room_coming(row, now.time)
         });
-        let (Some((service, row)), true) = (found, self.queue.contains(&instance)) else {
+        let (Some((service, row)), true) = (found, self.instances.is_pending(&instance)) else {
             return;
         };
         let (service, level) = (service.clone(), row.goal.spec.level());

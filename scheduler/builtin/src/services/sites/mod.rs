@@ -9,7 +9,7 @@ use std::sync::Arc;
 use shoal_api::{InstanceId, Instant, Plant, ServiceRefusal, ServiceSpec};
 
 use super::instances::is_inactive;
-use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services, Stage};
+use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services};
 
 impl Services {
     /// Whether a service is paused because its site is dark.
@@ -45,11 +45,8 @@ impl Services {
             lost.is_some_and(|placed| !is_inactive(placed, &spec, now.time))
         });
         for instance in awaited.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.instances.update(&instance, |row| {
-                if let Stage::Placed(placed) = &mut row.stage {
-                    placed.lost = Some(since);
-                }
-            });
+            self.instances
+                .update_placed(instance, |placed| placed.lost = Some(since));
             self.remind_of_lost(service, since, &spec);
         }
         if !is_dark {
@@ -86,13 +83,19 @@ impl Services {
         if !spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
             return;
         }
-        let own = self.identified(id.service).find(|(one, ..)| *one == id);
+        let own = self
+            .instances
+            .identified(id.service)
+            .find(|(one, ..)| *one == id);
         let index = own.and_then(|(.., identity)| Some(identity?.index));
-        let is_replaced = self.identified(id.service).any(|(other, row, identity)| {
-            other != id
-                && identity.is_some_and(|identity| Some(identity.index) == index)
-                && row.placed().is_some_and(|placed| placed.serves())
-        });
+        let is_replaced = self
+            .instances
+            .identified(id.service)
+            .any(|(other, row, identity)| {
+                other != id
+                    && identity.is_some_and(|identity| Some(identity.index) == index)
+                    && row.placed().is_some_and(|placed| placed.serves())
+            });
         if is_replaced {
             self.end(id, out);
         }

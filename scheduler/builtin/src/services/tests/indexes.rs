@@ -149,7 +149,7 @@ fn the_upgrade_assigns_indexes_in_a_running_update_and_stops_nothing() {
     world.deploy(spec(3, 1));
     world.set(&[("/web", spec(3, 2))]).unwrap();
     let starting = world.claim();
-    assert_eq!(world.services.indexes_of(1).count(), 0);
+    assert_eq!(world.services.indexes.active(1).count(), 0);
     world.now.level = FormatLevel::NEWEST;
     world.services.assign_all_indexes(FormatLevel::NEWEST);
     world.resettle();
@@ -288,10 +288,16 @@ fn a_cancelled_migration_drops_the_replacement() {
     let to = world.agents.list[2].0;
     assert!(world.services.migrate(before[0].id, Some(to)));
     world.resettle();
-    assert!(world.services.replacement_of(before[0].id).is_some());
+    assert!(
+        world
+            .services
+            .instances
+            .replacement_of(before[0].id)
+            .is_some()
+    );
     world.claim();
     assert_eq!(world.per_agent(), [1, 0, 1]);
-    world.services.cancel_migration(before[0].id);
+    world.services.instances.cancel_migration(before[0].id);
     world.resettle();
     assert_eq!(world.layout(), before);
 }

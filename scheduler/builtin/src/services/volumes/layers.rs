@@ -132,7 +132,7 @@ impl Services {
         for (service, spec, has_finished) in Vec::from_iter(done) {
             self.volumes.finish_carry(service, &spec);
             let kept = Vec::from_iter(self.volumes.layers_of(service).filter(|it| {
-                let is_active = has_finished || self.indexes.active.contains(&(service, it.index));
+                let is_active = has_finished || self.indexes.is_active(service, it.index);
                 is_active && it.config == spec.config && keeps_layers(&spec)
             }));
             self.volumes.remove_layers(service);

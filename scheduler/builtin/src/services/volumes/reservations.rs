@@ -245,7 +245,7 @@ mod tests {
     /// Places the pending instances of `/db` one at a time, and returns the home of each running index.
     fn homes(world: &mut World, machine: &mut (AgentId, AgentInfo)) -> Vec<(u32, InstanceId)> {
         world.agents.list = vec![machine.clone()];
-        while world.services.queued() > 0 {
+        while world.services.instances.pending_count() > 0 {
             run(world, machine);
         }
         world.pass(Duration::from_secs(2));

@@ -218,7 +218,7 @@ impl Services {
         let former = goal
             .former
             .as_deref()
-            .filter(|_| !goal.goes_back() && self.range_of(row).is_none());
+            .filter(|_| !goal.goes_back() && self.indexes.range_of(row).is_none());
         (is_ahead && goal.instances > 0).then(|| {
             former.cloned().unwrap_or_else(|| Former {
                 spec: Arc::clone(&goal.spec),

@@ -138,7 +138,7 @@ fn dependents_stop_first_and_a_cancel_leaves_no_instance() {
     );
     let before = world.services.clone();
     world.follow(out);
-    assert!(world.services.instances.is_empty());
+    assert_eq!(world.services.instances.len(), 0);
     world.services = before;
     world
         .apply(ServicesCommand::Cancel {
@@ -147,7 +147,7 @@ fn dependents_stop_first_and_a_cancel_leaves_no_instance() {
         })
         .unwrap();
     world.hear(&tasks[2], TaskState::Killed);
-    assert!(world.services.instances.is_empty());
+    assert_eq!(world.services.instances.len(), 0);
 }
 
 #[test]

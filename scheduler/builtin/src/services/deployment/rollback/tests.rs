@@ -8,7 +8,7 @@ use super::*;
 use crate::limits::{SERVICE_VERSIONS, STABLE_UPTIME};
 use crate::services::tests::{World, id, spec};
 use crate::services::{
-    Attribution, Cancel, Defect, Done, Others, Path, Seen, ServicesCommand, Stage, Verified, Wanted,
+    Attribution, Cancel, Defect, Done, Others, Path, Seen, ServicesCommand, Verified, Wanted,
 };
 
 const WATCH: Duration = Duration::from_secs(5);
@@ -352,10 +352,8 @@ fn an_old_instance_stays_until_the_paths_that_worked_reach_the_new_one() {
 fn an_old_instance_that_fails_a_check_stays_until_its_replacement_is_verified() {
     let (mut world, mut result) = verifying(vec![Path::default()]);
     let both = instances(&world);
-    world.services.instances.update(&both[0], |it| {
-        if let Stage::Placed(placed) = &mut it.stage {
-            (placed.checked, placed.healthy) = (true, Some(false));
-        }
+    world.services.instances.update_placed(both[0], |placed| {
+        (placed.checked, placed.healthy) = (true, Some(false))
     });
     verify(&mut world, result.clone());
     assert_eq!(instances(&world), both);

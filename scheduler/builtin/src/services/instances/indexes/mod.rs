@@ -6,29 +6,17 @@
 mod outcomes;
 pub(crate) mod partial;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::{FormatLevel, InstanceId, Timestamp};
-use shoal_ledger::{Proto, Sorted, Table};
+use shoal_api::{FormatLevel, InstanceId};
+use shoal_ledger::{Proto, Table};
 
 use crate::services::compat::level3;
-use crate::services::row::{AgentRef, ids_of};
+use crate::services::row::AgentRef;
 use crate::services::snapshot::tables;
-use crate::services::{Fate, InstanceRow, Services, section};
+use crate::services::{Fate, Services, section};
 use outcomes::OutcomeRow;
 use partial::RangeRow;
-
-/// The index of an instance, and whether the instance is moving to another agent.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct IdentityRow {
-    #[prost(uint32, tag = "1")]
-    pub(crate) index: u32,
-    #[prost(bool, tag = "2")]
-    pub(crate) is_migrating: bool,
-    /// Where the replacement must run. If absent, any other agent will do.
-    #[prost(message, optional, tag = "3")]
-    pub(crate) destination: Option<AgentRef>,
-}
 
 /// Whether the instance of an index can be started or replaced. Only system services use more than `Ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -51,132 +39,111 @@ pub(crate) struct IndexRow {
     pub(crate) readiness: i32,
 }
 
-/// The side tables of the services module that hold indexes.
+/// The active indexes of each service, their outcomes, and the ranges of partial updates.
+///
+/// # Invariants
+/// - every row belongs to an existing service;
+/// - the spans of a range are sorted and disjoint.
 #[derive(Clone, Debug)]
-pub(crate) struct IndexTables {
-    pub(crate) identities: Table<InstanceId, Proto<IdentityRow>>,
-    /// Includes every identity with a destination. It is derived, and neither hashed nor stored.
-    pub(crate) moving: Sorted<InstanceId, ()>,
+pub struct Indexes {
     /// Keyed by service number and index.
-    pub(crate) active: Table<(u64, u32), Proto<IndexRow>>,
+    active: Table<(u64, u32), Proto<IndexRow>>,
     /// Keyed by service number.
-    pub(crate) ranges: Table<u64, Proto<RangeRow>>,
+    ranges: Table<u64, Proto<RangeRow>>,
     /// Keyed by service number and index. Empty below format level 4.
-    pub(crate) outcomes: Table<(u64, u32), Proto<OutcomeRow>>,
+    outcomes: Table<(u64, u32), Proto<OutcomeRow>>,
 }
 
-impl Default for IndexTables {
-    fn default() -> IndexTables {
-        IndexTables {
-            identities: Table::new(section(14)),
-            moving: Sorted::new(),
+impl Default for Indexes {
+    fn default() -> Indexes {
+        Indexes {
             active: Table::new(section(15)),
-
             ranges: Table::new(section(17)),
             outcomes: Table::new(section(72)),
         }
     }
 }
 
-tables!(IndexTables: identities = 14, active = 15, ranges = 17, outcomes = 72);
+tables!(Indexes: active = 15, ranges = 17, outcomes = 72);
 
-impl IndexTables {
-    /// Derives `moving` after the tables were read from a snapshot.
-    pub(crate) fn rebuild_moving(&mut self) {
-        let all = self.identities.iter();
-        let moving = all.filter(|(_, row)| row.0.destination.is_some());
-        self.moving = moving.map(|(id, _)| (*id, ())).collect();
+impl Indexes {
+    /// The active indexes of a service, in ascending order.
+    pub fn active(&self, service: u64) -> impl Iterator<Item = u32> {
+        self.rows(service).map(|(index, _)| index)
+    }
+
+    pub(crate) fn rows(&self, service: u64) -> impl Iterator<Item = (u32, IndexRow)> {
+        let keys = (service, 0)..=(service, u32::MAX);
+        let rows = self.active.range(keys);
+        rows.map(|((_, index), row)| (*index, row.0))
+    }
+
+    pub(crate) fn activate(&mut self, service: u64, index: u32) {
+        if !self.active.contains(&(service, index)) {
+            let row = Proto(IndexRow::default());
+            self.active.insert((service, index), row);
+        }
+    }
+
+    /// Deactivates indexes in a scale-down. Their homes stay.
+    pub(crate) fn release(&mut self, service: u64, indexes: &BTreeSet<u32>) {
+        for index in indexes {
+            let (key, outcomes) = ((service, *index), &mut self.outcomes);
+            if outcomes.get(&key).is_some_and(|it| !it.0.is_finished) {
+                outcomes.remove(&key);
+            }
+            self.active.remove(&key);
+        }
+    }
+
+    /// Forgets the indexes of a service that is removed. Its instances and homes keep theirs until they are gone.
+    pub(crate) fn remove_service(&mut self, service: u64) {
+        let keys = (service, 0)..(service + 1, 0);
+        self.active.remove_range(&keys);
+        self.outcomes.remove_range(&keys);
+        self.ranges.remove(&service);
+    }
+
+    pub(crate) fn is_active(&self, service: u64, index: u32) -> bool {
+        self.active.contains(&(service, index))
+    }
+
+    /// Makes `rows` the active indexes of a system service, and writes only those that differ.
+    pub(crate) fn replace(&mut self, service: u64, rows: &BTreeMap<u32, IndexRow>) {
+        let stored = BTreeMap::from_iter(self.rows(service));
+        for index in stored.keys().filter(|key| !rows.contains_key(key)) {
+            self.active.remove(&(service, *index));
+        }
+        for (index, row) in rows {
+            if stored.get(index) != Some(row) {
+                self.active.insert((service, *index), Proto(*row));
+            }
+        }
     }
 }
 
 impl Services {
-    /// The index of an instance. `None` at format level 1.
-    pub fn index_of(&self, instance: InstanceId) -> Option<u32> {
-        let row = self.indexes.identities.get(&instance);
-        row.map(|row| row.0.index)
-    }
-
-    /// The active indexes of a service, in ascending order.
-    pub fn indexes_of(&self, service: u64) -> impl Iterator<Item = u32> {
-        self.index_rows(service).map(|(index, _)| index)
-    }
-
-    pub(crate) fn index_rows(&self, service: u64) -> impl Iterator<Item = (u32, IndexRow)> {
-        let keys = (service, 0)..=(service, u32::MAX);
-        let rows = self.indexes.active.range(keys);
-        rows.map(|((_, index), row)| (*index, row.0))
-    }
-
-    /// The instances of a service, oldest first, each with its identity if it has one.
-    pub(crate) fn identified(
-        &self,
-        service: u64,
-    ) -> impl Iterator<Item = (InstanceId, &InstanceRow, Option<IdentityRow>)> {
-        let mut identities = self.indexes.identities.range(ids_of(service)).peekable();
-        self.instances_of(service).map(move |(id, row)| {
-            let identity = identities.next_if(|(own, _)| **own == id);
-            (id, row, identity.map(|(_, identity)| identity.0))
-        })
-    }
-
     /// Gives an index to an existing instance and its home, and makes that index active.
     pub fn claim_index(&mut self, instance: InstanceId, index: u32) {
         if !self.instances.contains(&instance) {
             return;
         }
-        self.set_index(instance, index);
+        self.instances.set_index(instance, index);
         if let Some(home) = self.volumes.home_of(instance) {
             self.volumes.set_home_index(home, index);
         }
         if self.definitions.has_number(&instance.service) {
-            self.activate(instance.service, index);
+            self.indexes.activate(instance.service, index);
         }
-    }
-
-    pub(crate) fn set_index(&mut self, instance: InstanceId, index: u32) {
-        let row = IdentityRow {
-            index,
-            ..IdentityRow::default()
-        };
-        self.indexes.identities.insert(instance, Proto(row));
-    }
-
-    pub(crate) fn activate(&mut self, service: u64, index: u32) {
-        if !self.indexes.active.contains(&(service, index)) {
-            let row = Proto(IndexRow::default());
-            self.indexes.active.insert((service, index), row);
-        }
-    }
-
-    /// Deactivates indexes in a scale-down. Their homes stay.
-    pub(crate) fn release(&mut self, service: u64, indexes: &BTreeSet<u32>, now: Timestamp) {
-        for index in indexes {
-            let (key, outcomes) = ((service, *index), &mut self.indexes.outcomes);
-            if outcomes.get(&key).is_some_and(|it| !it.0.is_finished) {
-                outcomes.remove(&key);
-            }
-            self.indexes.active.remove(&key);
-        }
-        self.volumes.mark_released(service, indexes, now);
     }
 
     /// The next `count` indexes for a scale-up: those with volumes, the most recently used first, and then the
     /// lowest others.
     pub(crate) fn free_indexes(&self, service: u64, count: usize) -> Vec<u32> {
-        let mut taken: BTreeSet<u32> = self.indexes_of(service).collect();
+        let mut taken: BTreeSet<u32> = self.indexes.active(service).collect();
         let all = self.volumes.reusable_indexes(service).chain(0..=u32::MAX);
         let free = all.filter(|index| taken.insert(*index));
         free.take(count).collect()
-    }
-
-    /// Forgets the indexes of a service that is removed. Its instances and homes keep theirs until they are gone.
-    pub(crate) fn remove_indexes(&mut self, service: u64) {
-        let keys = (service, 0)..(service + 1, 0);
-        self.indexes.active.remove_range(&keys);
-        self.indexes.outcomes.remove_range(&keys);
-        self.indexes.ranges.remove(&service);
-        self.steady.remove(&service);
-        self.volumes.remove_service(service);
     }
 
     /// Gives every instance and home an index. Called when the ledger leaves format level 1; restarts nothing.
@@ -200,7 +167,7 @@ impl Services {
                 .system_services()
                 .map(|(service, _)| service),
         ) {
-            if self.identified(service).any(|it| it.2.is_some())
+            if self.instances.identified(service).any(|it| it.2.is_some())
                 || self.homes_of(service).next().is_some()
             {
                 continue;
@@ -219,7 +186,7 @@ impl Services {
         if self.volumes.has_unindexed_homes() {
             self.assign_home_indexes(service);
         }
-        if self.instances.len() != self.indexes.identities.len() {
+        if self.instances.has_unindexed() {
             self.assign_instance_indexes(service);
         }
     }
@@ -232,7 +199,7 @@ impl Services {
         let known = homes
             .iter()
             .filter_map(|(_, id)| self.volumes.index_of_home(*id));
-        let taken: BTreeSet<u32> = known.chain(self.indexes_of(service)).collect();
+        let taken: BTreeSet<u32> = known.chain(self.indexes.active(service)).collect();
         let mut free = (0..=u32::MAX).filter(|index| !taken.contains(index));
         for (tenant, home) in homes {
             if self.volumes.index_of_home(home).is_none() {
@@ -250,7 +217,7 @@ impl Services {
         let newest = goal.map(|goal| goal.configured);
         let is_resident = goal.is_some_and(|goal| goal.spec.is_resident());
         let (mut taken, mut missing) = ([BTreeSet::new(), BTreeSet::new()], Vec::new());
-        for (id, row, identity) in self.identified(service) {
+        for (id, row, identity) in self.instances.identified(service) {
             let generation = usize::from(Some(row.configured) == newest);
             let stays = row.placed().is_none_or(|one| one.fate == Fate::Stays);
             match identity {
@@ -260,7 +227,7 @@ impl Services {
             }
         }
         missing.sort_unstable();
-        let active: Vec<u32> = self.indexes_of(service).collect();
+        let active: Vec<u32> = self.indexes.active(service).collect();
         let mut free = taken.map(|mut taken| {
             let all = active.clone().into_iter().chain(0..=u32::MAX);
             all.filter(move |index| taken.insert(*index))
@@ -272,7 +239,7 @@ impl Services {
                 None => free[generation].next(),
             };
             match is_stopping {
-                true => self.set_index(id, index.unwrap_or_default()),
+                true => self.instances.set_index(id, index.unwrap_or_default()),
                 false => self.claim_index(id, index.unwrap_or_default()),
             }
         }
@@ -281,16 +248,13 @@ impl Services {
     /// Describes the first row of these tables whose owner is gone.
     pub(crate) fn stray_index_row(&self) -> Option<String> {
         let tables = &self.indexes;
-        let instances = tables.identities.iter().map(|(id, _)| id);
-        let instances = instances.filter(|id| !self.instances.contains(id));
 
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
         let services = services.chain(tables.outcomes.iter().map(|((service, _), _)| service));
         let services = services.chain(self.steady.iter().map(|(service, _)| service));
         let services = services.chain(self.volumes.services_with_layers());
-        let services = services.filter(|service| !self.definitions.has_number(service));
-        let ids = instances.map(|id| format!("{id:?}"));
-        ids.chain(services.map(u64::to_string)).next()
+        let mut stray = services.filter(|it| !self.definitions.has_number(it));
+        stray.next().map(u64::to_string)
     }
 }

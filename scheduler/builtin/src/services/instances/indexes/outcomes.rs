@@ -10,6 +10,7 @@ use std::time::Duration;
 use shoal_api::{Instant, ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
+use super::Indexes;
 use crate::limits::INDEXES_NAMED;
 use crate::services::{
     Action, ActionKind, Delay, Due, Moment, ServiceChange, ServiceRow, Services, Tries,
@@ -52,17 +53,14 @@ fn keeps_finished(spec: &ServiceSpec) -> bool {
     spec.tracks_finished() && rules.stays_finished && !rules.starts_on_apply
 }
 
-impl Services {
+impl Indexes {
     fn outcomes(&self, service: u64) -> impl Iterator<Item = (u32, OutcomeRow)> {
-        let rows = self
-            .indexes
-            .outcomes
-            .range((service, 0)..=(service, u32::MAX));
+        let rows = self.outcomes.range((service, 0)..=(service, u32::MAX));
         rows.map(|((_, index), row)| (*index, row.0))
     }
 
     /// The indexes that have finished the service's goal, including those that a scale-down has removed since.
-    pub fn finished_indexes(&self, service: u64) -> impl Iterator<Item = u32> {
+    pub fn finished(&self, service: u64) -> impl Iterator<Item = u32> {
         self.outcomes(service)
             .filter(|(_, it)| it.is_finished)
             .map(|(index, _)| index)
@@ -72,7 +70,7 @@ impl Services {
     pub fn unfinished(&self, row: &ServiceRow) -> u32 {
         let is_counted =
             |index: &u32| *index < row.spec.instances && row.configured == row.goal.configured;
-        row.spec.instances - self.finished_indexes(row.number).filter(is_counted).count() as u32
+        row.spec.instances - self.finished(row.number).filter(is_counted).count() as u32
     }
 
     /// The declared count that needs no scaling.
@@ -84,7 +82,7 @@ impl Services {
     }
 
     /// The indexes whose instances of that configuration have failed.
-    pub fn index_delays(
+    pub fn delays(
         &self,
         service: u64,
         configured: Timestamp,
@@ -94,23 +92,23 @@ impl Services {
     }
 
     /// Whether an index is in backoff or at its restart limit.
-    pub fn has_delayed_index(&self, row: &ServiceRow, now: Instant) -> bool {
-        self.index_delays(row.number, row.goal.configured)
+    pub(crate) fn has_delayed(&self, row: &ServiceRow, now: Instant) -> bool {
+        self.delays(row.number, row.goal.configured)
             .any(|(_, it)| it.until > now)
     }
 
     /// When the backoff of the service ends, or else the next backoff of an index.
     pub fn backoff_end(&self, row: &ServiceRow, now: Instant) -> Instant {
         let all = self
-            .index_delays(row.number, row.goal.configured)
+            .delays(row.number, row.goal.configured)
             .map(|(_, it)| it.until);
         let next = all.filter(|it| *it > now && *it != Instant::NEVER).min();
         next.unwrap_or(Instant::ZERO).max(row.delay.until)
     }
 
     /// The indexes that have reached the restart limit, in ascending order.
-    pub fn exhausted_indexes(&self, row: &ServiceRow) -> Vec<u32> {
-        let all = self.index_delays(row.number, row.goal.configured);
+    fn exhausted(&self, row: &ServiceRow) -> Vec<u32> {
+        let all = self.delays(row.number, row.goal.configured);
         all.filter(|(_, it)| it.is_for_ever())
             .map(|(index, _)| index)
             .collect()
@@ -118,7 +116,7 @@ impl Services {
 
     /// Names the indexes that have reached the restart limit, if there are any.
     pub fn exhaustion(&self, row: &ServiceRow) -> Option<String> {
-        let all = self.exhausted_indexes(row);
+        let all = self.exhausted(row);
         let named = Vec::from_iter(all.iter().take(INDEXES_NAMED).map(u32::to_string)).join(", ");
         let subject = match all.len() {
             0 => return None,
@@ -129,10 +127,53 @@ impl Services {
         Some(format!("{subject} reached the restart limit"))
     }
 
+    /// As [`ServiceRow::awaits_retry`], for the service or any of its indexes.
+    pub fn awaits_retry(&self, row: &ServiceRow) -> bool {
+        row.awaits_retry()
+            || (row.spec.supervision().stays_finished && !self.exhausted(row).is_empty())
+    }
+
+    pub(crate) fn delay(&self, key: (u64, u32), configured: Timestamp) -> Delay {
+        let row = self.outcomes.get(&key);
+        row.and_then(|it| it.0.delay(configured))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn set_delay(&mut self, key: (u64, u32), configured: Timestamp, delay: Delay) {
+        let is_finished = self.outcomes.get(&key).is_some_and(|it| it.0.is_finished);
+        if self.active.contains(&key) && !is_finished {
+            let row = OutcomeRow {
+                is_finished,
+                configured: configured.as_nanos(),
+                wait: (Instant::ZERO + delay.wait).as_nanos(),
+                until: delay.until.as_nanos(),
+                first_failure: delay.tries.since.as_nanos(),
+                failures: delay.tries.count,
+            };
+            self.outcomes.insert(key, Proto(row));
+        }
+    }
+
+    fn clear_finished(&mut self, service: u64) {
+        for index in Vec::from_iter(self.finished(service)) {
+            self.outcomes.remove(&(service, index));
+        }
+    }
+
+    fn mark_finished(&mut self, key: (u64, u32)) {
+        let row = OutcomeRow {
+            is_finished: true,
+            ..OutcomeRow::default()
+        };
+        self.outcomes.insert(key, Proto(row));
+    }
+}
+
+impl Services {
     /// Whether exhausted indexes pause the deployment. An update pauses at once, to keep its old instances. Any other
     /// deployment first waits for the other indexes.
     pub(crate) fn is_stalled(&self, row: &ServiceRow) -> bool {
-        let (goal, exhausted) = (&row.goal, self.exhausted_indexes(row).len() as u32);
+        let (goal, exhausted) = (&row.goal, self.indexes.exhausted(row).len() as u32);
         exhausted > 0
             && match goal.spec.supervision().is_oneshot {
                 true => exhausted >= goal.instances,
@@ -142,65 +183,25 @@ impl Services {
             }
     }
 
-    /// As [`ServiceRow::awaits_retry`], for the service or any of its indexes.
-    pub fn awaits_retry(&self, row: &ServiceRow) -> bool {
-        row.awaits_retry()
-            || (row.spec.supervision().stays_finished && !self.exhausted_indexes(row).is_empty())
-    }
-
-    pub(crate) fn index_delay(&self, key: (u64, u32), configured: Timestamp) -> Delay {
-        let row = self.indexes.outcomes.get(&key);
-        row.and_then(|it| it.0.delay(configured))
-            .unwrap_or_default()
-    }
-
-    pub(crate) fn set_index_delay(&mut self, key: (u64, u32), configured: Timestamp, delay: Delay) {
-        let is_finished = self
-            .indexes
-            .outcomes
-            .get(&key)
-            .is_some_and(|it| it.0.is_finished);
-        if self.indexes.active.contains(&key) && !is_finished {
-            let row = OutcomeRow {
-                is_finished,
-                configured: configured.as_nanos(),
-                wait: (Instant::ZERO + delay.wait).as_nanos(),
-                until: delay.until.as_nanos(),
-                first_failure: delay.tries.since.as_nanos(),
-                failures: delay.tries.count,
-            };
-            self.indexes.outcomes.insert(key, Proto(row));
-        }
-    }
-
     /// Forgets the failures of all indexes, and schedules a reconciliation that starts them.
     pub(crate) fn clear_index_delays(&mut self, service: u64, now: Instant) {
-        let failed = self.outcomes(service).filter(|(_, it)| !it.is_finished);
+        let failed = self
+            .indexes
+            .outcomes(service)
+            .filter(|(_, it)| !it.is_finished);
         for (index, _) in Vec::from_iter(failed) {
             self.indexes.outcomes.remove(&(service, index));
             self.remind(now, Due::Service(service));
         }
     }
 
-    fn clear_finished(&mut self, service: u64) {
-        for index in Vec::from_iter(self.finished_indexes(service)) {
-            self.indexes.outcomes.remove(&(service, index));
-        }
-    }
-
-    fn mark_finished(&mut self, key: (u64, u32)) {
-        let row = OutcomeRow {
-            is_finished: true,
-            ..OutcomeRow::default()
-        };
-        self.indexes.outcomes.insert(key, Proto(row));
-    }
-
     /// Takes a finished index off the goal. A second instance of that index does not count again.
     pub(crate) fn finish_index(&mut self, id: &ServiceId, key: (u64, u32), now: Moment) {
         if self.indexes.active.contains(&key) {
-            self.release(key.0, &BTreeSet::from([key.1]), now.wall);
-            self.mark_finished(key);
+            let index = BTreeSet::from([key.1]);
+            self.indexes.release(key.0, &index);
+            self.volumes.mark_released(key.0, &index, now.wall);
+            self.indexes.mark_finished(key);
             self.definitions.update(id, |row| {
                 row.goal.instances = row.goal.instances.saturating_sub(1)
             });
@@ -214,11 +215,11 @@ impl Services {
         };
         let is_new = row.configured != row.goal.configured;
         if is_new || !keeps_finished(&row.spec) {
-            self.clear_finished(action.number);
+            self.indexes.clear_finished(action.number);
         }
         if is_new || action.kind == ActionKind::Restart {
             self.clear_index_delays(action.number, now);
-        } else if self.outcomes(action.number).next().is_some() {
+        } else if self.indexes.outcomes(action.number).next().is_some() {
             // If only exhausted indexes are left, no status update would pause the deployment.
             self.remind(now, Due::Service(action.number));
         }
@@ -246,7 +247,7 @@ impl Services {
                 let inactive =
                     (0..=u32::MAX).filter(|it| !self.indexes.active.contains(&(service, *it)));
                 for index in Vec::from_iter(inactive.take(finished as usize)) {
-                    self.mark_finished((service, index));
+                    self.indexes.mark_finished((service, index));
                 }
                 spec = ServiceSpec {
                     instances: spec.instances + finished,
@@ -254,8 +255,8 @@ impl Services {
                 };
             }
             (true, false) => {
-                spec.instances = self.unfinished(row);
-                self.clear_finished(service);
+                spec.instances = self.indexes.unfinished(row);
+                self.indexes.clear_finished(service);
             }
             _ => {}
         }

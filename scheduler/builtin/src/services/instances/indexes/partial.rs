@@ -8,6 +8,7 @@ use std::sync::Arc;
 use shoal_api::{ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
+use super::Indexes;
 use crate::services::{Fate, Pace, ServiceRow, Services};
 
 /// An inclusive range of indexes.
@@ -67,17 +68,10 @@ fn merged(spans: impl IntoIterator<Item = Span>) -> Vec<Span> {
     spans
 }
 
-impl Services {
-    /// The indexes that run the newest definition, as inclusive ranges, while a service is partially updated.
-    pub fn update_range(&self, service: u64) -> Option<Vec<(u32, u32)>> {
-        let range = self.range_of(self.numbered(service)?)?;
-        let spans = range.spans.iter().map(|span| (span.first, span.last));
-        (range.spans != [ALL]).then(|| spans.collect())
-    }
-
+impl Indexes {
     pub(crate) fn range_of(&self, row: &ServiceRow) -> Option<&RangeRow> {
         row.goal.former.as_ref()?;
-        let Proto(range) = self.indexes.ranges.get(&row.number)?;
+        let Proto(range) = self.ranges.get(&row.number)?;
         (range.configured == row.goal.configured.as_nanos()).then_some(range)
     }
 
@@ -86,6 +80,15 @@ impl Services {
         let former = row.goal.former.as_ref();
         let is_former = former.is_some_and(|former| former.configured == configured);
         row.goal.wants(configured) || (is_former && self.range_of(row).is_some())
+    }
+}
+
+impl Services {
+    /// The indexes that run the newest definition, as inclusive ranges, while a service is partially updated.
+    pub fn update_range(&self, service: u64) -> Option<Vec<(u32, u32)>> {
+        let range = self.indexes.range_of(self.numbered(service)?)?;
+        let spans = range.spans.iter().map(|span| (span.first, span.last));
+        (range.spans != [ALL]).then(|| spans.collect())
     }
 
     /// Records which indexes a new change applies to. `before` has the definitions that it replaced.
@@ -132,6 +135,7 @@ impl Services {
                 (merged(asked.chain(previous.clone())), previous)
             }
         };
+        debug_assert!(spans.is_sorted_by(|a, b| a.last < b.first));
         let range = RangeRow {
             configured,
             spans,
@@ -142,7 +146,7 @@ impl Services {
 
     /// The indexes whose instances already run a service's newest definition.
     fn updated_indexes(&self, row: &ServiceRow) -> impl Iterator<Item = Span> {
-        let all = self.identified(row.number);
+        let all = self.instances.identified(row.number);
         all.filter_map(|(_, instance, identity)| {
             let stays = instance.placed()?.fate == Fate::Stays;
             let (first, last) = (identity?.index, identity?.index);
@@ -155,9 +159,9 @@ impl Services {
         let Some(row) = self.service(id) else {
             return;
         };
-        let (service, range) = (row.number, self.range_of(row));
+        let (service, range) = (row.number, self.indexes.range_of(row));
         let is_outside = |index| range.is_some_and(|range| !range.contains(index));
-        let is_partial = self.indexes_of(service).any(is_outside);
+        let is_partial = self.indexes.active(service).any(is_outside);
         if !is_partial {
             self.indexes.ranges.remove(&service);
         }

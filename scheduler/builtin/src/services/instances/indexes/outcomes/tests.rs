@@ -63,11 +63,11 @@ fn a_scale_down_keeps_a_failed_low_index_and_the_key_closes_gaps() {
         let tasks = starts(world, &[0, 1, 2]);
         world.hear(&tasks[0], TaskState::Failed);
         apply(world, 2, rules);
-        let lowest = world.services.indexes_of(row(world).number).next();
+        let lowest = world.services.indexes.active(row(world).number).next();
         assert_eq!(lowest, Some(u32::from(rules.is_empty())));
         apply(world, 2, &[Rule::HighestIndex]);
         starts(world, &[0]);
-        assert!(world.services.indexes_of(row(world).number).eq(0..2));
+        assert!(world.services.indexes.active(row(world).number).eq(0..2));
     }
 }
 
@@ -121,7 +121,7 @@ fn changing_the_key_keeps_the_progress_of_a_batch() {
     for count in [3, 3, 2, 2] {
         apply(world, 3, &rules[..count]);
         starts(world, &[]);
-        assert!(world.services.indexes_of(row(world).number).eq([0, 2]));
+        assert!(world.services.indexes.active(row(world).number).eq([0, 2]));
         assert_eq!(world.services.finished(&id("/a")), 1);
     }
 }
