@@ -4,14 +4,17 @@ use std::sync::Arc;
 
 use shoal_api::dependencies::Edge;
 use shoal_api::job::JobName;
+use shoal_api::overrides::Override;
 use shoal_api::scaling::Scaling;
+use shoal_api::service::DeploymentId;
 use shoal_api::site_volumes::VolumeGeneration;
 use shoal_api::{AgentId, InstanceId, Instant, ServiceId, ServiceSpec, Terms, Timestamp};
 use shoal_ledger::records::Records;
 
 use super::volumes::transfers::Subject;
 use super::{
-    Consequence, Delay, GroupPast, GroupRow, HealthRow, HomeRow, Move, ServiceRow, Services,
+    AgentFailures, Consequence, Delay, DeploymentRow, GroupPast, GroupRow, HealthRow, HomeRow,
+    Move, ServiceRow, Services,
 };
 use crate::fleet::Fleet;
 
@@ -190,5 +193,78 @@ impl Services {
 
     pub fn awaits_retry(&self, row: &ServiceRow) -> bool {
         self.indexes.awaits_retry(row)
+    }
+
+    pub fn newest(&self) -> u64 {
+        self.counters.last_instance()
+    }
+
+    pub fn rollbacks(&self) -> u64 {
+        self.counters.rollbacks()
+    }
+
+    pub fn asks(&self) -> bool {
+        self.counters.requests_offers()
+    }
+
+    pub fn set_asking(&mut self, asks: bool) {
+        self.counters.set_requests_offers(asks)
+    }
+
+    pub fn begin_life(&mut self, last: u64) {
+        self.counters.begin_incarnation(last)
+    }
+
+    pub fn next_due(&self) -> Option<Instant> {
+        self.timers.next_due()
+    }
+
+    pub fn all_deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
+        self.deployments.all()
+    }
+
+    pub fn lingering(&self) -> impl Iterator<Item = (&ServiceId, &ServiceSpec)> {
+        self.deployments.lingering()
+    }
+
+    pub fn is_prefetching(&self) -> bool {
+        self.gates.is_prefetching()
+    }
+
+    pub fn is_dark(&self, service: u64) -> bool {
+        self.sites.is_dark(service)
+    }
+
+    pub fn dark_services(&self) -> impl Iterator<Item = u64> {
+        self.sites.dark_services()
+    }
+
+    pub fn known_override(&self, service: u64) -> Option<&Override> {
+        self.sites.known_override(service)
+    }
+
+    pub fn launches_early(&self, row: &ServiceRow) -> bool {
+        self.sites.launches_early(row)
+    }
+
+    pub fn agent_failures(
+        &self,
+        service: u64,
+        configured: Timestamp,
+        now: Instant,
+    ) -> AgentFailures {
+        self.failures.by_agent(service, configured, now)
+    }
+
+    pub fn was_restored(&self) -> bool {
+        self.recovery.was_restored()
+    }
+
+    pub fn predates_restore(&self, instance: InstanceId) -> bool {
+        self.recovery.predates_restore(instance)
+    }
+
+    pub fn stop_awaiting(&mut self, agent: AgentId) -> bool {
+        self.recovery.stop_awaiting(agent)
     }
 }

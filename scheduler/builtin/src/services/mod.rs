@@ -7,6 +7,7 @@ mod command;
 mod compat;
 mod consistency;
 mod context;
+mod counters;
 mod definitions;
 mod deployment;
 mod events;
@@ -21,13 +22,13 @@ mod sites;
 mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
+mod timers;
 mod volumes;
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use shoal_api::service::{Deployed, DeploymentId};
-use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, ServiceSpec, Timestamp};
+use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, Timestamp};
 use shoal_ledger::{Module, SectionId, StateHash, Table, TableNumber};
 
 pub use command::{
@@ -37,6 +38,7 @@ pub use command::{
 pub use compat::level2;
 pub(crate) use compat::supports_level;
 pub use context::{Context, Moment};
+use counters::{Counter, Counters};
 use definitions::Definitions;
 pub use definitions::dependencies::job_named;
 pub use definitions::groups::GroupPast;
@@ -45,14 +47,15 @@ pub use definitions::ports::PORTS;
 pub use definitions::secret_fallback::{SecretFallback, secrets_of};
 pub use deployment::autoscale::{Leaning, Measurement, Resized, ScaleRow};
 use deployment::change::Order;
+use deployment::gates::Gates;
 pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient, downloads};
-use deployment::gates::{GateRuns, Gates};
+use deployment::table::Deployments;
 use deployment::verify::Verifications;
 pub use deployment::verify::{Defect, JudgedUpdate, Path, Verified};
 pub use events::{Heard, MigrationEvent, News, Part, Story, Turn};
 pub use instances::containers::ContainerRow;
 pub use instances::failures::AgentFailures;
-use instances::failures::FailureTable;
+use instances::failures::Failures;
 use instances::indexes::Indexes;
 use instances::indexes::partial::Reach;
 pub use instances::migrate::Move;
@@ -70,13 +73,14 @@ pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
 };
-use row::{Count, Due, Mark};
+use row::{Due, Mark};
 pub use scheduling::filter::obstacles;
 pub use scheduling::forecast::{Forecast, NoPlacement};
 pub use scheduling::planner::{Backlog, Planner};
 pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
-use sites::overrides::OverrideRow;
+use sites::Sites;
 use snapshot::tables;
+use timers::Timers;
 pub use volumes::homes::HomeRow;
 pub use volumes::layers::keeps_layers;
 pub use volumes::named::NamedVolumes;
@@ -91,20 +95,6 @@ const fn section(table: u16) -> SectionId {
         module: Services::NUMBER,
         table: TableNumber(table),
     }
-}
-
-/// The key of a stored counter or flag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Counter {
-    LastService,
-    LastInstance,
-    LastDeployment,
-    /// 1 while the services framework requests offers.
-    Asks,
-    /// 1 once any service has had a role.
-    Roles,
-    /// Automatic rollbacks.
-    Rollbacks,
 }
 
 /// The state of the module. A clone is cheap, because it shares all rows.
@@ -122,20 +112,18 @@ enum Counter {
 #[derive(Clone, Debug)]
 pub struct Services {
     pub definitions: Definitions,
-    deployments: Table<u64, DeploymentRow>,
-    due: Table<(Instant, Due), Mark>,
-    counters: Table<Counter, Count>,
-    scales: Table<u64, ScaleRow>,
+
     pub instances: Instances,
     pub volumes: Volumes,
     pub indexes: Indexes,
-    recovery: Recovery,
-    /// The services that are paused because their site is dark.
-    dark: Table<u64, Mark>,
-    overrides: Table<u64, shoal_ledger::Proto<OverrideRow>>,
-    gates: Gates,
-    gate_runs: GateRuns,
-    failures: FailureTable,
+    pub recovery: Recovery,
+    pub deployments: Deployments,
+    pub gates: Gates,
+    pub sites: Sites,
+    pub failures: Failures,
+    pub counters: Counters,
+    pub timers: Timers,
+    scales: Table<u64, ScaleRow>,
     verifications: Verifications,
     /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
@@ -145,29 +133,26 @@ impl Default for Services {
     fn default() -> Services {
         Services {
             definitions: Definitions::default(),
-            deployments: Table::new(section(6)),
-            due: Table::new(section(7)),
-            counters: Table::new(section(8)),
             scales: Table::new(section(11)),
             instances: Instances::default(),
             volumes: Volumes::default(),
             indexes: Indexes::default(),
             recovery: Recovery::default(),
-            overrides: Table::new(section(53)),
-            gates: Table::new(section(39)),
-            gate_runs: Table::new(section(40)),
-            failures: Table::new(section(50)),
+            deployments: Deployments::default(),
+            gates: Gates::default(),
+            sites: Sites::default(),
+            failures: Failures::default(),
+            counters: Counters::default(),
+            timers: Timers::default(),
             verifications: Table::new(section(70)),
             steady: Table::new(section(54)),
-            dark: Table::new(section(29)).stored_in(level2::DARK),
         }
     }
 }
 
 tables!(
-    Services: deployments = 6, due = 7, counters = 8, scales = 11, dark = 31, gates = 39,
-    gate_runs = 40, failures = 50, overrides = 53, steady = 54, verifications = 70; definitions,
-    instances, volumes, indexes, recovery
+    Services: scales = 11, steady = 54, verifications = 70; definitions, instances, volumes,
+    indexes, recovery, deployments, gates, sites, failures, counters, timers
 );
 
 impl Services {
@@ -185,25 +170,8 @@ impl Services {
         self.instances.get(&id)
     }
 
-    /// The deployments that are running or have just succeeded, oldest first.
-    pub fn deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
-        let all = self.all_deployments();
-        all.filter(|(_, row)| matches!(row.done, Done::Not | Done::Now))
-    }
-
-    /// The running deployments and the retained ended ones, oldest first.
-    pub fn all_deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
-        let all = self.deployments.iter();
-        all.map(|(id, row)| (DeploymentId(*id), row))
-    }
-
     pub fn deployment(&self, id: DeploymentId) -> Option<&DeploymentRow> {
         self.deployments.get(&id.0)
-    }
-
-    /// When [`ServicesCommand::Tick`] has something to do.
-    pub fn next_due(&self) -> Option<Instant> {
-        self.due.first().map(|((at, _), _)| *at)
     }
 
     /// Whether a pending instance is ready for placement.
@@ -211,48 +179,22 @@ impl Services {
         self.waiting(now).next().is_some()
     }
 
-    /// The last instance number that was allocated.
-    pub fn newest(&self) -> u64 {
-        self.counter(Counter::LastInstance)
-    }
-
     /// The services with pending instances that are ready for placement.
     pub fn waiting(&self, now: Instant) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> {
         let all = self.instances.pending_services();
         let all = all.filter_map(|service| self.lookup(service));
-        all.filter(move |(_, row)| row.delay.until <= now || self.launches_early(row))
+        all.filter(move |(_, row)| row.delay.until <= now || self.sites.launches_early(row))
     }
 
     /// The roles of the instances that are ready for placement. Empty if no service has ever had a role.
     pub fn roles_waiting(&self, now: Instant) -> BTreeSet<Role> {
-        if self.counter(Counter::Roles) == 0 {
+        if self.counters.get(Counter::Roles) == 0 {
             return BTreeSet::new();
         }
         let waiting = self.pending_definitions(now);
         waiting
             .map(|(_, _, definition)| definition.spec.holding.role.clone())
             .collect()
-    }
-
-    /// Whether the services framework requests offers.
-    pub fn asks(&self) -> bool {
-        self.counter(Counter::Asks) != 0
-    }
-
-    pub fn set_asking(&mut self, asks: bool) {
-        self.set(Counter::Asks, u64::from(asks));
-    }
-
-    /// Raises all number counters to at least `last` for a new incarnation of the cluster, so that no new instance
-    /// reuses the task id of one that this ledger has lost.
-    pub fn begin_life(&mut self, last: u64) {
-        for counter in [
-            Counter::LastService,
-            Counter::LastInstance,
-            Counter::LastDeployment,
-        ] {
-            self.set(counter, last.max(self.counter(counter)));
-        }
     }
 
     /// Applies a command.
@@ -324,47 +266,18 @@ impl Services {
     }
 
     fn tick(&mut self, now: Context<'_>, out: &mut Vec<Consequence>) {
-        while let Some((key, _)) = self.due.first()
-            && key.0 <= now.time
-        {
-            let key = *key;
-            self.due.remove(&key);
-            match key.1 {
+        while let Some(due) = self.timers.pop(now.time) {
+            match due {
                 Due::Service(number) => self.settle(number, now, out),
-                Due::Deployment(number) => self.forget_done(number),
+                Due::Deployment(number) => self.deployments.unlist(number),
                 Due::Hold => self.release_hold(now, out),
                 Due::Home(home) => self.volumes.wipe_home(home, out),
             }
         }
     }
 
-    fn remind(&mut self, at: Instant, what: Due) {
-        self.due.insert((at, what), Mark);
-    }
-
-    fn counter(&self, counter: Counter) -> u64 {
-        self.counters.get(&counter).map_or(0, |count| count.0)
-    }
-
-    fn set(&mut self, counter: Counter, value: u64) {
-        self.counters.insert(counter, Count(value));
-    }
-
-    fn next(&mut self, counter: Counter) -> u64 {
-        let number = self.counter(counter) + 1;
-        self.set(counter, number);
-        number
-    }
-
     pub fn homes_of(&self, service: u64) -> impl Iterator<Item = (InstanceId, &HomeRow)> {
         self.volumes.homes_of(service)
-    }
-
-    /// Records that a service has a role, if `spec` names one.
-    fn note_role(&mut self, spec: &ServiceSpec) {
-        if spec.holding.role != Role::any() && self.counter(Counter::Roles) == 0 {
-            self.set(Counter::Roles, 1);
-        }
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&ServiceRow> {
@@ -399,5 +312,15 @@ impl Services {
     /// The index of an instance. `None` at format level 1.
     pub fn index_of(&self, instance: InstanceId) -> Option<u32> {
         self.instances.index_of(instance)
+    }
+
+    /// The deployments that are running or have just succeeded, oldest first.
+    pub fn deployments(&self) -> impl Iterator<Item = (DeploymentId, &DeploymentRow)> {
+        self.deployments.listed()
+    }
+
+    /// The hold, while it lasts.
+    pub fn hold(&self) -> Option<Hold> {
+        self.recovery.hold()
     }
 }

@@ -110,7 +110,7 @@ impl Module for Services {
 
     fn write(&self, writer: &mut Writer) {
         let is_shared =
-            level2::shares_section(writer.level()) && self.dark_services().next().is_some();
+            level2::shares_section(writer.level()) && self.sites.dark_services().next().is_some();
         if is_shared {
             writer.alias(level2::DARK, level2::SHARED);
         }

@@ -14,7 +14,8 @@ use shoal_ledger::Proto;
 use super::Definitions;
 use crate::limits::{CRASH_LOOP_FAILURES, CRASH_LOOP_WINDOW, STABLE_UPTIME};
 use crate::services::compat::{level1, level3};
-use crate::services::{Counter, Moment, Pace, Seen, ServiceRow, Services, ServicesCommand};
+use crate::services::counters::Counter;
+use crate::services::{Moment, Pace, Seen, ServiceRow, Services, ServicesCommand};
 
 /// Extends the row of a version.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -248,7 +249,7 @@ impl Services {
 
     /// Records that a deployment is an automatic rollback.
     pub(crate) fn record_rollback(&mut self, deployment: DeploymentId) {
-        self.next(Counter::Rollbacks);
+        self.counters.next(Counter::Rollbacks);
         let Some(row) = self.deployment(deployment) else {
             return;
         };

@@ -68,7 +68,7 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let running = self.deployments.iter().filter(|(_, row)| row.runs());
+        let running = self.deployments.running();
         let actions = running.flat_map(|(_, row)| row.steps.iter().flatten());
         let deployed: BTreeSet<u64> = actions.map(|action| action.number).collect();
         for one in all {

@@ -8,18 +8,17 @@ use shoal_api::{
     FormatLevel, InstanceId, Instant, ServiceId, ServiceRefusal, ServiceSpec, Timestamp,
 };
 
-use crate::limits::{
-    DEPLOYMENT_SHOWN, DEPLOYMENTS, ENDED_DEPLOYMENTS, GROUPS, SERVICE_INSTANCES, SERVICES,
-};
+use super::too_many;
+use crate::limits::{DEPLOYMENT_SHOWN, GROUPS, SERVICE_INSTANCES, SERVICES};
 use crate::reasons::reason;
+use crate::services::counters::Counter;
 use crate::services::instances::indexes::partial::Reach;
 use crate::services::row::RootRow;
 use crate::services::sites::check_exclusive;
 use crate::services::volumes::resize;
 use crate::services::{
-    Action, ActionKind, Consequence, Context, Counter, Delay, DeploymentRow, Done, Due, Goal,
-    GroupChange, Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted,
-    level2,
+    Action, ActionKind, Consequence, Context, Delay, DeploymentRow, Done, Due, Goal, GroupChange,
+    Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted, level2,
 };
 
 /// The changes of one deployment.
@@ -79,7 +78,7 @@ impl Services {
         self.check_volumes(checked, now)?;
         let mut layers = self.definitions.layers(&changes, &groups)?;
         layers.extend(self.definitions.stop_layers(&changes, now.level));
-        let locked = self.admit(&changes, others)?;
+        let locked = self.deployments.admit(&changes, others)?;
         self.definitions.assign_ports(&mut changes)?;
         let why = undoes.clone().unwrap_or_else(|| superseded(now.level));
         for deployment in locked {
@@ -101,7 +100,7 @@ impl Services {
             groups: groups.clone(),
         };
         self.definitions.store_root(version, root);
-        let number = self.next(Counter::LastDeployment);
+        let number = self.counters.next(Counter::LastDeployment);
         let row = DeploymentRow {
             version,
             steps: Arc::new(steps_of(actions)),
@@ -125,27 +124,6 @@ impl Services {
             deployment: DeploymentId(number),
             version,
         })
-    }
-
-    /// The deployments that a change supersedes. Fails if they lock its services, or if too many are running.
-    fn admit(
-        &self,
-        changes: &[ServiceChange],
-        others: Others,
-    ) -> Result<Vec<DeploymentId>, ServiceRefusal> {
-        let locked = self.locked_by(changes);
-        match others {
-            Others::Respect if !locked.is_empty() => return Err(ServiceRefusal::Locked(locked)),
-            Others::Respect | Others::Cancel => {}
-        }
-        let running = self.deployments.iter().filter(|(_, row)| row.runs());
-        match running.count() - locked.len() >= DEPLOYMENTS {
-            true => Err(too_many(
-                crate::limits::RUNNING_DEPLOYMENTS,
-                DEPLOYMENTS as u64,
-            )),
-            false => Ok(locked),
-        }
     }
 
     fn check_change(
@@ -192,18 +170,6 @@ impl Services {
             true => Err(too_many("instances of services", SERVICE_INSTANCES)),
             false => Ok(()),
         }
-    }
-
-    /// The running deployments that change any of these services.
-    pub(super) fn locked_by(&self, changes: &[ServiceChange]) -> Vec<DeploymentId> {
-        let mut ids: Vec<&ServiceId> = changes.iter().map(|change| &change.service).collect();
-        ids.sort_unstable();
-        let running = self.deployments.iter().filter(|(_, row)| row.runs());
-        let touching = running.filter(|(_, row)| {
-            let mut touched = row.before.iter().map(|(id, _)| id);
-            touched.any(|id| ids.binary_search(&id).is_ok())
-        });
-        touching.map(|(id, _)| DeploymentId(*id)).collect()
     }
 
     /// Writes the new versions and returns the actions that roll them out.
@@ -305,9 +271,9 @@ impl Services {
         spec: Arc<ServiceSpec>,
         level: FormatLevel,
     ) -> u64 {
-        self.note_role(&spec);
-        let taken_over = self.take_unknown_number(id, &spec, level);
-        let number = taken_over.unwrap_or_else(|| self.next(Counter::LastService));
+        self.counters.note_role(&spec);
+        let taken_over = self.recovery.take_unknown_number(id, &spec, level);
+        let number = taken_over.unwrap_or_else(|| self.counters.next(Counter::LastService));
         let row = ServiceRow {
             number,
             spec: Arc::clone(&spec),
@@ -368,7 +334,7 @@ impl Services {
         if changed.spec.kind.scaling().is_none() {
             self.scales.remove(&changed.number);
         }
-        self.note_role(&changed.spec);
+        self.counters.note_role(&changed.spec);
         self.definitions.store_version(id, &changed);
     }
 
@@ -389,9 +355,9 @@ impl Services {
         self.volumes.retire_homes(number, out);
         self.remove_orphans(id, number, out);
         self.definitions.remove(id);
-        self.overrides.remove(&number);
+        self.sites.remove_override(number);
         self.scales.remove(&number);
-        self.failures.remove(&number);
+        self.failures.remove_service(number);
         self.indexes.remove_service(number);
         self.steady.remove(&number);
         self.volumes.remove_service(number);
@@ -406,9 +372,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         self.stop_all_lingering(deployment.0, out);
-        let step = self
-            .deployment(deployment)
-            .map_or(&[][..], DeploymentRow::step);
+        let step = self.deployments.step(deployment.0);
         for service in Vec::from_iter(step.iter().map(|it| it.number)) {
             self.end_verification(service, *now);
         }
@@ -419,23 +383,13 @@ impl Services {
             (told, std::mem::take(&mut row.before))
         });
         let Some((told, touched)) = told else { return };
-        self.drop_gates(deployment);
+        self.gates.remove_deployment(deployment);
         for (service, _) in &touched {
             self.definitions
                 .update(service, |row| row.goal.pace = Pace::Held);
         }
         out.push(told);
-        self.forget_deployments();
-    }
-
-    /// Prunes the oldest ended deployments beyond [`ENDED_DEPLOYMENTS`].
-    fn forget_deployments(&mut self) {
-        let ended = self.deployments.iter().filter(|(_, row)| !row.runs());
-        let ended: Vec<u64> = ended.map(|(number, _)| *number).collect();
-        let over = ended.len().saturating_sub(ENDED_DEPLOYMENTS);
-        for number in &ended[..over] {
-            self.deployments.remove(number);
-        }
+        self.deployments.prune();
     }
 
     /// Kills instances. [`Scale::Down`] also starts a deployment that lowers the instance counts.
@@ -491,18 +445,6 @@ impl Services {
         }
     }
 
-    /// Stops listing a successful deployment as running, and drops its rollback data.
-    pub(crate) fn forget_done(&mut self, number: u64) {
-        self.deployments.update(&number, |row| {
-            if row.done == Done::Now {
-                row.done = Done::All;
-                row.before = Vec::new();
-                row.groups = Vec::new();
-            }
-        });
-        self.forget_deployments();
-    }
-
     /// Marks a deployment as successful.
     pub(super) fn succeed(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let told = self.deployments.update(&number, |row| {
@@ -511,12 +453,12 @@ impl Services {
         });
         let Some((began, told)) = told else { return };
         out.push(told);
-        self.drop_gates(DeploymentId(number));
+        self.gates.remove_deployment(DeploymentId(number));
         self.release_layers(number);
         let until = began + DEPLOYMENT_SHOWN;
         match until <= now.time {
-            true => self.forget_done(number),
-            false => self.remind(until, Due::Deployment(number)),
+            true => self.deployments.unlist(number),
+            false => self.timers.set(until, Due::Deployment(number)),
         }
     }
 
@@ -643,11 +585,4 @@ fn steps_of(mut actions: Vec<(Phase, Action)>) -> Vec<Vec<Action>> {
     let steps = actions.chunk_by(|a, b| a.0 == b.0);
     let steps = steps.map(|step| step.iter().map(|(_, action)| action.clone()).collect());
     steps.collect()
-}
-
-fn too_many(what: &str, limit: u64) -> ServiceRefusal {
-    ServiceRefusal::TooMany {
-        what: Arc::from(what),
-        limit,
-    }
 }

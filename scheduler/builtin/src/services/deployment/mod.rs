@@ -7,4 +7,14 @@ mod order;
 mod progress;
 mod rollback;
 mod steps;
+pub(super) mod table;
 pub(super) mod verify;
+use shoal_api::ServiceRefusal;
+use std::sync::Arc;
+
+fn too_many(what: &str, limit: u64) -> ServiceRefusal {
+    ServiceRefusal::TooMany {
+        what: Arc::from(what),
+        limit,
+    }
+}

@@ -3,24 +3,9 @@
 //! All rows are removed at once. The instances of a dependency *linger* until its step begins, or the deployment is
 //! cancelled. The order of starts is in `gates`.
 
-use shoal_api::{ServiceId, ServiceSpec};
-
 use crate::services::{Action, ActionKind, Consequence, Services};
 
 impl Services {
-    /// The removed services whose instances run until their dependents have stopped.
-    pub fn lingering(&self) -> impl Iterator<Item = (&ServiceId, &ServiceSpec)> {
-        self.deployments().flat_map(|(_, row)| {
-            let later = row.steps.iter().skip(row.current as usize + 1).flatten();
-            later
-                .take_while(|it| it.kind == ActionKind::Stop)
-                .filter_map(|action| {
-                    let (id, spec) = row.before.iter().find(|(id, _)| *id == action.service)?;
-                    Some((id, spec.as_deref()?))
-                })
-        })
-    }
-
     /// Stops the instances of a removed service whose step begins. Those of the first step stop with their row.
     pub(super) fn stop_lingering(
         &mut self,

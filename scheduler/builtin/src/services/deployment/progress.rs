@@ -64,8 +64,7 @@ impl Services {
 
     /// Whether a deployment has completed a canary step and waits for promotion.
     pub fn waits_for_word(&self, deployment: DeploymentId) -> bool {
-        let row = self.deployments.get(&deployment.0);
-        let step = row.map_or(&[][..], |row| row.step());
+        let step = self.deployments.step(deployment.0);
         step.iter().any(|action| self.is_at_stop(action.number))
     }
 
@@ -105,7 +104,7 @@ impl Services {
             row.step().to_vec()
         });
         for action in step.unwrap_or_default() {
-            if self.gates.contains(&action.number) {
+            if self.gates.is_closed(action.number) {
                 continue;
             }
             let count = self.placed_newest(action.number);
@@ -168,7 +167,7 @@ impl Services {
         let proved = placed.filter(|one| one.has_served(goal.watch(), now.time));
         // Instances that have finished may have lowered the goal.
         let is_missing = proved.count() < count.min(goal.instances) as usize;
-        let mut running = self.deployments.iter().filter(|(_, row)| {
+        let mut running = self.deployments.running().filter(|(_, row)| {
             let mut step = row.step().iter();
             row.paused.is_none() && step.any(|action| action.number == service)
         });
@@ -189,13 +188,13 @@ impl Services {
         // Instances that an earlier deployment started may not have served for the watch time yet.
         let watched = goal.and_then(|goal| Some(goal.since + goal.guard()?));
         for end in end.into_iter().chain(watched) {
-            self.remind(end, Due::Service(service));
+            self.timers.set(end, Due::Service(service));
         }
     }
 
     /// Rolls back or pauses the update of a service if it has too many failures or has missed its deadline.
     pub(crate) fn judge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        if self.gates.contains(&service) {
+        if self.gates.is_closed(service) {
             return self.judge_gate(service, now, out);
         }
         let Some((id, row)) = self.lookup(service) else {
@@ -212,7 +211,7 @@ impl Services {
         if !is_late && !has_failed(ActionKind::Restart) {
             return self.halt(service, now, out);
         }
-        let judged = self.deployments.iter().find_map(|(number, row)| {
+        let judged = self.deployments.running().find_map(|(number, row)| {
             let is_judged = row.paused.is_none() && row.undoes.is_none();
             let mut step = row.step().iter().filter(|_| is_judged);
             let action = step.find(|action| action.number == service && !self.is_done(action, now));
@@ -318,7 +317,7 @@ impl Services {
             .indexes
             .exhaustion(row)
             .map_or(why, |it| format!("{id}: {it}"));
-        let waiting = self.deployments.iter().find(|(_, row)| {
+        let waiting = self.deployments.running().find(|(_, row)| {
             let mut step = row.step().iter();
             row.paused.is_none()
                 && step.any(|action| action.number == service && !self.is_done(action, now))

@@ -11,7 +11,7 @@ use shoal_api::{Instant, ServiceId, ServiceSpec};
 use crate::services::compat::level3;
 use crate::services::definitions::has_native_format;
 use crate::services::{
-    ActionKind, Counter, Fate, Goal, Moment, ServiceChange, ServiceRow, Services, level2,
+    ActionKind, Fate, Goal, Moment, ServiceChange, ServiceRow, Services, level2,
 };
 
 /// Whether the rules for native releases apply. A definition in Marathon's format keeps Marathon's rules.
@@ -60,11 +60,6 @@ impl Services {
         uptimes.min().unwrap_or(Duration::MAX)
     }
 
-    /// The number of automatic rollbacks since format level 2.
-    pub fn rollbacks(&self) -> u64 {
-        self.counter(Counter::Rollbacks)
-    }
-
     /// Whether the services already have these definitions, with nothing left to roll out.
     pub fn are_current(&self, changes: &[ServiceChange]) -> bool {
         let mut changes = changes.to_vec();
@@ -81,7 +76,7 @@ impl Services {
                     && !self.indexes.awaits_retry(row)
             })
         };
-        changes.iter().all(is_current) && self.locked_by(&changes).is_empty()
+        changes.iter().all(is_current) && self.deployments.locked_by(&changes).is_empty()
     }
 
     /// Whether deployments lock these services, and each of them is failing and concerns no other service.
@@ -102,7 +97,7 @@ impl Services {
                     && rows.any(is_failing)
             })
         };
-        let locks = self.locked_by(changes);
+        let locks = self.deployments.locked_by(changes);
         !locks.is_empty() && locks.iter().all(is_replaceable)
     }
 

@@ -6,15 +6,13 @@ use shoal_api::Instant;
 
 use crate::services::compat::level1;
 use crate::services::{
-    Action, ActionKind, Consequence, Context, Delay, DeploymentRow, Former, Goal, Pace, ServiceRow,
-    Services, Turn,
+    Action, ActionKind, Consequence, Context, Delay, Former, Goal, Pace, ServiceRow, Services, Turn,
 };
 
 impl Services {
     /// Begins the actions of the current step, except those that wait at a gate.
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let row = self.deployments.get(&number);
-        for action in row.map_or(&[][..], DeploymentRow::step).to_vec() {
+        for action in self.deployments.step(number).to_vec() {
             if action.kind == ActionKind::Stop {
                 self.stop_lingering(number, &action, out);
             } else if action.kind != ActionKind::Start
@@ -115,10 +113,11 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let waiting = self.deployments.iter().filter(|(_, row)| {
+        let waiting = self.deployments.running().filter(|(_, row)| {
             let mut step = row.step().iter();
             step.any(|action| {
-                action.number == service && (self.is_done(action, now) || self.is_awaited(service))
+                action.number == service
+                    && (self.is_done(action, now) || self.gates.is_awaited(service))
             })
         });
         let waiting: Vec<u64> = waiting.map(|(number, _)| *number).collect();
@@ -135,7 +134,7 @@ impl Services {
                 let row = self.service(&action.service);
                 row.filter(|row| row.number == action.number)
                     .is_none_or(|row| {
-                        !self.gates.contains(&row.number) && self.is_reached(row, now)
+                        !self.gates.is_closed(row.number) && self.is_reached(row, now)
                     })
             }
         }

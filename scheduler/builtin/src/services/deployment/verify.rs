@@ -83,12 +83,12 @@ pub struct JudgedUpdate<'a> {
 impl Services {
     /// The updates that have passed their gates, except those of dark sites.
     pub fn judged_updates(&self, now: Moment) -> impl Iterator<Item = JudgedUpdate<'_>> {
-        let all = self.deployments.iter().flat_map(move |(number, row)| {
+        let all = self.deployments.running().flat_map(move |(number, row)| {
             row.step()
                 .iter()
                 .filter_map(move |it| self.judged_update(*number, it, now))
         });
-        all.filter(move |it| !self.is_dark(it.row.number) && !self.is_on_hold(now))
+        all.filter(move |it| !self.sites.is_dark(it.row.number) && !self.recovery.is_on_hold(now))
     }
 
     fn judged_update<'a>(
@@ -103,7 +103,7 @@ impl Services {
             .filter(|it| it.undoes.is_none() && action.kind == ActionKind::Restart)?;
         let row = self
             .numbered(action.number)
-            .filter(|it| is_release(&it.goal.spec, now) && !self.gates.contains(&it.number))?;
+            .filter(|it| is_release(&it.goal.spec, now) && !self.gates.is_closed(it.number))?;
         let paths = self
             .verifications
             .get(&row.number)
@@ -161,7 +161,7 @@ impl Services {
         self.verifications
             .get(&service)
             .is_some_and(|it| it.0.paths.is_empty())
-            && !self.is_dark(service)
+            && !self.sites.is_dark(service)
     }
 
     /// Whether the watch time of an instance starts only after [`Verified::reached`].
@@ -225,7 +225,8 @@ impl Services {
             }
         });
         if let Some(row) = self.numbered(id.service) {
-            self.remind(now.time + row.goal.watch(), Due::Service(id.service));
+            self.timers
+                .set(now.time + row.goal.watch(), Due::Service(id.service));
         }
     }
 }

@@ -10,14 +10,12 @@ use shoal_ledger::{Proto, Table};
 
 use crate::limits::{FAILING_AGENTS, FAILURE_MEMORY, FAILURE_STABLE};
 use crate::services::row::AgentRef;
-use crate::services::{InstanceRow, Moment, Services, level2};
-
-/// Keyed by service number.
-pub(crate) type FailureTable = Table<u64, Proto<FailuresRow>>;
+use crate::services::snapshot::tables;
+use crate::services::{InstanceRow, Moment, ServiceRow, level2, section};
 
 /// The recent failures of one service, the latest last.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct FailuresRow {
+struct FailuresRow {
     #[prost(message, repeated, tag = "1")]
     streaks: Vec<Streak>,
 }
@@ -58,16 +56,27 @@ impl AgentFailures {
     }
 }
 
-impl Services {
+/// The recent failures of instances, by service number. Empty below format level 3.
+#[derive(Clone, Debug)]
+pub struct Failures {
+    rows: Table<u64, Proto<FailuresRow>>,
+}
+
+impl Default for Failures {
+    fn default() -> Failures {
+        Failures {
+            rows: Table::new(section(50)),
+        }
+    }
+}
+
+tables!(Failures: rows = 50);
+
+impl Failures {
     /// The recent failures of a definition of a service.
-    pub fn agent_failures(
-        &self,
-        service: u64,
-        configured: Timestamp,
-        now: Instant,
-    ) -> AgentFailures {
+    pub fn by_agent(&self, service: u64, configured: Timestamp, now: Instant) -> AgentFailures {
         let streaks = self
-            .failures
+            .rows
             .get(&service)
             .into_iter()
             .flat_map(|row| &row.0.streaks);
@@ -76,15 +85,9 @@ impl Services {
     }
 
     /// Counts the failure of an instance against its agent.
-    pub(super) fn record_agent_failure(
-        &mut self,
-        service: u64,
-        instance: &InstanceRow,
-        now: Moment,
-    ) {
-        let is_counted = self
-            .numbered(service)
-            .is_some_and(|row| row.goal.definition(instance.configured).is_movable())
+    pub(crate) fn record(&mut self, row: &ServiceRow, instance: &InstanceRow, now: Moment) {
+        let service = row.number;
+        let is_counted = row.goal.definition(instance.configured).is_movable()
             && !level2::ignores_failing_agents(now.level)
             && !now.plants.has(Plant::ForgetFailingAgents);
         let Some(placed) = instance.placed().filter(|_| is_counted) else {
@@ -94,7 +97,7 @@ impl Services {
             .started
             .is_some_and(|it| it + FAILURE_STABLE <= now.wall);
         let earlier = self
-            .agent_failures(service, instance.configured, now.time)
+            .by_agent(service, instance.configured, now.time)
             .on(placed.agent);
         let new = Streak {
             agent: placed.agent.into(),
@@ -107,7 +110,7 @@ impl Services {
             at: now.time.as_nanos(),
         };
         let mut streaks = self
-            .failures
+            .rows
             .get(&service)
             .map(|row| row.0.streaks.clone())
             .unwrap_or_default();
@@ -116,7 +119,10 @@ impl Services {
         });
         streaks.push(new);
         streaks.drain(..streaks.len().saturating_sub(FAILING_AGENTS));
-        self.failures
-            .insert(service, Proto(FailuresRow { streaks }));
+        self.rows.insert(service, Proto(FailuresRow { streaks }));
+    }
+
+    pub(crate) fn remove_service(&mut self, service: u64) {
+        self.rows.remove(&service);
     }
 }

@@ -253,13 +253,15 @@ impl Services {
         let guard = self.service_of(id).and_then(|(_, row)| row.goal.guard());
         let watch = guard.or(watch).filter(|watch| !watch.is_zero());
         if let (Some(since), None, Some(watch)) = (placed.steady, was.steady, watch) {
-            self.remind(since + watch, Due::Service(id.service));
+            self.timers.set(since + watch, Due::Service(id.service));
         }
         let is_lost = seen.state == TaskState::Unreachable;
-        let since = placed.lost.unwrap_or(self.lost_since(id.service, now));
+        let since = placed
+            .lost
+            .unwrap_or(self.sites.lost_since(id.service, now));
         placed.lost = is_lost.then_some(since);
         if let (Some(since), None, Some(spec)) = (placed.lost, was.lost, &spec) {
-            self.remind_of_lost(id.service, since, spec);
+            self.timers.watch_unreachable(id.service, since, spec);
         }
         if placed == was {
             return false;
@@ -311,8 +313,10 @@ impl Services {
         // A killed instance is replaced without backoff. It counts as a failure only if it was unhealthy.
         let was_ill = seen.findings.healthy == Some(false);
         if was_wanted && (seen.state != TaskState::Killed || was_ill) {
-            if seen.is_own_failure(now) {
-                self.record_agent_failure(id.service, row, now);
+            if seen.is_own_failure(now)
+                && let Some((_, service)) = self.definitions.lookup(id.service)
+            {
+                self.failures.record(service, row, now);
             }
             self.failed((id, index), row, seen, now);
         }
@@ -398,7 +402,7 @@ impl Services {
             self.definitions.record_crash(&service, seen, now);
         }
         if delay.until > now.time && !delay.is_for_ever() {
-            self.remind(delay.until, Due::Service(id.service));
+            self.timers.set(delay.until, Due::Service(id.service));
         }
     }
 }

@@ -39,7 +39,7 @@ impl Services {
         Some(Delegation {
             release: self.definitions.release_of(id, configured),
             previous: self.previous(id, configured, now.time),
-            known: self.known_override(row.number),
+            known: self.sites.known_override(row.number),
             delay: row.delay.until.since(now.time),
         })
     }

@@ -15,11 +15,9 @@ use shoal_api::service::{ServiceKind, Unreachable};
 use shoal_api::{InstanceId, Instant, ServiceSpec};
 
 use super::compat::level1;
+use super::counters::Counter;
 use super::instances::is_inactive;
-use super::{
-    Consequence, Context, Counter, Due, Fate, Goal, InstanceRow, Moment, ServiceRow, Services,
-    Stage,
-};
+use super::{Consequence, Context, Fate, Goal, InstanceRow, Moment, ServiceRow, Services, Stage};
 use rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
 use steady::Trigger;
 
@@ -37,11 +35,11 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        if self.is_on_hold(*now) {
+        if self.recovery.is_on_hold(*now) {
             return;
         }
         self.delegate_backoff(service, now);
-        if !self.is_dark(service) && self.unsuperseded_override(service).is_none() {
+        if !self.sites.is_dark(service) && self.unsuperseded_override(service).is_none() {
             self.judge(service, now, out);
             self.begin_batch(service, now);
         }
@@ -53,11 +51,13 @@ impl Services {
 
     /// Starts, stops and replaces instances of one service.
     pub(super) fn keep(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let row = self.numbered(service).filter(|_| !self.is_on_hold(*now));
+        let row = self
+            .numbered(service)
+            .filter(|_| !self.recovery.is_on_hold(*now));
         let Some(goal) = row.map(|row| row.goal.clone()) else {
             return;
         };
-        if !self.are_timers_paused(service, *now) {
+        if !self.sites.are_timers_paused(service, *now) {
             self.give_up(service, &goal.spec, now.time, out);
         }
         self.drop_outdated(service);
@@ -310,7 +310,7 @@ impl Services {
             (Generation::Former, Some(former)) => (former.version, former.configured),
             (Generation::Former, None) | (Generation::Newest, _) => (goal.version, goal.configured),
         };
-        let number = self.next(Counter::LastInstance);
+        let number = self.counters.next(Counter::LastInstance);
         let id = InstanceId { service, number };
         let row = InstanceRow {
             version,
@@ -322,22 +322,12 @@ impl Services {
         Some(id)
     }
 
-    /// Schedules reconciliations for when an unreachable instance becomes inactive and is expunged.
-    pub(super) fn remind_of_lost(&mut self, service: u64, since: Instant, spec: &ServiceSpec) {
-        if let Unreachable::Replace { inactive, expunge } = spec.unreachable
-            && since != Instant::NEVER
-        {
-            self.remind(since + inactive, Due::Service(service));
-            self.remind(since + expunge, Due::Service(service));
-        }
-    }
-
     /// Drops the actions that would interrupt a site service when its agents reconnect.
     fn spare_site(&self, row: &ServiceRow, members: &[Member], actions: &mut Actions) {
         if row.goal.spec.site().is_none() {
             return;
         }
-        let is_dark = self.is_dark(row.number) || self.holds_update(row);
+        let is_dark = self.sites.is_dark(row.number) || self.holds_update(row);
         actions.stop.retain(|id| {
             let placed = self.instance(*id).and_then(|one| one.placed());
             placed.is_none_or(|placed| !is_dark && placed.lost.is_none())

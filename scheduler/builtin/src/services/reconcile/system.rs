@@ -80,7 +80,7 @@ impl Services {
 
     /// The system services that need [`ServicesCommand::SyncAgents`](crate::services::ServicesCommand::SyncAgents).
     pub fn outdated_system_services(&self, now: Context<'_>) -> Vec<u64> {
-        if self.is_on_hold(*now) {
+        if self.recovery.is_on_hold(*now) {
             return Vec::new();
         }
         let all = self.services().map(|(_, row)| row);
@@ -123,7 +123,9 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let found = self.lookup(service).filter(|_| !self.is_on_hold(*now));
+        let found = self
+            .lookup(service)
+            .filter(|_| !self.recovery.is_on_hold(*now));
         let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.kind == ServiceKind::Everywhere)
         else {
             return;

@@ -37,12 +37,12 @@ struct RecoveryRow {
 
 /// The tables of recovery. They are empty until the first restore.
 #[derive(Clone, Debug)]
-pub(crate) struct Recovery {
+pub struct Recovery {
     row: Table<(), Proto<RecoveryRow>>,
     /// The known agents that have not reported in this incarnation. They outlast the hold.
     awaited: Table<AgentId, Mark>,
     /// By service number.
-    pub(crate) unknown: Table<u64, Proto<UnknownService>>,
+    unknown: Table<u64, Proto<UnknownService>>,
 }
 
 impl Default for Recovery {
@@ -62,6 +62,34 @@ impl Recovery {
     fn is_older(&self, number: u64) -> bool {
         let row = self.row.get(&());
         row.is_some_and(|row| number <= row.0.last_number)
+    }
+
+    pub(super) fn hold(&self) -> Option<Hold> {
+        let until = self.row.get(&())?.0.hold_until?;
+        Some(Hold {
+            agents: self.awaited.len(),
+            until: Instant::from_nanos(until),
+        })
+    }
+
+    /// Whether the cluster has ever been restored or recovered by force, at a format level that records it.
+    pub fn was_restored(&self) -> bool {
+        !self.row.is_empty()
+    }
+
+    /// Whether an instance was created before the last restore.
+    pub fn predates_restore(&self, instance: InstanceId) -> bool {
+        self.is_older(instance.number)
+    }
+
+    /// Whether reconciliation must wait.
+    pub(super) fn is_on_hold(&self, now: Moment) -> bool {
+        self.hold().is_some() && !now.plants.has(Plant::IgnoreRecoveryHold)
+    }
+
+    /// Records that an agent has reported or was removed. Returns whether it was still awaited.
+    pub fn stop_awaiting(&mut self, agent: AgentId) -> bool {
+        self.awaited.remove(&agent).is_some()
     }
 }
 
@@ -95,36 +123,7 @@ impl Services {
             hold_until: Some(until.as_nanos()),
         };
         self.recovery.row.insert((), Proto(row));
-        self.remind(until, Due::Hold);
-    }
-
-    /// Whether the cluster has ever been restored or recovered by force, at a format level that records it.
-    pub fn was_restored(&self) -> bool {
-        !self.recovery.row.is_empty()
-    }
-
-    /// Whether an instance was created before the last restore.
-    pub fn predates_restore(&self, instance: InstanceId) -> bool {
-        self.recovery.is_older(instance.number)
-    }
-
-    /// The hold, while it lasts.
-    pub fn hold(&self) -> Option<Hold> {
-        let until = self.recovery.row.get(&())?.0.hold_until?;
-        Some(Hold {
-            agents: self.recovery.awaited.len(),
-            until: Instant::from_nanos(until),
-        })
-    }
-
-    /// Whether reconciliation must wait.
-    pub(super) fn is_on_hold(&self, now: Moment) -> bool {
-        self.hold().is_some() && !now.plants.has(Plant::IgnoreRecoveryHold)
-    }
-
-    /// Records that an agent has reported or was removed. Returns whether it was still awaited.
-    pub fn stop_awaiting(&mut self, agent: AgentId) -> bool {
-        self.recovery.awaited.remove(&agent).is_some()
+        self.timers.set(until, Due::Hold);
     }
 
     /// Ends the hold and reconciles all services, if no agent is awaited or the time is up.
@@ -145,7 +144,7 @@ impl Services {
     /// The removed services whose last instance stopped during the hold. Their deployments continue once they are
     /// reconciled.
     pub fn stalled_removals(&self, now: Moment) -> Vec<u64> {
-        if !self.was_restored() || self.is_on_hold(now) {
+        if !self.recovery.was_restored() || self.recovery.is_on_hold(now) {
             return Vec::new();
         }
         let running = self

@@ -150,7 +150,7 @@ impl Services {
         if let Some(index) = index {
             self.claim_index(id, index);
         }
-        if self.was_removed(id.service) {
+        if self.recovery.was_removed(id.service) {
             self.remove_unknown(&path, id.service, out);
         }
         // A cancelled deployment keeps the instances that it left. One that only scaled left none to keep.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use shoal_api::{FormatLevel, InstanceId, Resources, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
+use super::Recovery;
 use crate::has_elapsed;
 use crate::limits::BLOCKING_ORPHAN_WAIT;
 use crate::services::volumes::reservations::held_by;
@@ -41,6 +42,49 @@ pub struct Unmanaged {
     /// Set if the tasks have no volumes and the service was created again before they were reported, as at a dark site.
     /// True once that newer service has placed instances, and all of them are healthy.
     pub is_replaced: Option<bool>,
+}
+
+impl Recovery {
+    /// Whether an operator has removed this service of an earlier incarnation.
+    pub(super) fn was_removed(&self, number: u64) -> bool {
+        let row = self.unknown.get(&number);
+        row.is_some_and(|row| row.0.is_removed)
+    }
+
+    /// The unknown services at a path, oldest first.
+    fn unknown_at(&self, path: &ServiceId) -> impl Iterator<Item = (u64, &UnknownService)> {
+        let all = self.unknown.iter();
+        let all = all.map(|(number, row)| (*number, &row.0));
+        all.filter(move |(_, row)| !row.is_removed && row.path == path.as_str())
+    }
+
+    /// The newest unknown service whose instances can belong to this definition.
+    fn adoptable(&self, path: &ServiceId, spec: &ServiceSpec, level: FormatLevel) -> Option<u64> {
+        let all = self.unknown_at(path);
+        let fitting =
+            all.filter(|(_, row)| row.is_pod == spec.is_pod() || !level2::fixes_containers(level));
+        fitting.map(|(number, _)| number).last()
+    }
+
+    /// The number for a new service that takes over the orphans at its path, if there are any.
+    pub(crate) fn take_unknown_number(
+        &mut self,
+        path: &ServiceId,
+        spec: &ServiceSpec,
+        level: FormatLevel,
+    ) -> Option<u64> {
+        let number = self.adoptable(path, spec, level)?;
+        self.unknown.remove(&number);
+        Some(number)
+    }
+
+    fn mark_removed(&mut self, number: u64) {
+        let row = UnknownService {
+            is_removed: true,
+            ..UnknownService::default()
+        };
+        self.unknown.insert(number, Proto(row));
+    }
 }
 
 impl Services {
@@ -91,14 +135,16 @@ impl Services {
         now: Context<'_>,
         crowds: impl FnOnce() -> &'a [Crowd<'a>],
     ) -> Option<Vec<InstanceId>> {
-        let row = self.service(path).filter(|row| !self.is_dark(row.number))?;
+        let row = self
+            .service(path)
+            .filter(|row| !self.sites.is_dark(row.number))?;
         let is_overdue = |since| has_elapsed(since, BLOCKING_ORPHAN_WAIT, now.wall);
         let (first, _) = self.instances_of(row.number).next()?;
         if !(self.instances_of(row.number)).all(|(_, it)| it.waits_since().is_some_and(is_overdue))
         {
             return None;
         }
-        let orphans: BTreeSet<InstanceId> = (self.unknown_at(path))
+        let orphans: BTreeSet<InstanceId> = (self.recovery.unknown_at(path))
             .filter(|(number, _)| self.successor(*number, path).is_some())
             .flat_map(|(number, _)| self.instances_of(number))
             .filter(|(_, it)| it.placed().is_some_and(|it| is_overdue(it.staged)))
@@ -139,39 +185,6 @@ impl Services {
         }
     }
 
-    /// Whether an operator has removed this service of an earlier incarnation.
-    pub(super) fn was_removed(&self, number: u64) -> bool {
-        let row = self.recovery.unknown.get(&number);
-        row.is_some_and(|row| row.0.is_removed)
-    }
-
-    /// The unknown services at a path, oldest first.
-    fn unknown_at(&self, path: &ServiceId) -> impl Iterator<Item = (u64, &UnknownService)> {
-        let all = self.recovery.unknown.iter();
-        let all = all.map(|(number, row)| (*number, &row.0));
-        all.filter(move |(_, row)| !row.is_removed && row.path == path.as_str())
-    }
-
-    /// The newest unknown service whose instances can belong to this definition.
-    fn adoptable(&self, path: &ServiceId, spec: &ServiceSpec, level: FormatLevel) -> Option<u64> {
-        let all = self.unknown_at(path);
-        let fitting =
-            all.filter(|(_, row)| row.is_pod == spec.is_pod() || !level2::fixes_containers(level));
-        fitting.map(|(number, _)| number).last()
-    }
-
-    /// The number for a new service that takes over the orphans at its path, if there are any.
-    pub(crate) fn take_unknown_number(
-        &mut self,
-        path: &ServiceId,
-        spec: &ServiceSpec,
-        level: FormatLevel,
-    ) -> Option<u64> {
-        let number = self.adoptable(path, spec, level)?;
-        self.recovery.unknown.remove(&number);
-        Some(number)
-    }
-
     /// Keeps the orphans that a new service has taken over until its deployment reaches it.
     pub(crate) fn keep_orphans(&mut self, path: &ServiceId, number: u64) {
         let placed = self.instances_of(number);
@@ -195,21 +208,17 @@ impl Services {
         number: u64,
         out: &mut Vec<Consequence>,
     ) {
-        let unknown: Vec<u64> = self.unknown_at(path).map(|(number, _)| number).collect();
+        let unknown: Vec<u64> = self
+            .recovery
+            .unknown_at(path)
+            .map(|(number, _)| number)
+            .collect();
         for number in unknown {
             self.remove_unknown(path, number, out);
         }
         if self.recovery.is_older(number) {
-            self.mark_removed(number);
+            self.recovery.mark_removed(number);
         }
-    }
-
-    fn mark_removed(&mut self, number: u64) {
-        let row = UnknownService {
-            is_removed: true,
-            ..UnknownService::default()
-        };
-        self.recovery.unknown.insert(number, Proto(row));
     }
 
     /// Stops the instances of an unknown service. Its volumes stay on their agents, for the operator to destroy.
@@ -224,7 +233,7 @@ impl Services {
         for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
             self.volumes.remove_home(home);
         }
-        self.mark_removed(number);
+        self.recovery.mark_removed(number);
     }
 
     /// Repeats the removal and creation of each service that was removed and created again after the backup.
@@ -242,7 +251,7 @@ impl Services {
                 continue;
             };
             let is_empty = self.instances_of(row.number).next().is_none();
-            let newer = self.adoptable(&path, &row.spec, now.level);
+            let newer = self.recovery.adoptable(&path, &row.spec, now.level);
             let Some(newer) = newer.filter(|newer| is_empty && *newer > row.number) else {
                 continue;
             };

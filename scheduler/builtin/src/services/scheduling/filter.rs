@@ -203,7 +203,9 @@ impl Services {
         offered: impl Iterator<Item = &'t Target<'t>>,
         now: Context<'_>,
     ) -> BTreeSet<AgentId> {
-        let failures = self.agent_failures(row.number, definition.configured, now.time);
+        let failures = self
+            .failures
+            .by_agent(row.number, definition.configured, now.time);
         if failures.0.values().all(|count| *count < 2) {
             return BTreeSet::new();
         }

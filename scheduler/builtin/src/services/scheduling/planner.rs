@@ -71,7 +71,7 @@ impl Planner {
     pub fn new(services: &Services, now: Instant, limit: usize) -> Planner {
         let mut turns = Vec::from_iter(Turn::all(services, now));
         turns.sort_by_key(Turn::rank);
-        let newest = services.newest();
+        let newest = services.counters.last_instance();
         Planner {
             backlog: Backlog { turns, newest },
             next: 0,

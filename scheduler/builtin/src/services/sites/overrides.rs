@@ -7,6 +7,7 @@ use shoal_api::overrides::{Action, Override};
 use shoal_api::{FormatLevel, Instant, ServiceId, Timestamp};
 use shoal_ledger::Proto;
 
+use super::Sites;
 use crate::limits::SERVICE_VERSIONS;
 use crate::services::{
     Consequence, Context, ServiceRow, Services, ServicesCommand, VersionRow, level2,
@@ -25,17 +26,38 @@ pub(crate) struct OverrideRow {
     launches_early: bool,
 }
 
-impl Services {
+impl Sites {
     /// The last local decision about a service, in force or not.
     pub fn known_override(&self, service: u64) -> Option<&Override> {
         self.overrides.get(&service)?.0.known.as_ref()
     }
 
+    /// Whether the instances of a service are launched before its backoff is over.
+    pub fn launches_early(&self, row: &ServiceRow) -> bool {
+        !row.delay.is_for_ever()
+            && self
+                .overrides
+                .get(&row.number)
+                .is_some_and(|it| it.0.launches_early)
+    }
+
+    fn update_override(&mut self, service: u64, change: impl FnOnce(&mut OverrideRow)) {
+        let mut row = self
+            .overrides
+            .get(&service)
+            .map(|it| it.0.clone())
+            .unwrap_or_default();
+        change(&mut row);
+        self.overrides.insert(service, Proto(row));
+    }
+}
+
+impl Services {
     /// The suspension or the rollback that is in force for some instances of a service.
     pub fn override_of(&self, id: &ServiceId) -> Option<&Override> {
         let row = self.service(id)?;
         let (known, releases) = (
-            self.known_override(row.number)?,
+            self.sites.known_override(row.number)?,
             self.definitions.releases(id),
         );
         let mut instances = self.instances_of(row.number);
@@ -67,7 +89,7 @@ impl Services {
 
     /// The override of a service, unless a new release has been applied since.
     pub fn unsuperseded_override(&self, service: u64) -> Option<&Override> {
-        let known = self.known_override(service)?;
+        let known = self.sites.known_override(service)?;
         let (id, row) = self.lookup(service)?;
         known
             .governs(self.definitions.release_of(id, row.configured))
@@ -102,7 +124,7 @@ impl Services {
             .versions(id)
             .find(|(_, it)| it.configured == configured)?;
         let (row, releases) = (
-            self.overrides.get(&self.service(id)?.number),
+            self.sites.overrides.get(&self.service(id)?.number),
             self.definitions.releases(id),
         );
         let all = self.versions(id).zip(self.history(id, now));
@@ -128,7 +150,7 @@ impl Services {
         let Some(service) = self.service(&id).map(|row| row.number) else {
             return;
         };
-        let Some(merged) = heard.merged(self.known_override(service)) else {
+        let Some(merged) = heard.merged(self.sites.known_override(service)) else {
             return;
         };
         if self.unsuperseded_override(service).is_some() {
@@ -136,7 +158,7 @@ impl Services {
                 .update(&id, |row| row.goal.since = now.time);
             self.remind_of_limit(service);
         }
-        self.update_override(service, |row| {
+        self.sites.update_override(service, |row| {
             row.rejected.retain(|release| *release != merged.release);
             row.rejected
                 .splice(..0, merged.is_rolled_back.then_some(merged.release));
@@ -144,15 +166,6 @@ impl Services {
             row.known = Some(merged);
         });
         self.settle(service, now, out);
-    }
-
-    /// Whether the instances of a service are launched before its backoff is over.
-    pub fn launches_early(&self, row: &ServiceRow) -> bool {
-        !row.delay.is_for_ever()
-            && self
-                .overrides
-                .get(&row.number)
-                .is_some_and(|it| it.0.launches_early)
     }
 
     /// Decides whether instances wait out their backoff on their agents. A partition during the backoff would otherwise
@@ -174,19 +187,10 @@ impl Services {
             self.previous(id, row.goal.configured, now.time).is_some()
                 && !members.any(|it| level2::lacks_overrides(FormatLevel::of_agent(&it.version)))
         });
-        if is_early != self.launches_early(row) {
-            self.update_override(service, |row| row.launches_early = is_early);
+        if is_early != self.sites.launches_early(row) {
+            self.sites
+                .update_override(service, |row| row.launches_early = is_early);
         }
-    }
-
-    fn update_override(&mut self, service: u64, change: impl FnOnce(&mut OverrideRow)) {
-        let mut row = self
-            .overrides
-            .get(&service)
-            .map(|it| it.0.clone())
-            .unwrap_or_default();
-        change(&mut row);
-        self.overrides.insert(service, Proto(row));
     }
 }
 

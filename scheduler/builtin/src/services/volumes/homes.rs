@@ -240,13 +240,14 @@ impl Services {
         };
         let homes = self.homes_of(service).filter(|(home, row)| {
             !row.doomed
-                && (row.tenant.is_some() || (self.was_restored() && exists(*home, row.agent)))
+                && (row.tenant.is_some()
+                    || (self.recovery.was_restored() && exists(*home, row.agent)))
         });
         (homes.filter_map(|(home, _)| self.volumes.index_of_home(home))).collect()
     }
 
     /// Schedules another attempt to destroy a home.
     pub fn wipe_later(&mut self, home: InstanceId, now: Moment) {
-        self.remind(now.time + WIPE_AGAIN, Due::Home(home));
+        self.timers.set(now.time + WIPE_AGAIN, Due::Home(home));
     }
 }

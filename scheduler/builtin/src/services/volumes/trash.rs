@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::services::snapshot::Tables;
     use crate::services::tests::{World, id, spec};
-    use crate::services::{HomeRow, Mark, Others, ServiceChange, ServicesCommand, Wanted, level2};
+    use crate::services::{HomeRow, Others, ServiceChange, ServicesCommand, Wanted, level2};
 
     const AGENT: AgentId = AgentId {
         origin: Origin(1),
@@ -303,7 +303,7 @@ mod tests {
                     services.volumes.trash.labels.insert(home, Proto::default());
                 }
                 for service in 0..dark {
-                    services.dark.insert(service, Mark);
+                    services.sites.mark_dark(service, true);
                 }
                 let mut released = Writer::new();
                 released.alias(level2::DARK, level2::SHARED);
@@ -317,7 +317,7 @@ mod tests {
                     }
                     let read = Services::read(&mut snapshot).unwrap();
                     snapshot.finish(read.hash()).unwrap();
-                    assert_eq!(read.dark.len() as u64, dark);
+                    assert_eq!(read.sites.dark_services().count() as u64, dark);
                     assert_eq!(read.volumes.trash.labels.len() as u64, labels);
                 }
             }

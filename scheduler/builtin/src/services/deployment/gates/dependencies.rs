@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use shoal_ledger::Proto;
 
-use super::Gate;
+use super::{Gate, Gates};
 use crate::services::definitions::dependencies::is_ordered;
-use crate::services::{Action, Consequence, Context, DeploymentRow, ServiceRow, Services};
+use crate::services::{Action, Consequence, Context, ServiceRow, Services};
 
 /// A condition that has not been met yet. Once met it is removed, so a dependency may crash until its dependent runs.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -17,13 +17,21 @@ pub(super) struct Awaited {
     is_start_enough: bool,
 }
 
+impl Gates {
+    /// Whether a gate waits for this service.
+    pub(crate) fn is_awaited(&self, service: u64) -> bool {
+        let mut all = self.closed.iter().flat_map(|(_, gate)| &gate.0.awaited);
+        all.any(|it| it.service == service)
+    }
+}
+
 impl Services {
     /// Whether all instances of the newest definition have started, whatever their health.
     pub fn has_started(&self, row: &ServiceRow) -> bool {
         let started = self.instances_of(row.number).filter(|(_, it)| {
             it.configured == row.configured && it.placed().is_some_and(|it| it.started.is_some())
         });
-        !self.gates.contains(&row.number) && started.count() >= row.goal.instances.max(1) as usize
+        !self.gates.is_closed(row.number) && started.count() >= row.goal.instances.max(1) as usize
     }
 
     /// Closes the gate of an action if its step changes a dependency, also one behind an unchanged service.
@@ -34,10 +42,7 @@ impl Services {
         {
             return false;
         }
-        let step = self
-            .deployments
-            .get(&deployment)
-            .map_or(&[][..], DeploymentRow::step);
+        let step = self.deployments.step(deployment);
         let (mut awaited, mut seen, mut next) =
             (Vec::new(), BTreeSet::new(), vec![&action.service]);
         while let Some(id) = next.pop() {
@@ -66,15 +71,9 @@ impl Services {
                 awaited,
                 ..Gate::default()
             };
-            self.gates.insert(action.number, Proto(gate));
+            self.gates.closed.insert(action.number, Proto(gate));
         }
         waits
-    }
-
-    /// Whether a gate waits for this service.
-    pub(crate) fn is_awaited(&self, service: u64) -> bool {
-        let mut all = self.gates.iter().flat_map(|(_, gate)| &gate.0.awaited);
-        all.any(|it| it.service == service)
     }
 
     /// Removes the conditions that are met, and begins the actions that have none left.
@@ -87,10 +86,11 @@ impl Services {
         while let Some((action, left)) = self.next_release(deployment, now) {
             if !left.is_empty() {
                 self.gates
+                    .closed
                     .update(&action.number, |gate| gate.0.awaited = left);
                 continue;
             }
-            self.gates.remove(&action.number);
+            self.gates.closed.remove(&action.number);
             if !self.close_gate(deployment, &action, now) {
                 self.begin_action(deployment, &action, now, out);
             }
@@ -110,6 +110,7 @@ impl Services {
         };
         let mut gates = self
             .gates
+            .closed
             .iter()
             .filter(|(_, it)| it.0.deployment == deployment);
         let (service, Proto(gate)) = gates.find(|(_, it)| it.0.awaited.iter().any(is_met))?;

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 
 use shoal_api::job::{JobName, Trigger};
 
+use super::Gates;
 use crate::jobs::{Fate, JobRow};
-use crate::services::{Consequence, Context, Count, Moment, Services};
+use crate::services::row::Count;
+use crate::services::{Consequence, Context, Moment, Services};
 use crate::{Jobs, JobsCommand};
 
 /// A job and its ancestors. `None` if it does not exist, or if one of them has a schedule.
@@ -25,45 +27,7 @@ fn chain(jobs: &Jobs, name: &JobName) -> Option<BTreeMap<JobName, JobRow>> {
     Some(chain)
 }
 
-impl Services {
-    /// Starts the jobs that gates wait for, and acts on their results. Returns whether a gate has opened or failed.
-    pub fn run_gate_jobs(
-        &mut self,
-        jobs: &mut Jobs,
-        now: Context<'_>,
-        out: &mut Vec<Consequence>,
-    ) -> bool {
-        let due = self.gates.iter().filter(|(_, gate)| {
-            !gate.0.is_prefetching && gate.0.awaited.is_empty() && !self.is_on_hold(*now)
-        });
-        let mut has_acted = false;
-        for service in Vec::from_iter(due.map(|(service, _)| *service)) {
-            let Some(((deployment, _), row)) =
-                self.gated_action(service).zip(self.numbered(service))
-            else {
-                continue;
-            };
-            // A migration must not run for a step that may yet fail to get an image.
-            if (self.gates.iter())
-                .any(|(_, it)| it.0.deployment == deployment && it.0.is_prefetching)
-            {
-                continue;
-            }
-            let names = self.definitions.job_dependencies(&row.spec);
-            let awaited = names.iter().try_fold(None, |first, name| {
-                let is_done = self.run_job(deployment, name, jobs, *now)?;
-                Ok::<_, String>(first.or((!is_done).then(|| name.to_string())))
-            });
-            has_acted |= !matches!(awaited, Ok(Some(_)));
-            match awaited {
-                Ok(None) => self.open_gate(service, now, out),
-                Ok(job) => _ = self.gates.update(&service, |gate| gate.0.job = job),
-                Err(why) => self.fail_gate(service, &why, now, out),
-            }
-        }
-        has_acted
-    }
-
+impl Gates {
     /// Returns whether the job has succeeded, or is none to wait for. After an error, the next call runs it again.
     fn run_job(
         &mut self,
@@ -73,7 +37,7 @@ impl Services {
         now: Moment,
     ) -> Result<bool, String> {
         let Some(chain) = chain(jobs, name) else {
-            let started = self.gate_runs.remove(&(deployment, name.clone()));
+            let started = self.runs.remove(&(deployment, name.clone()));
             return started.map_or(Ok(true), |_| {
                 Err(format!("the job {name} was removed or given a schedule"))
             });
@@ -84,7 +48,7 @@ impl Services {
         let mut first = u64::MAX;
         for (job, row) in chain.iter().filter(|(_, row)| row.parents().is_empty()) {
             let key = (deployment, job.clone());
-            if !self.gate_runs.contains(&key) {
+            if !self.runs.contains(&key) {
                 // An earlier run may have an earlier definition. It ends first, so the start has nothing to kill.
                 if is_busy {
                     return Ok(false);
@@ -96,16 +60,12 @@ impl Services {
                 jobs.apply(now, start, &mut Vec::new())
                     .map_err(|why| why.to_string())?;
                 if let Some((run, _)) = jobs.runs_of(row.number).next() {
-                    self.gate_runs.insert(key.clone(), Count(run.number));
+                    self.runs.insert(key.clone(), Count(run.number));
                 }
             }
-            first = self
-                .gate_runs
-                .get(&key)
-                .map_or(first, |run| first.min(run.0));
+            first = self.runs.get(&key).map_or(first, |run| first.min(run.0));
         }
-        self.gate_runs
-            .insert((deployment, name.clone()), Count(first));
+        self.runs.insert((deployment, name.clone()), Count(first));
         let ended = |job: &JobRow| {
             jobs.ended_of(job.number)
                 .filter(|(run, _)| run.number >= first)
@@ -120,7 +80,7 @@ impl Services {
             return Ok(is_done);
         }
         for job in chain.keys() {
-            self.gate_runs.remove(&(deployment, job.clone()));
+            self.runs.remove(&(deployment, job.clone()));
         }
         let failure = chain
             .iter()
@@ -132,5 +92,45 @@ impl Services {
                 Some(format!("the job {job} failed: {}", run.message))
             });
         Err(failure.unwrap_or_else(|| format!("the job {name} did not run")))
+    }
+}
+
+impl Services {
+    /// Starts the jobs that gates wait for, and acts on their results. Returns whether a gate has opened or failed.
+    pub fn run_gate_jobs(
+        &mut self,
+        jobs: &mut Jobs,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) -> bool {
+        let due = self.gates.closed.iter().filter(|(_, gate)| {
+            !gate.0.is_prefetching && gate.0.awaited.is_empty() && !self.recovery.is_on_hold(*now)
+        });
+        let mut has_acted = false;
+        for service in Vec::from_iter(due.map(|(service, _)| *service)) {
+            let Some(((deployment, _), row)) =
+                self.gated_action(service).zip(self.numbered(service))
+            else {
+                continue;
+            };
+            // A migration must not run for a step that may yet fail to get an image.
+            if (self.gates.closed.iter())
+                .any(|(_, it)| it.0.deployment == deployment && it.0.is_prefetching)
+            {
+                continue;
+            }
+            let names = self.definitions.job_dependencies(&row.spec);
+            let awaited = names.iter().try_fold(None, |first, name| {
+                let is_done = self.gates.run_job(deployment, name, jobs, *now)?;
+                Ok::<_, String>(first.or((!is_done).then(|| name.to_string())))
+            });
+            has_acted |= !matches!(awaited, Ok(Some(_)));
+            match awaited {
+                Ok(None) => self.open_gate(service, now, out),
+                Ok(job) => _ = self.gates.closed.update(&service, |gate| gate.0.job = job),
+                Err(why) => self.fail_gate(service, &why, now, out),
+            }
+        }
+        has_acted
     }
 }

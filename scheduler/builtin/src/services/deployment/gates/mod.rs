@@ -18,18 +18,15 @@ use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{Instant, ServiceId, ServiceSpec};
 use shoal_ledger::{Proto, Table};
 
+use crate::services::row::Count;
+use crate::services::snapshot::tables;
 use crate::services::{
-    Action, Consequence, Context, Count, Due, Former, ServiceRow, Services, level2,
+    Action, Consequence, Context, Due, Former, ServiceRow, Services, level2, section,
 };
-
-/// The closed gates, by service number. Each belongs to the current step of a running deployment.
-pub(crate) type Gates = Table<u64, Proto<Gate>>;
-/// The number of the run that a running deployment has started of a job.
-pub(crate) type GateRuns = Table<(u64, JobName), Count>;
 
 /// A closed gate.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct Gate {
+struct Gate {
     #[prost(uint64, tag = "1")]
     deployment: u64,
     /// When `update.timeout` began to count, in nanoseconds of ledger time.
@@ -47,10 +44,55 @@ pub(crate) struct Gate {
     awaited: Vec<dependencies::Awaited>,
 }
 
+/// What running deployments wait for.
+///
+/// # Invariants
+/// - each closed gate belongs to the current step of a running deployment;
+/// - each run belongs to a running deployment.
+#[derive(Clone, Debug)]
+pub struct Gates {
+    /// Keyed by service number.
+    closed: Table<u64, Proto<Gate>>,
+    /// The number of the run that a deployment has started of a job.
+    runs: Table<(u64, JobName), Count>,
+}
+
+impl Default for Gates {
+    fn default() -> Gates {
+        Gates {
+            closed: Table::new(section(39)),
+            runs: Table::new(section(40)),
+        }
+    }
+}
+
+tables!(Gates: closed = 39, runs = 40);
+
+impl Gates {
+    /// Forgets the gates and the runs of a deployment that has ended.
+    pub(super) fn remove_deployment(&mut self, deployment: DeploymentId) {
+        let gates = self
+            .closed
+            .iter()
+            .filter(|(_, gate)| gate.0.deployment == deployment.0);
+        for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
+            self.closed.remove(&service);
+        }
+        let runs = self.runs.iter().filter(|(key, _)| key.0 == deployment.0);
+        for key in Vec::from_iter(runs.map(|(key, _)| key.clone())) {
+            self.runs.remove(&key);
+        }
+    }
+
+    pub(super) fn is_closed(&self, service: u64) -> bool {
+        self.closed.contains(&service)
+    }
+}
+
 impl Services {
     /// What the deployment of a service waits for before it starts or replaces instances.
     pub fn gate(&self, service: u64) -> Option<String> {
-        let Proto(gate) = self.gates.get(&service)?;
+        let Proto(gate) = self.gates.closed.get(&service)?;
         if let Some(first) = gate.awaited.first() {
             return self.describe_wait(first);
         }
@@ -65,7 +107,7 @@ impl Services {
 
     /// Whether the deployment of a service is paused at its gate.
     pub fn is_paused_at_gate(&self, service: u64) -> bool {
-        let gate = self.gates.get(&service);
+        let gate = self.gates.closed.get(&service);
         let deployment = gate.and_then(|gate| self.deployments.get(&gate.0.deployment));
         deployment.is_some_and(|row| row.paused.is_some())
     }
@@ -95,7 +137,7 @@ impl Services {
             awaited: Vec::new(),
         };
         (gate.is_prefetching || gate.needs_jobs) && {
-            self.gates.insert(action.number, Proto(gate));
+            self.gates.closed.insert(action.number, Proto(gate));
             self.restart_gate_timer(action.number, now)
         }
     }
@@ -104,16 +146,17 @@ impl Services {
     pub(super) fn restart_gate_timer(&mut self, service: u64, now: Context<'_>) -> bool {
         let gate = self
             .gates
+            .closed
             .update(&service, |gate| gate.0.since = now.time.as_nanos());
         if let Some(deadline) = self.gate_deadline(service) {
-            self.remind(deadline, Due::Service(service));
+            self.timers.set(deadline, Due::Service(service));
         }
         gate.is_some()
     }
 
     /// The time of the goal is later than that of the gate after a dark site has returned.
     fn gate_deadline(&self, service: u64) -> Option<Instant> {
-        let (Proto(gate), row) = (self.gates.get(&service)?, self.numbered(service)?);
+        let (Proto(gate), row) = (self.gates.closed.get(&service)?, self.numbered(service)?);
         let limit = row.spec.trial.limit.filter(|_| gate.awaited.is_empty())?;
         Some(Instant::from_nanos(gate.since).max(row.goal.since) + limit)
     }
@@ -127,7 +170,7 @@ impl Services {
     ) {
         match self.gate_deadline(service).zip(self.gate(service)) {
             Some((deadline, _)) if now.time < deadline => {
-                self.remind(deadline, Due::Service(service))
+                self.timers.set(deadline, Due::Service(service))
             }
             Some((_, what)) => self.fail_gate(service, &format!("timed out {what}"), now, out),
             None => {}
@@ -136,7 +179,7 @@ impl Services {
 
     /// The deployment and the action that wait at a gate, unless the deployment is paused.
     fn gated_action(&self, service: u64) -> Option<(u64, &Action)> {
-        let number = self.gates.get(&service)?.0.deployment;
+        let number = self.gates.closed.get(&service)?.0.deployment;
         let row = self
             .deployments
             .get(&number)
@@ -147,7 +190,7 @@ impl Services {
     fn open_gate(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         if let Some((deployment, action)) = self.gated_action(service) {
             let action = action.clone();
-            self.gates.remove(&service);
+            self.gates.closed.remove(&service);
             self.begin_action(deployment, &action, now, out);
             self.advance(deployment, now, out);
         }
@@ -183,36 +226,18 @@ impl Services {
         }
     }
 
-    /// Forgets the gates and the runs of a deployment that has ended.
-    pub(super) fn drop_gates(&mut self, deployment: DeploymentId) {
-        let gates = self
-            .gates
-            .iter()
-            .filter(|(_, gate)| gate.0.deployment == deployment.0);
-        for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
-            self.gates.remove(&service);
-        }
-        let runs = self
-            .gate_runs
-            .iter()
-            .filter(|(key, _)| key.0 == deployment.0);
-        for key in Vec::from_iter(runs.map(|(key, _)| key.clone())) {
-            self.gate_runs.remove(&key);
-        }
-    }
-
     /// A deployment that has ended and still has a gate, a run or a verification.
     pub(crate) fn stray_gate(&self) -> Option<u64> {
-        let gates = self.gates.iter().map(|(_, gate)| gate.0.deployment);
+        let gates = self.gates.closed.iter().map(|(_, gate)| gate.0.deployment);
         let gates = gates.chain(self.verifications.iter().map(|(_, it)| it.0.deployment));
-        let mut all = gates.chain(self.gate_runs.iter().map(|(key, _)| key.0));
+        let mut all = gates.chain(self.gates.runs.iter().map(|(key, _)| key.0));
         all.find(|number| self.deployments.get(number).is_none_or(|row| !row.runs()))
     }
 
     /// What a service last ran in full, if its newest definition has not passed its gate.
     fn before_gate(&self, row: &ServiceRow) -> Option<Former> {
         let goal = &row.goal;
-        let is_ahead = self.gates.contains(&row.number)
+        let is_ahead = self.gates.is_closed(row.number)
             || goal.configured != row.configured
                 && !self.definitions.job_dependencies(&row.spec).is_empty();
         let former = goal

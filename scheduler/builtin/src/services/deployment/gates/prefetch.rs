@@ -11,6 +11,7 @@ use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, Image, ServiceSpec, Timestamp};
 
+use super::Gates;
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
 use crate::services::instances::is_inactive;
@@ -124,6 +125,13 @@ fn missing(row: &ServiceRow) -> Vec<Download> {
     new
 }
 
+impl Gates {
+    /// Whether any deployment waits for downloads.
+    pub fn is_prefetching(&self) -> bool {
+        self.closed.iter().any(|(_, gate)| gate.0.is_prefetching)
+    }
+}
+
 impl Services {
     /// Whether an update may stop a working instance before its replacement has downloaded what it needs.
     pub(super) fn needs_prefetch(&self, row: &ServiceRow) -> bool {
@@ -149,15 +157,12 @@ impl Services {
             .filter(|it| it.serves() || it.fate == Fate::Stays && it.lost.is_some())
     }
 
-    /// Whether any deployment waits for downloads.
-    pub fn is_prefetching(&self) -> bool {
-        self.gates.iter().any(|(_, gate)| gate.0.is_prefetching)
-    }
-
     /// The prefetches that deployments wait for, except those of dark sites.
     pub fn prefetches(&self, now: Context<'_>) -> Vec<Prefetch> {
-        let gates = self.gates.iter().filter(|(service, gate)| {
-            gate.0.is_prefetching && !self.is_dark(**service) && !self.is_paused_at_gate(**service)
+        let gates = self.gates.closed.iter().filter(|(service, gate)| {
+            gate.0.is_prefetching
+                && !self.sites.is_dark(**service)
+                && !self.is_paused_at_gate(**service)
         });
         let prefetches = gates.filter_map(|(service, gate)| {
             let row = self.numbered(*service)?;
@@ -207,7 +212,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let service = result.service;
-        let gate = self.gates.get(&service).filter(|gate| {
+        let gate = self.gates.closed.get(&service).filter(|gate| {
             gate.0.deployment == result.deployment
                 && gate.0.is_prefetching
                 && !self.is_paused_at_gate(service)
@@ -218,6 +223,7 @@ impl Services {
             (Some(true), None) => {
                 _ = self
                     .gates
+                    .closed
                     .update(&service, |gate| gate.0.is_prefetching = false)
             }
             (Some(false), None) => self.open_gate(service, now, out),

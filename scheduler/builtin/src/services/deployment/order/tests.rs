@@ -7,9 +7,8 @@ use shoal_api::container::Setting;
 use shoal_api::standing::Finished;
 use shoal_api::supervision::Rule;
 use shoal_api::task::Demand;
-use shoal_api::{FormatLevel, InstanceId, TaskState};
+use shoal_api::{FormatLevel, InstanceId, ServiceId, ServiceSpec, TaskState};
 
-use super::*;
 use crate::services::tests::{World, id, spec};
 use crate::services::{Cancel, Fate, Others, ServiceChange, ServicesCommand, Steer, Wanted};
 
@@ -133,7 +132,13 @@ fn dependents_stop_first_and_a_cancel_leaves_no_instance() {
         [Fate::Stays, Fate::Stays, Fate::Ends]
     );
     assert_eq!(
-        Vec::from_iter(world.services.lingering().map(|it| it.0.as_str())),
+        Vec::from_iter(
+            world
+                .services
+                .deployments
+                .lingering()
+                .map(|it| it.0.as_str())
+        ),
         ["/b", "/a"]
     );
     let before = world.services.clone();

@@ -92,7 +92,7 @@ fn a_crash_within_the_watch_rolls_back_and_keeps_the_old_instances() {
                 assert!(world.services.deployments().all(|(_, row)| !row.runs()));
                 world.pass(STABLE_UPTIME);
                 assert_eq!(history(&world), [(1, false), (2, true), (3, false)]);
-                assert_eq!(world.services.rollbacks(), 1);
+                assert_eq!(world.services.counters.rollbacks(), 1);
             }
         }
     }
@@ -276,7 +276,7 @@ fn a_native_update_rolls_back_although_its_deployment_creates_another_service() 
             .find(|it| it.starts_with("web"))
             .unwrap();
         world.hear(&web, TaskState::Failed);
-        assert_eq!(world.services.rollbacks(), rollbacks);
+        assert_eq!(world.services.counters.rollbacks(), rollbacks);
         assert!(world.services.service(&id("/new/cache")).is_some());
     }
 }
@@ -293,7 +293,7 @@ fn a_rollback_does_not_run_an_unfinished_oneshot_again() {
     deploy(&mut world, once(2));
     let new = world.place();
     world.hear(&new[0], TaskState::Failed);
-    assert_eq!(world.services.rollbacks(), 1);
+    assert_eq!(world.services.counters.rollbacks(), 1);
     assert_eq!(instances(&world), []);
 }
 

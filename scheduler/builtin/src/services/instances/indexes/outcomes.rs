@@ -191,7 +191,7 @@ impl Services {
             .filter(|(_, it)| !it.is_finished);
         for (index, _) in Vec::from_iter(failed) {
             self.indexes.outcomes.remove(&(service, index));
-            self.remind(now, Due::Service(service));
+            self.timers.set(now, Due::Service(service));
         }
     }
 
@@ -221,7 +221,7 @@ impl Services {
             self.clear_index_delays(action.number, now);
         } else if self.indexes.outcomes(action.number).next().is_some() {
             // If only exhausted indexes are left, no status update would pause the deployment.
-            self.remind(now, Due::Service(action.number));
+            self.timers.set(now, Due::Service(action.number));
         }
     }
 
@@ -264,7 +264,7 @@ impl Services {
         if !new.restarts_per_index() {
             self.clear_index_delays(service, now);
         }
-        self.remind(now, Due::Service(service));
+        self.timers.set(now, Due::Service(service));
     }
 }
 

@@ -9,7 +9,8 @@ use super::command::Kind;
 use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
 use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
 use crate::services::compat::level3;
-use crate::services::{Consequence, Context, Counter, Services, Volumes};
+use crate::services::counters::Counter;
+use crate::services::{Consequence, Context, Services, Volumes};
 
 const IN_DOUBT: &str = "the cluster was restored during this transfer, and no task shows which copy is current; \
                         `shoal volumes move --cancel` uses the source, and puts the target in its trash";
@@ -55,7 +56,7 @@ impl Services {
         (from, subjects): (AgentId, &BTreeSet<Subject>),
         now: Context<'_>,
     ) -> u64 {
-        let id = self.next(Counter::LastInstance);
+        let id = self.counters.next(Counter::LastInstance);
         let (name, index) = self.name_of(&start.subject);
         let volume = self
             .current_copy(&start.subject, from, now.fleet)
