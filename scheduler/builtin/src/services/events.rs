@@ -93,7 +93,7 @@ impl Turn {
 }
 
 impl DeploymentRow {
-    pub(super) fn tell(&self, number: u64, turn: Turn) -> Consequence {
+    pub(super) fn event(&self, number: u64, turn: Turn) -> Consequence {
         Consequence::Told(self.story(number, turn))
     }
 

@@ -13,8 +13,8 @@ use shoal_ledger::records::Records;
 
 use super::volumes::transfers::Subject;
 use super::{
-    AgentFailures, Consequence, Delay, DeploymentRow, GroupPast, GroupRow, HealthRow, HomeRow,
-    Move, ServiceRow, Services,
+    AgentFailures, Consequence, Context, Delay, DeploymentRow, GroupPast, GroupRow, HealthRow,
+    HomeRow, Moment, Move, Seen, ServiceRow, Services, Trigger,
 };
 use crate::fleet::Fleet;
 
@@ -266,5 +266,56 @@ impl Services {
 
     pub fn stop_awaiting(&mut self, agent: AgentId) -> bool {
         self.recovery.stop_awaiting(agent)
+    }
+
+    pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        self.reconcile(service, now, out)
+    }
+
+    pub fn settle_after(
+        &mut self,
+        trigger: Trigger,
+        service: u64,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        self.reconcile_after(trigger, service, now, out)
+    }
+
+    pub fn waits_for_word(&self, deployment: DeploymentId) -> bool {
+        self.awaits_promotion(deployment)
+    }
+
+    pub fn is_at_stop(&self, service: u64) -> bool {
+        self.is_at_canary_step(service)
+    }
+
+    pub fn examined(
+        &mut self,
+        id: InstanceId,
+        seen: &Seen<'_>,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        self.record_health(id, seen, now, out)
+    }
+
+    pub fn condemned(
+        &self,
+        id: InstanceId,
+        seen: &Seen<'_>,
+        out: &mut Vec<Consequence>,
+    ) -> Option<Arc<str>> {
+        self.health_kill_reason(id, seen, out)
+    }
+
+    pub fn presume_well(
+        &mut self,
+        id: InstanceId,
+        seen: &Seen<'_>,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        self.presume_healthy(id, seen, now, out)
     }
 }

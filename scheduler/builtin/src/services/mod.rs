@@ -2,6 +2,23 @@
 //!
 //! Reconciliation runs inside apply, so every replica reacts to a change or a status update in the same way. The leader
 //! only matches offers to pending instances ([`Planner`]) and reports that time has passed ([`ServicesCommand::Tick`]).
+//!
+//! Start at [`Services::apply`] and [`Services::reconcile`]. Each group imports only from those above it:
+//!
+//! | Group | Contents | State |
+//! | --- | --- | --- |
+//! | `compat` | The rules of earlier format levels | |
+//! | `definitions` | Services, versions, groups and dependencies | [`Definitions`] |
+//! | `instances` | Instances, indexes and status updates | [`Instances`], [`Indexes`], [`Failures`] |
+//! | `volumes` | Persistent volumes, writable layers and transfers | [`Volumes`] |
+//! | `sites` | Disconnected sites and local overrides | [`Sites`] |
+//! | `launch` | The tasks of an instance | |
+//! | `scheduling` | Placement, preemption and rebalancing | |
+//! | `reconcile` | Which instances to start and to stop | |
+//! | `deployment` | Changes, gates, canaries, rollbacks and autoscaling | [`Deployments`], [`Gates`] |
+//! | `recovery` | The hold and the orphans after a restore | [`Recovery`] |
+//!
+//! A rule that spans several parts is a method of [`Services`], in the group whose job it is.
 
 mod command;
 mod compat;
@@ -38,37 +55,36 @@ pub use command::{
 pub use compat::level2;
 pub(crate) use compat::supports_level;
 pub use context::{Context, Moment};
-use counters::{Counter, Counters};
-use definitions::Definitions;
+use counters::Counter;
+pub use counters::Counters;
+pub use definitions::Definitions;
 pub use definitions::dependencies::job_named;
 pub use definitions::groups::GroupPast;
 pub use definitions::history::{Attribution, Revision};
 pub use definitions::ports::PORTS;
 pub use definitions::secret_fallback::{SecretFallback, secrets_of};
 pub use deployment::autoscale::{Leaning, Measurement, Resized, ScaleRow};
-use deployment::change::Order;
-use deployment::gates::Gates;
+use deployment::change::ChangeSet;
+pub use deployment::gates::Gates;
 pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient, downloads};
-use deployment::table::Deployments;
+pub use deployment::table::Deployments;
 use deployment::verify::Verifications;
 pub use deployment::verify::{Defect, JudgedUpdate, Path, Verified};
 pub use events::{Heard, MigrationEvent, News, Part, Story, Turn};
 pub use instances::containers::ContainerRow;
-pub use instances::failures::AgentFailures;
-use instances::failures::Failures;
-use instances::indexes::Indexes;
-use instances::indexes::partial::Reach;
+pub use instances::failures::{AgentFailures, Failures};
+pub use instances::indexes::Indexes;
+use instances::indexes::partial::Scope;
 pub use instances::migrate::Move;
-use instances::table::Instances;
+pub use instances::table::Instances;
 pub use launch::fallback::Delegation;
 pub use launch::standby::Standby;
 pub use launch::{INDEX_VARIABLE, build_tasks, places};
 pub(crate) use launch::{choose_ports, with_ports};
 pub use reconcile::steady::Trigger;
-pub use recovery::Hold;
-use recovery::Recovery;
 pub use recovery::orphans::Orphan;
 pub use recovery::unknown::Unmanaged;
+pub use recovery::{Hold, Recovery};
 pub use row::{
     Action, ActionKind, Delay, DeploymentRow, Done, Failure, Fate, Former, Goal, GroupRow,
     HealthRow, InstanceRow, Pace, Placed, ServiceRow, Stage, Tries, VersionRow,
@@ -78,9 +94,9 @@ pub use scheduling::filter::obstacles;
 pub use scheduling::forecast::{Forecast, NoPlacement};
 pub use scheduling::planner::{Backlog, Planner};
 pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
-use sites::Sites;
+pub use sites::Sites;
 use snapshot::tables;
-use timers::Timers;
+pub use timers::Timers;
 pub use volumes::homes::HomeRow;
 pub use volumes::layers::keeps_layers;
 pub use volumes::named::NamedVolumes;
@@ -214,7 +230,7 @@ impl Services {
                 others,
             } => {
                 return self
-                    .change(now, Order::new(changes, groups, others), out)
+                    .change(now, ChangeSet::new(changes, groups, others), out)
                     .map(Some);
             }
             ServicesCommand::ChangeIndexes {
@@ -222,8 +238,8 @@ impl Services {
                 others,
                 indexes,
             } => {
-                let mut order = Order::new(vec![change], Vec::new(), others);
-                order.reach = Reach::Only(indexes);
+                let mut order = ChangeSet::new(vec![change], Vec::new(), others);
+                order.scope = Scope::Only(indexes);
                 return self.change(now, order, out).map(Some);
             }
             ServicesCommand::SyncAgents(services) => self.sync_all_agents(services, now, out),
@@ -259,7 +275,7 @@ impl Services {
             ServicesCommand::Attribute(it) => self.definitions.attribute(&it.0),
             ServicesCommand::Verified(it) => self.verified(it.0, now, out),
             ServicesCommand::Tick => self.tick(now, out),
-            ServicesCommand::Measured(all) => self.measured(all, now, out),
+            ServicesCommand::Measured(all) => self.autoscale(all, now, out),
             ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),
         }
         Ok(None)
@@ -268,7 +284,7 @@ impl Services {
     fn tick(&mut self, now: Context<'_>, out: &mut Vec<Consequence>) {
         while let Some(due) = self.timers.pop(now.time) {
             match due {
-                Due::Service(number) => self.settle(number, now, out),
+                Due::Service(number) => self.reconcile(number, now, out),
                 Due::Deployment(number) => self.deployments.unlist(number),
                 Due::Hold => self.release_hold(now, out),
                 Due::Home(home) => self.volumes.wipe_home(home, out),

@@ -33,7 +33,7 @@ pub(super) struct World {
     pub(super) services: Services,
     pub(super) now: Moment,
     pub(super) agents: Agents,
-    told: Vec<Turn>,
+    events: Vec<Turn>,
     most: usize,
 }
 
@@ -169,7 +169,7 @@ impl World {
                 list: agents.collect(),
                 cordoned: BTreeSet::new(),
             },
-            told: Vec::new(),
+            events: Vec::new(),
             most: 0,
         }
     }
@@ -202,8 +202,8 @@ impl World {
         self.services.check().unwrap();
         for consequence in out {
             match consequence {
-                Consequence::Told(story) => self.told.push(story.turn),
-                Consequence::Kill(task, _) => self.hear(&task, TaskState::Killed),
+                Consequence::Told(story) => self.events.push(story.turn),
+                Consequence::Kill(task, _) => self.status(&task, TaskState::Killed),
                 Consequence::Heard(_) => {}
                 Consequence::Wipe(home, _) => self.services.volumes.remove_home(home),
                 Consequence::EndSlot(_) => {}
@@ -211,11 +211,11 @@ impl World {
         }
     }
 
-    pub(super) fn hear(&mut self, task: &Arc<str>, state: TaskState) {
-        self.hear_findings(task, state, Findings::default());
+    pub(super) fn status(&mut self, task: &Arc<str>, state: TaskState) {
+        self.status_with(task, state, Findings::default());
     }
 
-    fn hear_findings(&mut self, task: &Arc<str>, state: TaskState, findings: Findings) {
+    fn status_with(&mut self, task: &Arc<str>, state: TaskState, findings: Findings) {
         let seen = Seen {
             reason: None,
             task,
@@ -230,8 +230,9 @@ impl World {
         if self.services.observe(instance, &seen, self.now, &mut out) {
             let (service, now) = (instance.service, self.now.with(&self.agents));
             let (mut full, mut expected) = (self.services.clone(), out.clone());
-            full.settle(service, now, &mut expected);
-            self.services.settle_after(trigger, service, now, &mut out);
+            full.reconcile(service, now, &mut expected);
+            self.services
+                .reconcile_after(trigger, service, now, &mut out);
             assert_eq!(out, expected, "skipping the reconciliation changes nothing");
             assert!(
                 full.instances_of(service)
@@ -284,7 +285,7 @@ impl World {
         let tasks = self.claim();
         self.most = self.most.max(self.services.instances.len());
         for task in &tasks {
-            self.hear(task, TaskState::Running);
+            self.status(task, TaskState::Running);
         }
         tasks
     }
@@ -364,36 +365,36 @@ impl World {
 }
 
 #[test]
-fn a_service_is_brought_up_and_kept() {
+fn a_service_starts_and_replaces_lost_instances() {
     let mut world = World::new(3);
     let deployed = world.set(&[("/web", spec(3, 1))]).unwrap().unwrap();
     assert!(world.services.wants_offers(world.now.time));
     assert_eq!(world.set(&[("/web", spec(4, 1))]), {
-        let under_way = vec![deployed.deployment];
-        Err(ServiceRefusal::Locked(under_way))
+        let running = vec![deployed.deployment];
+        Err(ServiceRefusal::Locked(running))
     });
     let tasks = world.place();
     assert_eq!(tasks.len(), 3);
-    assert_eq!(world.told.last(), Some(&Turn::Succeeded));
+    assert_eq!(world.events.last(), Some(&Turn::Succeeded));
     assert!(!world.services.wants_offers(world.now.time));
     assert_eq!(
         world.services.deployments().count(),
         1,
-        "it is shown for a moment"
+        "a successful deployment stays listed briefly"
     );
     world.pass(Duration::from_secs(1));
     assert_eq!(world.services.deployments().count(), 0);
     // A failed instance is replaced after a backoff, and a killed one immediately.
-    world.hear(&tasks[0], TaskState::Failed);
+    world.status(&tasks[0], TaskState::Failed);
     assert!(!world.services.wants_offers(world.now.time));
     let row = world.services.service(&id("/web")).unwrap();
     assert_eq!(row.failure.as_ref().unwrap().task, tasks[0]);
     world.pass(Duration::from_secs(1));
     assert_eq!(world.place().len(), 1);
-    world.hear(&tasks[1], TaskState::Killed);
+    world.status(&tasks[1], TaskState::Killed);
     assert_eq!(world.place().len(), 1);
     // An unreachable instance is replaced immediately, and killed when it returns.
-    world.hear(&tasks[2], TaskState::Unreachable);
+    world.status(&tasks[2], TaskState::Unreachable);
     assert_eq!(world.place().len(), 1);
     assert_eq!(world.running("/web").len(), 3);
     let mut out = Vec::new();
@@ -409,13 +410,13 @@ fn a_service_is_brought_up_and_kept() {
     if world.services.observe(instance, &seen, world.now, &mut out) {
         world
             .services
-            .settle(instance.service, world.now.with(&world.agents), &mut out);
+            .reconcile(instance.service, world.now.with(&world.agents), &mut out);
     }
     assert!(matches!(&out[..], [Consequence::Kill(..)]));
 }
 
 #[test]
-fn who_fails_again_and_again_holds_up_nobody() {
+fn a_crash_loop_does_not_delay_other_services() {
     let mut world = World::new(20);
     let names: Vec<String> = (0..100).map(|number| format!("/app{number}")).collect();
     let all = names.iter().map(|name| (name.as_str(), spec(1, 1)));
@@ -426,10 +427,10 @@ fn who_fails_again_and_again_holds_up_nobody() {
     for round in 0..5 {
         let bad = tasks.iter().position(|task| task.starts_with("bad."));
         let bad = tasks.remove(bad.unwrap());
-        world.hear(&bad, TaskState::Failed);
-        assert!(!world.services.wants_offers(world.now.time), "it waits");
+        world.status(&bad, TaskState::Failed);
+        assert!(!world.services.wants_offers(world.now.time), "in backoff");
         let other = tasks.remove(round);
-        world.hear(&other, TaskState::Killed);
+        world.status(&other, TaskState::Killed);
         let placed = world.place();
         assert_eq!(placed.len(), 1, "{placed:?} for {other}");
         tasks.extend(placed);
@@ -441,7 +442,7 @@ fn who_fails_again_and_again_holds_up_nobody() {
 }
 
 #[test]
-fn an_upgrade_keeps_enough_and_never_has_too_many() {
+fn an_update_respects_the_minimum_healthy_count_and_the_surge() {
     for (minimum, surplus, most) in [(1000, 1000, 8), (1000, 0, 5), (500, 0, 4), (0, 0, 4)] {
         let mut world = World::new(4);
         let upgrade = Upgrade { minimum, surplus };
@@ -460,12 +461,12 @@ fn an_upgrade_keeps_enough_and_never_has_too_many() {
         }
         assert!(world.most <= most, "{} of {most}", world.most);
         assert_eq!(world.running("/web"), vec![deployed.version; 4]);
-        assert_eq!(world.told.last(), Some(&Turn::Succeeded));
+        assert_eq!(world.events.last(), Some(&Turn::Succeeded));
     }
 }
 
 #[test]
-fn who_is_needed_is_deployed_first() {
+fn dependencies_are_deployed_first() {
     let mut world = World::new(2);
     let web = ServiceSpec {
         dependencies: vec![Arc::from("/data")],
@@ -484,23 +485,23 @@ fn who_is_needed_is_deployed_first() {
         ..spec(1, 1)
     };
     let refused = world.set(&[("/data/db", cycle)]).unwrap_err();
-    let told = "/web needs /data, which needs it";
-    assert_eq!(refused, ServiceRefusal::Cycle(Arc::from(told)));
+    let message = "/web needs /data, which needs it";
+    assert_eq!(refused, ServiceRefusal::Cycle(Arc::from(message)));
     let needs = |path: &str| ServiceSpec {
         dependencies: vec![Arc::from(path)],
         ..spec(1, 1)
     };
     let both = [("/a", needs("/b")), ("/b", needs("/a"))];
     let refused = world.set(&both).unwrap_err().to_string();
-    let told = ["/a needs /b, which needs it", "/b needs /a, which needs it"];
+    let message = ["/a needs /b, which needs it", "/b needs /a, which needs it"];
     assert!(
-        told.iter().any(|told| refused.ends_with(*told)),
+        message.iter().any(|message| refused.ends_with(*message)),
         "{refused}"
     );
 }
 
 #[test]
-fn fewer_instances_are_reached_once_the_others_have_ended() {
+fn a_scale_down_completes_once_the_surplus_has_stopped() {
     let mut world = World::new(2);
     world.set(&[("/web", spec(3, 1))]).unwrap();
     assert_eq!(world.place().len(), 3);
@@ -515,7 +516,7 @@ fn fewer_instances_are_reached_once_the_others_have_ended() {
         groups: Vec::new(),
         others: Others::Respect,
     };
-    let under_way = |world: &World| {
+    let running = |world: &World| {
         let all = world.services.deployments();
         all.filter(|(_, row)| row.runs()).count()
     };
@@ -524,9 +525,9 @@ fn fewer_instances_are_reached_once_the_others_have_ended() {
         .services
         .apply(world.now.with(&world.agents), command, &mut out)
         .unwrap();
-    assert_eq!(under_way(&world), 1, "two may run still");
+    assert_eq!(running(&world), 1, "two instances are still stopping");
     world.follow(out);
-    assert_eq!(under_way(&world), 0);
+    assert_eq!(running(&world), 0);
     assert_eq!(world.running("/web").len(), 1);
 }
 
@@ -550,7 +551,7 @@ impl World {
     }
 
     /// Places instances until no more can be placed.
-    fn settle(&mut self) -> Vec<Arc<str>> {
+    fn place_all(&mut self) -> Vec<Arc<str>> {
         let mut all = Vec::new();
         loop {
             let placed = self.place();
@@ -570,7 +571,7 @@ fn with_trial(config: u64, trial: Trial) -> ServiceSpec {
 }
 
 #[test]
-fn an_update_that_fails_is_undone_once() {
+fn a_failed_update_rolls_back_once() {
     let mut world = World::new(4);
     let trial = Trial {
         failures: Some(1),
@@ -578,7 +579,7 @@ fn an_update_that_fails_is_undone_once() {
     };
     let both = [("/web", with_trial(1, trial.clone())), ("/db", spec(1, 1))];
     world.set(&both).unwrap();
-    world.settle();
+    world.place_all();
     world.pass(Duration::from_secs(2));
     let both = [("/web", with_trial(2, trial.clone())), ("/db", spec(1, 2))];
     let broken = world.set(&both).unwrap().unwrap().deployment;
@@ -586,7 +587,7 @@ fn an_update_that_fails_is_undone_once() {
     while world.services.deployment(broken).unwrap().runs() {
         let new = world.claim();
         let new = new.iter().find(|task| task.starts_with("web"));
-        world.hear(new.unwrap(), TaskState::Failed);
+        world.status(new.unwrap(), TaskState::Failed);
         failed += 1;
         world.pass(Duration::from_secs(5));
     }
@@ -595,10 +596,10 @@ fn an_update_that_fails_is_undone_once() {
         panic!("it has not failed");
     };
     assert_eq!(&**why, "2 instances of /web failed");
-    world.settle();
+    world.place_all();
     assert_eq!(world.configs("/web"), [(1, 4)]);
     assert_eq!(world.configs("/db"), [(1, 1)]);
-    assert_eq!(world.told.last(), Some(&Turn::Succeeded));
+    assert_eq!(world.events.last(), Some(&Turn::Succeeded));
     // A rollback would remove a new service, so its deployment pauses until it is resumed.
     world.pass(Duration::from_secs(2));
     let trial = Trial {
@@ -609,9 +610,9 @@ fn an_update_that_fails_is_undone_once() {
     let new = new.unwrap().unwrap().deployment;
     let tasks = world.claim();
     for task in &tasks[1..] {
-        world.hear(task, TaskState::Running);
+        world.status(task, TaskState::Running);
     }
-    world.hear(&tasks[0], TaskState::Failed);
+    world.status(&tasks[0], TaskState::Failed);
     world.pass(Duration::from_secs(5));
     assert!(world.services.deployment(new).unwrap().paused.is_some());
     assert_eq!(
@@ -619,12 +620,12 @@ fn an_update_that_fails_is_undone_once() {
         (0, vec![(1, 3)])
     );
     world.steer(new, Steer::Resume).unwrap();
-    world.settle();
+    world.place_all();
     assert_eq!(world.configs("/new"), [(1, 4)]);
 }
 
 #[test]
-fn an_update_stops_until_somebody_says_more() {
+fn a_canary_step_waits_for_promotion() {
     let mut world = World::new(4);
     let trial = Trial {
         stops: vec![Share::Count(1), Share::Part(500)],
@@ -633,14 +634,14 @@ fn an_update_stops_until_somebody_says_more() {
     world
         .set(&[("/web", with_trial(1, trial.clone()))])
         .unwrap();
-    world.settle();
-    assert_eq!(world.configs("/web"), [(1, 4)], "what is new has no stop");
+    world.place_all();
+    assert_eq!(world.configs("/web"), [(1, 4)], "no canary step at first");
     world.pass(Duration::from_secs(2));
     let deployment = world.set(&[("/web", with_trial(2, trial))]);
     let deployment = deployment.unwrap().unwrap().deployment;
-    let tasks = world.settle();
+    let tasks = world.place_all();
     assert_eq!(world.configs("/web"), [(1, 3), (2, 1)]);
-    assert!(world.services.waits_for_word(deployment));
+    assert!(world.services.awaits_promotion(deployment));
     // During the pause, a lost instance is replaced with the same definition.
     let row = world.services.service(&id("/web")).unwrap();
     let old = world.services.instances_of(row.number);
@@ -648,25 +649,25 @@ fn an_update_stops_until_somebody_says_more() {
     let (old, _) = old.last().unwrap();
     let old: Arc<str> = old.task_id(&id("/web")).unwrap().as_str().into();
     for lost in [&tasks[0], &old] {
-        world.hear(lost, TaskState::Lost);
+        world.status(lost, TaskState::Lost);
         world.pass(Duration::from_secs(5));
-        assert_eq!(world.settle().len(), 1);
+        assert_eq!(world.place_all().len(), 1);
         assert_eq!(world.configs("/web"), [(1, 3), (2, 1)]);
     }
     world.steer(deployment, Steer::Resume).unwrap();
-    world.settle();
+    world.place_all();
     assert_eq!(world.configs("/web"), [(1, 2), (2, 2)]);
     world.steer(deployment, Steer::Pause).unwrap();
     assert!(world.steer(deployment, Steer::Pause).is_err());
     world.steer(deployment, Steer::Resume).unwrap();
-    world.settle();
+    world.place_all();
     assert_eq!(world.configs("/web"), [(2, 4)]);
     let ended = world.steer(deployment, Steer::Resume);
     assert!(matches!(ended, Err(ServiceRefusal::NoDeployment(_))));
 }
 
 #[test]
-fn an_update_may_end_where_it_stops_or_be_taken_back() {
+fn an_update_can_be_cancelled_or_rolled_back_at_a_canary_step() {
     let part = vec![(1, 2), (2, 2)];
     for (how, left) in [(Cancel::Stop, part.clone()), (Cancel::Revert, vec![(1, 4)])] {
         let mut world = World::new(4);
@@ -677,29 +678,29 @@ fn an_update_may_end_where_it_stops_or_be_taken_back() {
         world
             .set(&[("/web", with_trial(1, trial.clone()))])
             .unwrap();
-        world.settle();
+        world.place_all();
         world.pass(Duration::from_secs(2));
         let deployment = world.set(&[("/web", with_trial(2, trial))]);
         let deployment = deployment.unwrap().unwrap().deployment;
-        world.settle();
+        world.place_all();
         assert_eq!(world.configs("/web"), part);
         let cancel = ServicesCommand::Cancel { deployment, how };
         world.apply(cancel).unwrap();
-        world.settle();
+        world.place_all();
         world.pass(Duration::from_secs(60));
-        assert_eq!((world.settle().len(), world.configs("/web")), (0, left));
+        assert_eq!((world.place_all().len(), world.configs("/web")), (0, left));
         if how == Cancel::Stop {
             world
                 .set(&[("/web", with_trial(2, Trial::default()))])
                 .unwrap();
-            assert_eq!(world.settle().len(), 2, "what was done already stays");
+            assert_eq!(world.place_all().len(), 2, "updated instances stay");
             assert_eq!(world.configs("/web"), [(2, 4)]);
         }
     }
 }
 
 #[test]
-fn an_instance_counts_once_it_was_watched() {
+fn an_instance_counts_after_its_watch_time() {
     let mut world = World::new(4);
     let trial = Trial {
         watch: Duration::from_secs(10),
@@ -710,14 +711,14 @@ fn an_instance_counts_once_it_was_watched() {
     world
         .set(&[("/web", with_trial(1, trial.clone()))])
         .unwrap();
-    world.settle();
+    world.place_all();
     world.pass(Duration::from_secs(9));
-    assert_ne!(world.told.last(), Some(&Turn::Succeeded));
+    assert_ne!(world.events.last(), Some(&Turn::Succeeded));
     world.pass(Duration::from_secs(1));
-    assert_eq!(world.told.last(), Some(&Turn::Succeeded));
+    assert_eq!(world.events.last(), Some(&Turn::Succeeded));
     let deployment = world.set(&[("/web", with_trial(2, trial))]);
     let deployment = deployment.unwrap().unwrap().deployment;
-    world.settle();
+    world.place_all();
     world.pass(Duration::from_secs(9));
     assert_eq!(world.configs("/web"), [(1, 4), (2, 4)]);
     // Each replacement restarts the watch time, until the deadline passes.
@@ -731,8 +732,8 @@ fn an_instance_counts_once_it_was_watched() {
         let row = world.services.service(&id("/web")).unwrap();
         let (last, _) = world.services.instances_of(row.number).last().unwrap();
         let last: Arc<str> = last.task_id(&id("/web")).unwrap().as_str().into();
-        world.hear(&last, TaskState::Killed);
-        world.settle();
+        world.status(&last, TaskState::Killed);
+        world.place_all();
         world.pass(Duration::from_secs(9));
         assert!(world.now.time < Instant::from_nanos(200_000_000_000));
     }
@@ -748,11 +749,11 @@ fn at_level_1_a_system_service_is_a_count() {
     };
     world.now.level = FormatLevel::FIRST;
     world.set(&[("/log", with(1, 1))]).unwrap();
-    world.settle();
+    world.place_all();
     let number = world.services.service(&id("/log")).unwrap().number;
     let resize = |count| ServicesCommand::Resize(vec![(number, count)]);
     world.apply(resize(3)).unwrap();
-    world.settle();
+    world.place_all();
     let agents = |world: &World| {
         let placed = world.services.instances_of(number);
         let agents = placed.filter_map(|(_, one)| Some(one.placed()?.agent.number));
@@ -764,7 +765,7 @@ fn at_level_1_a_system_service_is_a_count() {
     world.pass(Duration::from_secs(2));
     // An update keeps the count, and replaces the instances one by one on their agents.
     world.set(&[("/log", with(2, 1))]).unwrap();
-    world.settle();
+    world.place_all();
     assert_eq!(
         (agents(&world), world.configs("/log")),
         (vec![0, 1, 2], vec![(2, 3)])
@@ -773,11 +774,11 @@ fn at_level_1_a_system_service_is_a_count() {
     world.pass(Duration::from_secs(2));
     world.set(&[("/log", with(2, 0))]).unwrap();
     world.apply(resize(3)).unwrap();
-    assert_eq!(agents(&world), [0; 0], "nobody wants any");
+    assert_eq!(agents(&world), [0; 0], "the service is suspended");
 }
 
 #[test]
-fn groups_need_others_and_share_no_name() {
+fn groups_have_dependencies_and_share_no_path_with_a_service() {
     let mut world = World::new(2);
     world
         .group("/shop", GroupWanted::There(vec![Arc::from("/data")]))
@@ -810,7 +811,7 @@ fn groups_need_others_and_share_no_name() {
 }
 
 #[test]
-fn groups_are_remembered_as_they_were() {
+fn earlier_versions_of_groups_are_retained() {
     let mut world = World::new(2);
     let mut versions = Vec::new();
     let first = [("/a/x", spec(1, 1)), ("/a/b/y", spec(1, 1))];
@@ -834,14 +835,14 @@ fn groups_are_remembered_as_they_were() {
     versions.push(world.apply(removal).unwrap().unwrap().version);
     world.pass(Duration::from_secs(2));
     versions.push(world.set(&[("/c/z", spec(0, 1))]).unwrap().unwrap().version);
-    let told = |services: &[&str], groups: &[&str]| {
+    let contents = |services: &[&str], groups: &[&str]| {
         let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect::<Vec<_>>();
         (owned(services), owned(groups))
     };
     let expected = [
-        told(&["/a/b/y 1", "/a/x 1"], &["/a", "/a/b"]),
-        told(&["/a/b/y 1", "/a/x 2"], &["/a", "/a/b"]),
-        told(&["/a/x 2"], &["/a"]),
+        contents(&["/a/b/y 1", "/a/x 1"], &["/a", "/a/b"]),
+        contents(&["/a/b/y 1", "/a/x 2"], &["/a", "/a/b"]),
+        contents(&["/a/x 2"], &["/a"]),
     ];
     for (version, expected) in versions.iter().zip(&expected) {
         assert_eq!(world.past("/a", *version), *expected);
@@ -869,7 +870,7 @@ fn groups_are_remembered_as_they_were() {
 }
 
 #[test]
-fn a_deployment_is_undone_or_left() {
+fn a_cancelled_deployment_is_rolled_back_or_left_in_place() {
     let mut world = World::new(2);
     let deployed = world.set(&[("/web", spec(100, 1))]).unwrap().unwrap();
     world.place();
@@ -880,14 +881,14 @@ fn a_deployment_is_undone_or_left() {
     let mut left = World {
         services: world.services.clone(),
         agents: world.agents.clone(),
-        told: Vec::new(),
+        events: Vec::new(),
         ..World::new(0)
     };
     world.apply(cancel(Cancel::Revert)).unwrap().unwrap();
     assert!(world.services.service(&id("/web")).is_none());
     assert_eq!(world.services.instances.len(), 0);
     assert!(left.apply(cancel(Cancel::Stop)).unwrap().is_none());
-    assert_eq!(left.told, [Turn::Failed]);
+    assert_eq!(left.events, [Turn::Failed]);
     assert_eq!(left.running("/web").len(), 16);
     let again = left.apply(cancel(Cancel::Stop));
     assert!(matches!(again, Err(ServiceRefusal::NoDeployment(_))));
@@ -916,7 +917,7 @@ fn killing_may_scale_down() {
 }
 
 #[test]
-fn what_has_no_surplus_waits_for_the_end_of_the_last() {
+fn without_surge_a_replacement_waits_for_its_predecessor_to_stop() {
     let mut world = World::new(2);
     let upgrade = Upgrade {
         minimum: 0,
@@ -940,14 +941,14 @@ fn what_has_no_surplus_waits_for_the_end_of_the_last() {
     assert_eq!(
         world.services.instances.pending_count(),
         0,
-        "it may run still"
+        "the predecessor is stopping"
     );
     world.follow(out);
     assert_eq!(world.place().len(), 1);
 }
 
 #[test]
-fn who_fails_its_health_check_too_often_is_known_for_it() {
+fn a_kill_after_failed_health_checks_reports_their_cause() {
     let mut world = World::new(1);
     let port = ProbePort::Index(0);
     let check = ServiceHealth {
@@ -983,19 +984,21 @@ fn who_fails_its_health_check_too_often_is_known_for_it() {
     let (now, mut out) = (world.now, Vec::new());
     for healthy in [true, false, false] {
         let seen = seen(TaskState::Running, Some(healthy), &refused);
-        world.services.examined(instance, &seen, now, &mut out);
+        world.services.record_health(instance, &seen, now, &mut out);
     }
     let row = world.services.instances.health(instance).unwrap();
     assert_eq!((row.failures, row.last_good), (2, Some(now.wall)));
-    assert_eq!(out.len(), 2, "each failure is told");
+    assert_eq!(out.len(), 2, "each failure emits an event");
     let killed = seen(TaskState::Killed, Some(false), &ended);
-    let why = world.services.condemned(instance, &killed, &mut out);
+    let why = world
+        .services
+        .health_kill_reason(instance, &killed, &mut out);
     assert!(why.unwrap().ends_with("Reason: refused"));
     let killed = seen(TaskState::Killed, Some(true), &ended);
     assert!(
         world
             .services
-            .condemned(instance, &killed, &mut out)
+            .health_kill_reason(instance, &killed, &mut out)
             .is_none()
     );
     world.services.observe(instance, &killed, now, &mut out);
@@ -1003,7 +1006,7 @@ fn who_fails_its_health_check_too_often_is_known_for_it() {
 }
 
 #[test]
-fn constraints_say_where_instances_may_be() {
+fn placement_respects_constraints() {
     let placed = |rule: Rule, instances| {
         let mut world = World::new(3);
         let constraint = Constraint {
@@ -1034,7 +1037,7 @@ fn constraints_say_where_instances_may_be() {
 }
 
 #[test]
-fn an_image_is_the_same() {
+fn a_snapshot_restores_the_same_state() {
     let mut world = World::new(2);
     world
         .set(&[("/web", spec(3, 1)), ("/db", spec(20, 1))])

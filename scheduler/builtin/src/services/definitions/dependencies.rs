@@ -10,9 +10,9 @@ use shoal_api::dependencies::Edge;
 use shoal_api::job::JobName;
 use shoal_api::{FormatLevel, ServiceId, ServiceRefusal, ServiceSpec};
 
-use super::{Definitions, has_native_format};
+use super::has_native_format;
 use crate::services::compat::level3;
-use crate::services::{GroupChange, GroupWanted, ServiceChange, Services, Wanted};
+use crate::services::{Definitions, GroupChange, GroupWanted, ServiceChange, Services, Wanted};
 
 /// A node of the dependency graph. A service depends on paths, and a path on the services at or below it, so a
 /// dependency between two groups needs only a linear number of edges.
@@ -39,18 +39,18 @@ enum Mark {
 }
 
 /// The dependency graph of services and groups as it would be after a change.
-struct Future<'a> {
+struct Graph<'a> {
     current: &'a Definitions,
     changed: BTreeMap<&'a ServiceId, Option<&'a ServiceSpec>>,
     groups: BTreeMap<&'a ServiceId, &'a GroupWanted>,
 }
 
-impl<'a> Future<'a> {
+impl<'a> Graph<'a> {
     fn new(
         current: &'a Definitions,
         changes: &'a [ServiceChange],
         groups: &'a [GroupChange],
-    ) -> Future<'a> {
+    ) -> Graph<'a> {
         let changed = changes.iter().map(|change| {
             let spec = match &change.wanted {
                 Wanted::Spec(spec) | Wanted::Kept(spec) => Some(&**spec),
@@ -60,7 +60,7 @@ impl<'a> Future<'a> {
             (&change.service, spec)
         });
         let groups = groups.iter().map(|change| (&change.group, &change.wanted));
-        Future {
+        Graph {
             current,
             changed: changed.collect(),
             groups: groups.collect(),
@@ -125,8 +125,8 @@ impl<'a> Future<'a> {
 
     /// Refuses a service and a group at the same path.
     fn check_names(&self) -> Result<(), ServiceRefusal> {
-        let there = self.changed.iter().filter(|(_, spec)| spec.is_some());
-        for (id, _) in there {
+        let present = self.changed.iter().filter(|(_, spec)| spec.is_some());
+        for (id, _) in present {
             let mut above = successors(id.parent(), ServiceId::parent);
             if let Some(above) = above.find(|above| self.spec(above).is_some()) {
                 return Err(ServiceRefusal::Clash(above));
@@ -136,8 +136,8 @@ impl<'a> Future<'a> {
             }
         }
         let groups = self.groups.iter();
-        let mut there = groups.filter(|(_, wanted)| matches!(wanted, GroupWanted::There(_)));
-        match there.find(|(id, _)| self.spec(id).is_some()) {
+        let mut present = groups.filter(|(_, wanted)| matches!(wanted, GroupWanted::There(_)));
+        match present.find(|(id, _)| self.spec(id).is_some()) {
             Some((id, _)) => Err(ServiceRefusal::Clash((*id).clone())),
             None => Ok(()),
         }
@@ -151,11 +151,11 @@ impl Definitions {
 
     /// The services that a service depends on, directly or through others.
     pub fn upstream<'a>(&'a self, id: &'a ServiceId) -> Vec<&'a ServiceId> {
-        let future = Future::new(self, &[], &[]);
-        let (mut seen, mut next) = (BTreeSet::new(), future.needs(Node::Service(id)));
+        let graph = Graph::new(self, &[], &[]);
+        let (mut seen, mut next) = (BTreeSet::new(), graph.needs(Node::Service(id)));
         while let Some(node) = next.pop() {
             if seen.insert(node) {
-                next.extend(future.needs(node));
+                next.extend(graph.needs(node));
             }
         }
         let services = seen.into_iter().filter_map(|node| match node {
@@ -170,9 +170,9 @@ impl Definitions {
         &'a self,
         id: &'a ServiceId,
     ) -> Vec<(&'a str, &'a ServiceId)> {
-        let (future, mut all) = (Future::new(self, &[], &[]), Vec::new());
-        for need in future.needs(Node::Service(id)) {
-            for found in future.needs(need) {
+        let (graph, mut all) = (Graph::new(self, &[], &[]), Vec::new());
+        for need in graph.needs(Node::Service(id)) {
+            for found in graph.needs(need) {
                 if let (Node::Path(path), Node::Service(other)) = (need, found) {
                     all.push((path, other));
                 }
@@ -187,25 +187,25 @@ impl Definitions {
         changes: &[ServiceChange],
         groups: &[GroupChange],
     ) -> Result<BTreeMap<ServiceId, usize>, ServiceRefusal> {
-        let future = Future::new(self, changes, groups);
-        future.check_names()?;
+        let graph = Graph::new(self, changes, groups);
+        graph.check_names()?;
         let mut marks: BTreeMap<Node<'_>, Mark> = BTreeMap::new();
         // The flag of a stack entry is set if its dependencies were pushed above it.
-        let starts = future.changed.iter().filter(|(_, spec)| spec.is_some());
+        let starts = graph.changed.iter().filter(|(_, spec)| spec.is_some());
         let starts = starts.map(|(id, _)| Node::Service(id));
-        let groups = future.groups.keys().map(|id| Node::Path(id.as_str()));
+        let groups = graph.groups.keys().map(|id| Node::Path(id.as_str()));
         let mut visits: Vec<(Node<'_>, bool)> =
             starts.chain(groups).map(|node| (node, false)).collect();
         while let Some((node, is_ready)) = visits.pop() {
             if !is_ready && marks.contains_key(&node) {
                 continue;
             }
-            let needs = future.needs(node);
+            let needs = graph.needs(node);
             if is_ready {
                 let before = needs.iter().map(|need| match (node, marks.get(need)) {
                     // Its gate orders it within the step of its last dependency.
                     (Node::Service(id), Some(Mark::Layer(layer)))
-                        if future.spec(id).is_some_and(is_ordered) =>
+                        if graph.spec(id).is_some_and(is_ordered) =>
                     {
                         layer.saturating_sub(1)
                     }
@@ -327,8 +327,8 @@ fn cycle<'a>(visits: &[(Node<'a>, bool)], need: Node<'a>) -> ServiceRefusal {
     let mut chain = chain.skip_while(|node| matches!(node, Node::Service(_)));
     let path = chain.next().unwrap_or(need);
     let service = chain.next().unwrap_or(need);
-    let told = format!("{service} needs {path}, which needs it");
-    ServiceRefusal::Cycle(Arc::from(told))
+    let message = format!("{service} needs {path}, which needs it");
+    ServiceRefusal::Cycle(Arc::from(message))
 }
 
 pub(crate) fn is_ordered(spec: &ServiceSpec) -> bool {

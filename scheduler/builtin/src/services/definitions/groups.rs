@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use shoal_api::{ServiceId, Timestamp};
 
-use super::Definitions;
 use crate::limits::ROOT_VERSIONS;
 use crate::services::row::RootRow;
-use crate::services::{Context, GroupChange, GroupRow, GroupWanted, ServiceRow, VersionRow};
+use crate::services::{
+    Context, Definitions, GroupChange, GroupRow, GroupWanted, ServiceRow, VersionRow,
+};
 
 /// The API shows versions in milliseconds, so they must differ by at least one.
 const MILLISECOND: i64 = 1_000_000;
@@ -132,8 +133,8 @@ impl Definitions {
                 undo.push(GroupChange { group, wanted });
             }
         }
-        let there = changes.iter().map(|change| &change.group).chain(services);
-        let touched = there.flat_map(|id| std::iter::successors(id.parent(), ServiceId::parent));
+        let present = changes.iter().map(|change| &change.group).chain(services);
+        let touched = present.flat_map(|id| std::iter::successors(id.parent(), ServiceId::parent));
         let mut touched: Vec<ServiceId> = touched.collect();
         touched.sort_unstable();
         touched.dedup();

@@ -11,11 +11,10 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{Instant, ServiceId, ServiceSpec, TaskState, Timestamp};
 use shoal_ledger::Proto;
 
-use super::Definitions;
 use crate::limits::{CRASH_LOOP_FAILURES, CRASH_LOOP_WINDOW, STABLE_UPTIME};
 use crate::services::compat::{level1, level3};
 use crate::services::counters::Counter;
-use crate::services::{Moment, Pace, Seen, ServiceRow, Services, ServicesCommand};
+use crate::services::{Definitions, Moment, Pace, Seen, ServiceRow, Services, ServicesCommand};
 
 /// Extends the row of a version.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

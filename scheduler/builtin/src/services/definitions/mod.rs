@@ -97,11 +97,11 @@ impl Definitions {
 
     /// The definitions of those services in `ids` that exist.
     pub(super) fn specs(&self, ids: &[ServiceId]) -> Vec<(ServiceId, Arc<ServiceSpec>)> {
-        let there = ids.iter().filter_map(|id| {
+        let present = ids.iter().filter_map(|id| {
             let row = self.services.get(id)?;
             Some((id.clone(), Arc::clone(&row.spec)))
         });
-        there.collect()
+        present.collect()
     }
 
     /// Stores the newest version of a service, and prunes those beyond [`SERVICE_VERSIONS`].

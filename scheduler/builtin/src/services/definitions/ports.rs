@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use shoal_api::{ServiceRefusal, ServiceSpec};
 
-use super::Definitions;
-use crate::services::ServiceChange;
+use crate::services::{Definitions, ServiceChange};
 
 /// The range of assigned service ports. Source: Marathon's `local_port_min` and `local_port_max`. Marathon's range ends
 /// at 20000; ours is larger, so that more than 10,000 services can have a port each.

@@ -8,9 +8,8 @@ use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_ledger::records::{Record, Records};
 
-use super::Definitions;
 use crate::limits::SECRET_FALLBACKS;
-use crate::services::ServiceRow;
+use crate::services::{Definitions, ServiceRow};
 
 /// Exists while a service rotates a secret, and after a failure until the secret is set again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

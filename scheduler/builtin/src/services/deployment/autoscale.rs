@@ -62,7 +62,7 @@ impl Services {
     }
 
     /// Records measurements, and scales the services whose stabilization window has passed.
-    pub(crate) fn measured(
+    pub(crate) fn autoscale(
         &mut self,
         all: Vec<Measurement>,
         now: Context<'_>,
@@ -106,7 +106,7 @@ impl Services {
             };
             self.scales.insert(service, row);
             if let Some(resized) = resized {
-                self.give(service, resized.to, now, out);
+                self.set_count(service, resized.to, now, out);
             }
         }
     }
@@ -117,7 +117,7 @@ impl Services {
     }
 
     /// Sets the instance count of a service without a deployment.
-    pub(super) fn give(
+    pub(super) fn set_count(
         &mut self,
         service: u64,
         count: u32,
@@ -142,7 +142,7 @@ impl Services {
             }
             row.spec = spec;
         });
-        self.settle(service, now, out);
+        self.reconcile(service, now, out);
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     use crate::services::tests::{World, id, spec};
     use crate::services::{Others, ServiceChange, ServicesCommand, Wanted};
 
-    const LOOK: Duration = Duration::from_secs(10);
+    const INTERVAL: Duration = Duration::from_secs(10);
 
     fn scaled(instances: u32, config: u64) -> ServiceSpec {
         let scaling = Scaling {
@@ -212,10 +212,10 @@ mod tests {
         row.spec.instances
     }
 
-    /// Recommends `instances` in `looks` measurements, and returns the resulting count.
-    fn need(world: &mut World, instances: u64, looks: u32) -> u32 {
-        for _ in 0..looks {
-            world.pass(LOOK);
+    /// Recommends `instances` in `samples` measurements, and returns the resulting count.
+    fn need(world: &mut World, instances: u64, samples: u32) -> u32 {
+        for _ in 0..samples {
+            world.pass(INTERVAL);
             let row = world.services.service(&id("/web")).unwrap();
             let need = instances * 1000;
             let measurement = Measurement {
@@ -234,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn a_service_grows_and_shrinks_calmly() {
+    fn a_service_scales_only_after_its_stabilization_window() {
         let mut world = World::new(4);
         set(&mut world, Wanted::Spec(Box::new(scaled(1, 1))));
         world.place();
         assert_eq!(count(&world), 2, "there is a floor");
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         assert_eq!(need(&mut world, 3, 6), 2);
-        assert_eq!(need(&mut world, 2, 1), 2, "it was over for a moment");
+        assert_eq!(need(&mut world, 2, 1), 2, "the window restarts");
         assert_eq!(need(&mut world, 9, 6), 2);
         // After a whole window, it scales to the most conservative recommendation.
         assert_eq!(need(&mut world, 3, 1), 3);
@@ -253,15 +253,15 @@ mod tests {
         let resized = world.services.scale(row.number).unwrap().changed.unwrap();
         assert_eq!((resized.from, resized.to), (9, 4));
         let versions = world.services.versions(&id("/web")).count();
-        assert_eq!(versions, 1, "no version is left behind");
+        assert_eq!(versions, 1, "autoscaling creates no version");
     }
 
     #[test]
-    fn what_a_service_gave_itself_outlives_new_definitions() {
+    fn an_autoscaled_count_survives_an_update() {
         let mut world = World::new(4);
         set(&mut world, Wanted::Spec(Box::new(scaled(2, 1))));
         world.place();
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         assert_eq!(need(&mut world, 4, 7), 4);
         // It does not scale during a deployment.
         set(&mut world, Wanted::Kept(Box::new(scaled(2, 2))));
@@ -269,7 +269,7 @@ mod tests {
         let row = world.services.service(&id("/web")).unwrap();
         let (service, version) = (row.number, row.version);
         for _ in 0..9 {
-            world.pass(LOOK);
+            world.pass(INTERVAL);
             let measured = vec![Measured::Need {
                 least: 8_000,
                 most: 8_000,
@@ -284,18 +284,18 @@ mod tests {
         }
         assert!(world.services.scale(service).unwrap().leaning.is_none());
         while !world.place().is_empty() {}
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         // An explicit count applies within the bounds, and 0 suspends the service.
         set(&mut world, Wanted::Spec(Box::new(scaled(3, 2))));
         assert_eq!(count(&world), 3);
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         set(&mut world, Wanted::Spec(Box::new(scaled(0, 2))));
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         assert_eq!(need(&mut world, 8, 9), 0);
         set(&mut world, Wanted::Kept(Box::new(scaled(50, 2))));
         assert_eq!(count(&world), 9);
         world.place();
-        world.pass(LOOK);
+        world.pass(INTERVAL);
         set(&mut world, Wanted::Nothing);
         assert!(world.services.scale(service).is_none());
     }

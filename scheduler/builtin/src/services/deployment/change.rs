@@ -12,7 +12,7 @@ use super::too_many;
 use crate::limits::{DEPLOYMENT_SHOWN, GROUPS, SERVICE_INSTANCES, SERVICES};
 use crate::reasons::reason;
 use crate::services::counters::Counter;
-use crate::services::instances::indexes::partial::Reach;
+use crate::services::instances::indexes::partial::Scope;
 use crate::services::row::RootRow;
 use crate::services::sites::check_exclusive;
 use crate::services::volumes::resize;
@@ -22,28 +22,28 @@ use crate::services::{
 };
 
 /// The changes of one deployment.
-pub(crate) struct Order {
+pub(crate) struct ChangeSet {
     pub(super) changes: Vec<ServiceChange>,
     pub(super) groups: Vec<GroupChange>,
     pub(super) others: Others,
     /// The reason, if this is a rollback.
     pub(super) undoes: Option<Arc<str>>,
-    pub(crate) reach: Reach,
+    pub(crate) scope: Scope,
 }
 
-impl Order {
+impl ChangeSet {
     /// A user's change of all instances.
     pub(crate) fn new(
         changes: Vec<ServiceChange>,
         groups: Vec<GroupChange>,
         others: Others,
-    ) -> Order {
-        Order {
+    ) -> ChangeSet {
+        ChangeSet {
             changes,
             groups,
             others,
             undoes: None,
-            reach: Reach::All,
+            scope: Scope::All,
         }
     }
 }
@@ -58,16 +58,16 @@ impl Services {
     pub(crate) fn change(
         &mut self,
         now: Context<'_>,
-        order: Order,
+        set: ChangeSet,
         out: &mut Vec<Consequence>,
     ) -> Result<Deployed, ServiceRefusal> {
-        let Order {
+        let ChangeSet {
             mut changes,
             groups,
             others,
             undoes,
-            reach,
-        } = order;
+            scope,
+        } = set;
         self.count(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
         self.definitions.check_site_sizes(&changes)?;
@@ -90,13 +90,13 @@ impl Services {
             (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
         });
         let before: Vec<_> = before.collect();
-        let were = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
+        let versions = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
         let actions = self.write_changes(version, changes, &layers, now, out);
-        self.limit_updates(&before, &reach, undoes.is_some());
-        let ids: Vec<ServiceId> = were.iter().map(|(id, _)| id.clone()).collect();
+        self.limit_updates(&before, &scope, undoes.is_some());
+        let ids: Vec<ServiceId> = versions.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.definitions.write_groups(version, &ids, groups);
         let root = RootRow {
-            services: were,
+            services: versions,
             groups: groups.clone(),
         };
         self.definitions.store_root(version, root);
@@ -225,8 +225,8 @@ impl Services {
         let left = |row: &ServiceRow| match self.holds_orphans(row)
             && !level2::overlooks_held_orphans(level)
         {
-            true => Left::Older,
-            false => Left::of(self, row),
+            true => Remaining::Outdated,
+            false => Remaining::of(self, row),
         };
         let known = known.map(|row| (row.number, row.spec.config, left(row)));
         match (wanted, known) {
@@ -236,24 +236,26 @@ impl Services {
                 act(Phase::Layer(layer), ActionKind::Scale, &service, number);
             }
             (Wanted::Spec(spec) | Wanted::Kept(spec), Some((number, config, left))) => {
-                let renewal = match spec.config == config {
-                    true => Renewal::None,
-                    false => Renewal::All,
+                let replace = match spec.config == config {
+                    true => Replace::None,
+                    false => Replace::All,
                 };
-                let kind = match (renewal, left) {
+                let kind = match (replace, left) {
                     // Replace the instances that a cancelled deployment left outdated, and keep those that it updated.
-                    (Renewal::All, _) | (Renewal::None, Left::Older) => Some(ActionKind::Restart),
-                    (Renewal::None, Left::Count(count)) => {
+                    (Replace::All, _) | (Replace::None, Remaining::Outdated) => {
+                        Some(ActionKind::Restart)
+                    }
+                    (Replace::None, Remaining::Count(count)) => {
                         (count != spec.instances).then_some(ActionKind::Scale)
                     }
                 };
-                self.redefine(&service, version, Some(Arc::new(*spec)), renewal);
+                self.redefine(&service, version, Some(Arc::new(*spec)), replace);
                 if let Some(kind) = kind {
                     act(Phase::Layer(layer), kind, &service, number);
                 }
             }
             (Wanted::Restart, Some((number, ..))) => {
-                self.redefine(&service, version, None, Renewal::All);
+                self.redefine(&service, version, None, Replace::All);
                 act(Phase::Layer(layer), ActionKind::Restart, &service, number);
             }
             (Wanted::Nothing, Some((number, ..))) => {
@@ -305,7 +307,7 @@ impl Services {
         id: &ServiceId,
         version: Timestamp,
         spec: Option<Arc<ServiceSpec>>,
-        renewal: Renewal,
+        replace: Replace,
     ) {
         let is_restart = spec.is_none();
         // As under Docker, a restart also starts the instances that have exited.
@@ -318,10 +320,10 @@ impl Services {
             if row.spec.instances != spec.instances {
                 row.scaled = version;
             }
-            if renewal == Renewal::All {
+            if replace == Replace::All {
                 // Instances that already run this configuration count as up to date.
-                let there = row.goal.time_of(spec.config).filter(|_| !is_restart);
-                row.configured = there.unwrap_or(version);
+                let existing = row.goal.time_of(spec.config).filter(|_| !is_restart);
+                row.configured = existing.unwrap_or(version);
             }
             if row.goal.spec.config == spec.config {
                 row.goal.spec = Arc::clone(&spec);
@@ -350,7 +352,7 @@ impl Services {
             .instances_of(number)
             .filter(|(_, it)| layer == 0 || it.placed().is_none());
         for instance in Vec::from_iter(due.map(|(one, _)| one)) {
-            self.end(instance, out);
+            self.stop(instance, out);
         }
         self.volumes.retire_homes(number, out);
         self.remove_orphans(id, number, out);
@@ -376,19 +378,21 @@ impl Services {
         for service in Vec::from_iter(step.iter().map(|it| it.number)) {
             self.end_verification(service, *now);
         }
-        let told = self.deployments.update(&deployment.0, |row| {
-            let told = row.tell(deployment.0, Turn::Failed);
+        let event = self.deployments.update(&deployment.0, |row| {
+            let event = row.event(deployment.0, Turn::Failed);
             row.done = Done::Failed(why);
             row.groups = Vec::new();
-            (told, std::mem::take(&mut row.before))
+            (event, std::mem::take(&mut row.before))
         });
-        let Some((told, touched)) = told else { return };
+        let Some((event, touched)) = event else {
+            return;
+        };
         self.gates.remove_deployment(deployment);
         for (service, _) in &touched {
             self.definitions
                 .update(service, |row| row.goal.pace = Pace::Held);
         }
-        out.push(told);
+        out.push(event);
         self.deployments.prune();
     }
 
@@ -412,15 +416,15 @@ impl Services {
             let lost = lost.and_then(|row| row.placed()?.lost);
             match lost.filter(|_| scale == Scale::Wipe) {
                 // The agent may never return, and the replacement does not need its volumes.
-                Some(_) => self.forget(*instance, out),
-                None => self.end(*instance, out),
+                Some(_) => self.expunge(*instance, out),
+                None => self.stop(*instance, out),
             }
         }
         let mut changes = Vec::new();
         for of_one in known.chunk_by(|a, b| a.service == b.service) {
             let service = of_one[0].service;
             match scale {
-                Scale::Keep | Scale::Wipe => self.settle(service, now, out),
+                Scale::Keep | Scale::Wipe => self.reconcile(service, now, out),
                 Scale::Down => {
                     let Some((id, row)) = self.service_of(of_one[0]) else {
                         continue;
@@ -439,20 +443,20 @@ impl Services {
             true => None,
             // A scale-down exceeds no limit.
             false => {
-                let order = Order::new(changes, Vec::new(), Others::Cancel);
-                self.change(now, order, out).ok()
+                let set = ChangeSet::new(changes, Vec::new(), Others::Cancel);
+                self.change(now, set, out).ok()
             }
         }
     }
 
     /// Marks a deployment as successful.
     pub(super) fn succeed(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let told = self.deployments.update(&number, |row| {
+        let event = self.deployments.update(&number, |row| {
             row.done = Done::Now;
-            (row.began, row.tell(number, Turn::Succeeded))
+            (row.began, row.event(number, Turn::Succeeded))
         });
-        let Some((began, told)) = told else { return };
-        out.push(told);
+        let Some((began, event)) = event else { return };
+        out.push(event);
         self.gates.remove_deployment(DeploymentId(number));
         self.release_layers(number);
         let until = began + DEPLOYMENT_SHOWN;
@@ -540,34 +544,34 @@ impl Services {
             if row.spec.kind != ServiceKind::Everywhere || row.spec.instances == 0 || count == 0 {
                 continue;
             }
-            self.give(service, count, now, out);
+            self.set_count(service, count, now, out);
         }
     }
 }
 
 /// What an earlier deployment left to do.
-enum Left {
+enum Remaining {
     /// Outdated instances remain.
-    Older,
+    Outdated,
     /// No instance is outdated, and the goal covers this count.
     Count(u32),
 }
 
-impl Left {
-    fn of(services: &Services, row: &ServiceRow) -> Left {
+impl Remaining {
+    fn of(services: &Services, row: &ServiceRow) -> Remaining {
         match row.goal.configured != row.configured
             || row.goal.former.is_some()
             || services.indexes.awaits_retry(row)
         {
-            true => Left::Older,
-            false => Left::Count(services.indexes.covered(row)),
+            true => Remaining::Outdated,
+            false => Remaining::Count(services.indexes.covered(row)),
         }
     }
 }
 
 /// Which instances a change replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Renewal {
+enum Replace {
     None,
     All,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::ServiceRefusal;
 use shoal_api::service::{Deployed, DeploymentId};
 
-use super::change::Order;
+use super::change::ChangeSet;
 use crate::reasons::reason;
 use crate::services::compat::level1;
 use crate::services::{
@@ -51,7 +51,7 @@ impl Services {
                 );
                 Ok(())
             }
-            Steer::Resume if !is_paused && !self.waits_for_word(deployment) => {
+            Steer::Resume if !is_paused && !self.awaits_promotion(deployment) => {
                 let why = Arc::from("goes on by itself");
                 Err(ServiceRefusal::NotSo(deployment, why))
             }
@@ -63,13 +63,14 @@ impl Services {
     }
 
     /// Whether a deployment has completed a canary step and waits for promotion.
-    pub fn waits_for_word(&self, deployment: DeploymentId) -> bool {
+    pub fn awaits_promotion(&self, deployment: DeploymentId) -> bool {
         let step = self.deployments.step(deployment.0);
-        step.iter().any(|action| self.is_at_stop(action.number))
+        step.iter()
+            .any(|action| self.is_at_canary_step(action.number))
     }
 
     /// Whether all canaries of a service's current step are serving, and more instances remain to update.
-    pub fn is_at_stop(&self, service: u64) -> bool {
+    pub fn is_at_canary_step(&self, service: u64) -> bool {
         let Some(row) = self.numbered(service) else {
             return false;
         };
@@ -79,11 +80,11 @@ impl Services {
             Pace::Upto(count) if count < instances => count,
             Pace::Upto(_) | Pace::Goes | Pace::Held => return false,
         };
-        self.proved(service) >= count
+        self.serving_newest(service) >= count
     }
 
     /// The number of serving instances of the goal's configuration.
-    pub(crate) fn proved(&self, service: u64) -> u32 {
+    pub(crate) fn serving_newest(&self, service: u64) -> u32 {
         let Some(row) = self.numbered(service) else {
             return 0;
         };
@@ -113,7 +114,7 @@ impl Services {
                     row.goal.pace = Pace::Upto(count);
                 }
             });
-            self.keep(action.number, now, out);
+            self.converge(action.number, now, out);
         }
     }
 
@@ -136,7 +137,7 @@ impl Services {
                 continue;
             }
             self.clear_index_delays(action.number, now.time);
-            let proved = self.proved(action.number);
+            let proved = self.serving_newest(action.number);
             self.definitions.update(&action.service, |row| {
                 if row.number == action.number {
                     let goal = &mut row.goal;
@@ -147,8 +148,8 @@ impl Services {
                     row.delay = Delay::default();
                 }
             });
-            self.remind_of_limit(action.number);
-            self.keep(action.number, now, out);
+            self.set_update_timers(action.number);
+            self.converge(action.number, now, out);
         }
         self.advance(deployment, now, out);
     }
@@ -182,7 +183,7 @@ impl Services {
     }
 
     /// Schedules reconciliations at the deadline of an update, and at the end of its watch time.
-    pub(crate) fn remind_of_limit(&mut self, service: u64) {
+    pub(crate) fn set_update_timers(&mut self, service: u64) {
         let goal = self.lookup(service).map(|(_, row)| &row.goal);
         let end = goal.and_then(|goal| Some(goal.since + goal.spec.trial.limit?));
         // Instances that an earlier deployment started may not have served for the watch time yet.
@@ -193,9 +194,9 @@ impl Services {
     }
 
     /// Rolls back or pauses the update of a service if it has too many failures or has missed its deadline.
-    pub(crate) fn judge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+    pub(crate) fn evaluate(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         if self.gates.is_closed(service) {
-            return self.judge_gate(service, now, out);
+            return self.evaluate_gate(service, now, out);
         }
         let Some((id, row)) = self.lookup(service) else {
             return;
@@ -209,7 +210,7 @@ impl Services {
             .limit
             .is_some_and(|limit| goal.since + limit <= now.time);
         if !is_late && !has_failed(ActionKind::Restart) {
-            return self.halt(service, now, out);
+            return self.pause_if_exhausted(service, now, out);
         }
         let judged = self.deployments.running().find_map(|(number, row)| {
             let is_judged = row.paused.is_none() && row.undoes.is_none();
@@ -218,9 +219,9 @@ impl Services {
             Some((*number, has_failed(action?.kind)))
         });
         let Some((number, failed)) = judged.filter(|(.., failed)| *failed || is_late) else {
-            return self.halt(service, now, out);
+            return self.pause_if_exhausted(service, now, out);
         };
-        if !failed && (self.is_at_stop(service) || self.all_serve(service, now)) {
+        if !failed && (self.is_at_canary_step(service) || self.all_serve(service, now)) {
             return;
         }
         let is_brief = level1::keeps_no_history(now.level);
@@ -272,13 +273,13 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         if !level1::rolls_back_to_unfinished(now.level) {
-            self.aim_rollback(number);
+            self.retarget_rollback(number);
         }
         if let Some(lost) = crate::extension::protection::lost_by_revert(self, DeploymentId(number))
         {
             return self.pause(number, format!("{why}; a rollback {lost}").into(), now, out);
         }
-        let why = self.spare_data(number, why, *now);
+        let why = self.protect_data(number, why, *now);
         match self.revert(now, number, Arc::clone(&why), Created::Keep, out) {
             Ok(_) if level1::keeps_no_history(now.level) => {}
             Ok(rollback) => self.record_rollback(rollback.deployment),
@@ -300,7 +301,7 @@ impl Services {
     }
 
     /// Pauses the deployment of a service that has reached its restart limit.
-    fn halt(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+    fn pause_if_exhausted(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let found = self.lookup(service);
         let Some((id, row)) =
             found.filter(|(_, row)| row.delay.is_for_ever() || self.is_stalled(row))
@@ -352,7 +353,7 @@ impl Services {
             Cancel::Revert if self.is_revertible_restart(deployment, now.level) => {
                 // A refusal must change nothing.
                 let mut reverted = self.clone();
-                reverted.aim_rollback(deployment.0);
+                reverted.retarget_rollback(deployment.0);
                 let rollback = reverted.revert(now, deployment.0, why, Created::Remove, out)?;
                 *self = reverted;
                 Ok(Some(rollback))
@@ -388,9 +389,9 @@ impl Services {
                 wanted,
             })
         });
-        let order = Order {
+        let order = ChangeSet {
             undoes: Some(why),
-            ..Order::new(changes.collect(), groups.to_vec(), Others::Cancel)
+            ..ChangeSet::new(changes.collect(), groups.to_vec(), Others::Cancel)
         };
         self.change(now, order, out)
     }
@@ -411,7 +412,7 @@ mod tests {
     const WATCH: Duration = Duration::from_secs(10);
 
     #[test]
-    fn what_is_slow_to_end_makes_nothing_late() {
+    fn a_slow_shutdown_does_not_miss_the_deadline() {
         let mut world = World::new(2);
         let with = |instances| ServiceSpec {
             trial: Trial {
@@ -446,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn who_never_changed_stays_when_an_update_is_undone() {
+    fn a_rollback_keeps_the_instances_that_were_not_updated() {
         let with = |config| ServiceSpec {
             trial: Trial {
                 stops: vec![Share::Count(1)],
@@ -512,9 +513,9 @@ mod tests {
             world.pass(WATCH / 2);
             assert!(
                 world.place().is_empty(),
-                "the last ones have to prove themselves"
+                "the previous batch is within its watch time"
             );
-            assert!(!world.services.waits_for_word(deployment));
+            assert!(!world.services.awaits_promotion(deployment));
             world.pass(WATCH / 2);
         }
         assert!(!world.services.deployment(deployment).unwrap().runs());

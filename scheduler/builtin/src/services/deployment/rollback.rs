@@ -86,7 +86,10 @@ impl Services {
         let is_failing = |row: &ServiceRow| {
             let goal = &row.goal;
             // An update with more working instances than failures is still making progress.
-            let serving = goal.former.as_ref().map_or(0, |_| self.proved(row.number));
+            let serving = goal
+                .former
+                .as_ref()
+                .map_or(0, |_| self.serving_newest(row.number));
             goal.failures > serving || self.is_paused_at_gate(row.number)
         };
         let is_replaceable = |id: &DeploymentId| {
@@ -152,7 +155,7 @@ impl Services {
     }
 
     /// Keeps a rollback from running one-shots, and adds to its reason that volumes keep their contents.
-    pub(super) fn spare_data(&mut self, number: u64, why: Arc<str>, now: Moment) -> Arc<str> {
+    pub(super) fn protect_data(&mut self, number: u64, why: Arc<str>, now: Moment) -> Arc<str> {
         let mut has_written = false;
         self.deployments.update(&number, |deployment| {
             for (id, before) in &mut deployment.before {
@@ -175,7 +178,7 @@ impl Services {
 
     /// Makes a rollback of this deployment restore what each service last ran in full. The definition before the
     /// deployment differs from that if the deployment superseded an unfinished update, or is a restart.
-    pub(super) fn aim_rollback(&mut self, number: u64) {
+    pub(super) fn retarget_rollback(&mut self, number: u64) {
         let Some(deployment) = self.deployments.get(&number) else {
             return;
         };

@@ -40,21 +40,21 @@ impl Services {
             .map_or(0, |row| self.indexes.unfinished(row));
         self.definitions.update(&action.service, |row| {
             if row.number == action.number {
-                aim(row, action.kind, instances, now.time);
+                set_goal(row, action.kind, instances, now.time);
             }
         });
         if !level1::counts_instances(now.level) {
             self.sync_agents(action.number, now, out);
         }
         self.definitions.update(&action.service, |row| {
-            let first = first_stop(row, action.kind).filter(|_| is_judged);
+            let first = first_canary_step(row, action.kind).filter(|_| is_judged);
             if let Some(first) = first.filter(|_| row.number == action.number) {
                 row.goal.pace = Pace::Upto(first);
             }
         });
         self.begin_verification(number, action, now);
-        self.remind_of_limit(action.number);
-        self.keep(action.number, now, out);
+        self.set_update_timers(action.number);
+        self.converge(action.number, now, out);
     }
 
     /// Advances a deployment past all steps that are done.
@@ -74,13 +74,13 @@ impl Services {
             if !step.all(|action| self.is_done(action, now)) {
                 return;
             }
-            let told = self.deployments.update(&number, |row| {
-                let (told, step) = (row.tell(number, Turn::StepDone), row.step().to_vec());
+            let event = self.deployments.update(&number, |row| {
+                let (event, step) = (row.event(number, Turn::StepDone), row.step().to_vec());
                 row.current += 1;
-                (told, step)
+                (event, step)
             });
-            let Some((told, step)) = told else { return };
-            out.push(told);
+            let Some((event, step)) = event else { return };
+            out.push(event);
             for action in step {
                 self.finish_action(&action, now, out);
             }
@@ -102,7 +102,7 @@ impl Services {
             self.definitions.complete_release(&action.service);
             self.finish_update(&action.service);
             self.sync_agents(action.number, now, out);
-            self.keep(action.number, now, out);
+            self.converge(action.number, now, out);
         }
     }
 
@@ -142,7 +142,7 @@ impl Services {
 }
 
 /// Makes the newest definition the goal, and selects the former definition.
-fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
+fn set_goal(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
     let old = &row.goal;
     let former = match kind {
         ActionKind::Restart => {
@@ -180,7 +180,7 @@ fn aim(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant) {
 
 /// The size of the first canary step or batch. A new or scaled service has none, as there is nothing to compare with.
 /// Neither has a rollback, whose target is known to work.
-fn first_stop(row: &ServiceRow, kind: ActionKind) -> Option<u32> {
+fn first_canary_step(row: &ServiceRow, kind: ActionKind) -> Option<u32> {
     let is_update = row.goal.former.is_some() && !row.goal.goes_back();
     let replaces = kind == ActionKind::Restart && is_update && !row.goal.spec.is_indexed_batch();
     let trial = &row.goal.spec.trial;

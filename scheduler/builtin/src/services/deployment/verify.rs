@@ -206,7 +206,7 @@ impl Services {
                     .update(&service, |it| it.0.paths = result.baseline)
             }
         }
-        self.settle(service, now, out);
+        self.reconcile(service, now, out);
     }
 
     /// Lets the instances of a service count without probes.

@@ -47,18 +47,18 @@ impl ContainerRow {
     }
 
     /// Applies a status update. Returns whether the state changed.
-    fn hear(&mut self, seen: &Seen<'_>, now: Timestamp) -> bool {
+    fn apply(&mut self, seen: &Seen<'_>, now: Timestamp) -> bool {
         self.healthy = seen.findings.healthy;
         if seen.state == TaskState::Running {
             self.started = self.started.or(Some(now));
         }
-        let is_other = self.state != seen.state;
-        if is_other {
+        let has_changed = self.state != seen.state;
+        if has_changed {
             self.state = seen.state;
             self.since = now;
             self.message = Arc::clone(seen.message);
         }
-        is_other
+        has_changed
     }
 
     /// The container with the lowest rank determines the state of the pod.
@@ -144,15 +144,15 @@ impl Placed {
     /// Whether all containers with health checks are healthy. A finished container counts as healthy.
     fn all_healthy(&self) -> Option<bool> {
         let checked = self.containers.iter().filter(|one| one.health.is_some());
-        let said = checked.map(|one| match one.state == TaskState::Finished {
+        let results = checked.map(|one| match one.state == TaskState::Finished {
             true => Some(true),
             false => one.healthy,
         });
-        let said: Vec<Option<bool>> = said.collect();
-        if said.contains(&Some(false)) {
+        let results: Vec<Option<bool>> = results.collect();
+        if results.contains(&Some(false)) {
             return Some(false);
         }
-        (!said.is_empty() && !said.contains(&None)).then_some(true)
+        (!results.is_empty() && !results.contains(&None)).then_some(true)
     }
 }
 
@@ -172,10 +172,10 @@ impl Services {
         let Some(at) = placed.container_of(seen.task) else {
             return false;
         };
-        if placed.containers[at].hear(seen, now.wall) {
+        if placed.containers[at].apply(seen, now.wall) {
             let (part, service) = (placed.part(Some(at)), ServiceId::of_task(seen.task));
             let what = (Heard::State(seen.state), seen.message);
-            self.tell_of_part((id, part), placed, what, service, out);
+            self.emit_for_task((id, part), placed, what, service, out);
         }
         let ((mut cause, mut state), mut healthy) = (placed.whole(), placed.all_healthy());
         // The readiness check runs in the main container. An orphan may list its containers in another order.
@@ -217,12 +217,12 @@ impl Services {
             networks: seen.networks,
         };
         if state.is_terminal() {
-            self.ended(id, &row, &whole, now, out);
+            self.on_terminal(id, &row, &whole, now, out);
             return true;
         }
         let restarts = !is_main && rules.restart_sidecars.is_some();
         let is_counted = restarts && self.count_sidecar_exit(id, &row, seen, now);
-        self.changed(id, placed, &whole, now, out) || is_counted
+        self.on_progress(id, placed, &whole, now, out) || is_counted
     }
 
     /// During an update, the exit of a new instance's sidecar counts as a failure. Returns whether `seen` is one.
@@ -313,25 +313,25 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_is_there_as_a_whole_and_ends_as_a_whole() {
+    fn a_pod_runs_and_fails_as_one_instance() {
         let mut world = World::new(2);
         set(&mut world, pod(1, 1)).unwrap();
         let tasks = world.place();
         assert_eq!(tasks.len(), 2, "{tasks:?}");
         assert_eq!(states(&world), [Some(TaskState::Running)]);
         // A container that finishes does not affect the others.
-        world.hear(&tasks[0], TaskState::Finished);
+        world.status(&tasks[0], TaskState::Finished);
         assert_eq!(states(&world), [Some(TaskState::Running)]);
-        world.hear(&tasks[1], TaskState::Failed);
-        assert_eq!(states(&world), [None], "another one waits");
+        world.status(&tasks[1], TaskState::Failed);
+        assert_eq!(states(&world), [None], "a replacement is pending");
         let row = world.services.service(&id("/web")).unwrap();
         assert_eq!(row.failure.as_ref().unwrap().task, tasks[1]);
         world.pass(Duration::from_secs(1));
         let tasks = world.place();
-        world.hear(&tasks[0], TaskState::Failed);
+        world.status(&tasks[0], TaskState::Failed);
         assert_eq!(states(&world), [Some(TaskState::Killing)]);
-        world.hear(&tasks[1], TaskState::Unreachable);
-        assert_eq!(states(&world), [None], "it is given up");
+        world.status(&tasks[1], TaskState::Unreachable);
+        assert_eq!(states(&world), [None], "the instance is expunged");
     }
 
     #[test]
@@ -349,7 +349,7 @@ mod tests {
         let all = world.services.instances_of(row.number);
         let all: Vec<Timestamp> = all.map(|(_, one)| one.configured).collect();
         assert_eq!(all, [row.configured; 2]);
-        assert_eq!(row.spec.ports[0].port, 0, "nobody else's port is taken");
+        assert_eq!(row.spec.ports[0].port, 0, "a pod gets no service port");
         world.pass(Duration::from_secs(2));
         let refused = set(&mut world, spec(2, 3)).unwrap_err();
         assert_eq!(refused, ServiceRefusal::OtherKind(id("/web")));

@@ -12,7 +12,7 @@ use crate::services::{Consequence, Fate, Heard, Moment, Seen, Services};
 
 impl Services {
     /// Records a health check result. Agents report every failure, but only the first success in a row.
-    pub fn examined(
+    pub fn record_health(
         &mut self,
         id: InstanceId,
         seen: &Seen<'_>,
@@ -38,7 +38,7 @@ impl Services {
             row.cause = Arc::clone(seen.message);
             row.failures = row.failures.saturating_add(1);
             let what = (Heard::CheckFailed, seen.message);
-            self.tell_of_part((id, placed.part(container)), placed, what, None, out);
+            self.emit_for_task((id, placed.part(container)), placed, what, None, out);
         }
         let Some(at) = container else {
             self.instances.set_health(id, row);
@@ -49,7 +49,7 @@ impl Services {
     }
 
     /// The reason for a kill, if failed health checks caused it. The agent reports only how the process exited.
-    pub fn condemned(
+    pub fn health_kill_reason(
         &self,
         id: InstanceId,
         seen: &Seen<'_>,
@@ -80,7 +80,7 @@ impl Services {
             return None;
         }
         let what = (Heard::Condemned, &row.cause);
-        self.tell_of_part((id, placed.part(container)), placed, what, None, out);
+        self.emit_for_task((id, placed.part(container)), placed, what, None, out);
         // Source: Marathon.
         let why = "Task was killed since health check failed. Reason: ";
         Some(Arc::from(format!("{why}{}", row.cause)))

@@ -38,7 +38,7 @@ impl Services {
     ) {
         if let Some(placed) = self.instances.placed(instance) {
             let what = (Heard::Migration(event), &Arc::from(message));
-            self.tell_of(instance, placed, what, None, out);
+            self.emit(instance, placed, what, None, out);
         }
     }
 
@@ -51,7 +51,7 @@ impl Services {
         placed.host = Arc::clone(host);
         let message = Arc::from("the address of its agent changed");
         let what = (Heard::State(placed.state), &message);
-        self.tell_of(instance, &placed, what, None, out);
+        self.emit(instance, &placed, what, None, out);
         self.instances.update_placed(instance, |it| *it = placed);
     }
 }

@@ -15,7 +15,7 @@ use super::{Consequence, Placed, Services};
 
 impl Services {
     /// Kills the tasks of a placed instance, or removes a pending one.
-    pub(super) fn end(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
+    pub(super) fn stop(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
         let Some(row) = self.instances.get(&id) else {
             return;
         };
@@ -34,8 +34,8 @@ impl Services {
     }
 
     /// Kills and removes an instance without waiting for its terminal status.
-    pub(super) fn forget(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
-        self.end(id, out);
+    pub(super) fn expunge(&mut self, id: InstanceId, out: &mut Vec<Consequence>) {
+        self.stop(id, out);
         self.instances.remove(id);
         self.volumes.vacate(id, out);
     }

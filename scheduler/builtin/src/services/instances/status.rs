@@ -97,7 +97,7 @@ impl Services {
             networks: Vec::new(),
         };
         let what = (Heard::State(TaskState::Staging), &Arc::from(""));
-        self.tell_of(id, &placed, what, None, out);
+        self.emit(id, &placed, what, None, out);
         self.instances.place(id, placed);
     }
 
@@ -109,7 +109,7 @@ impl Services {
     }
 
     /// Emits an event about a placed instance. `service` is the path to use if the service has been removed.
-    pub(super) fn tell_of(
+    pub(super) fn emit(
         &self,
         id: InstanceId,
         placed: &Placed,
@@ -121,11 +121,11 @@ impl Services {
             true => Part::Alone,
             false => Part::Pod,
         };
-        self.tell_of_part((id, part), placed, what, service, out);
+        self.emit_for_task((id, part), placed, what, service, out);
     }
 
     /// Emits an event about one task of a placed instance.
-    pub(super) fn tell_of_part(
+    pub(super) fn emit_for_task(
         &self,
         (id, part): (InstanceId, Part),
         placed: &Placed,
@@ -188,11 +188,11 @@ impl Services {
             // The offer was gone before the launch, so the instance stays pending.
             Some(row) if seen.state == TaskState::Dropped && row.placed().is_none() => false,
             Some(row) if seen.state.is_terminal() => {
-                self.ended(id, &row, seen, now, out);
+                self.on_terminal(id, &row, seen, now, out);
                 true
             }
             Some(row) => match row.stage {
-                Stage::Placed(placed) => self.changed(id, *placed, seen, now, out),
+                Stage::Placed(placed) => self.on_progress(id, *placed, seen, now, out),
                 Stage::Waiting { .. } => false,
             },
         }
@@ -219,7 +219,7 @@ impl Services {
         }
     }
 
-    pub(super) fn changed(
+    pub(super) fn on_progress(
         &mut self,
         id: InstanceId,
         mut placed: Placed,
@@ -268,11 +268,11 @@ impl Services {
         }
         if placed.state != was.state {
             let what = (Heard::State(placed.state), seen.message);
-            self.tell_of(id, &placed, what, None, out);
+            self.emit(id, &placed, what, None, out);
         }
         if let Some(healthy) = placed.healthy.filter(|_| placed.healthy != was.healthy) {
             let what = (Heard::Health { healthy }, seen.message);
-            self.tell_of(id, &placed, what, None, out);
+            self.emit(id, &placed, what, None, out);
         }
         // A task that is still starting does not affect reconciliation.
         let matters = placed.state == TaskState::Running || placed.lost != was.lost;
@@ -283,7 +283,7 @@ impl Services {
         matters
     }
 
-    pub(super) fn ended(
+    pub(super) fn on_terminal(
         &mut self,
         id: InstanceId,
         row: &InstanceRow,
@@ -293,7 +293,7 @@ impl Services {
     ) {
         if let Some(placed) = row.placed() {
             let what = (Heard::State(seen.state), seen.message);
-            self.tell_of(id, placed, what, ServiceId::of_task(seen.task), out);
+            self.emit(id, placed, what, ServiceId::of_task(seen.task), out);
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);
         if now.plants.has(Plant::ForgetVolumeIndex)
@@ -307,23 +307,28 @@ impl Services {
         let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
         if was_wanted && is_done && seen.state == TaskState::Finished {
-            self.retire((id, index), row, now);
+            self.on_finished((id, index), row, now);
             return;
         }
         // A killed instance is replaced without backoff. It counts as a failure only if it was unhealthy.
-        let was_ill = seen.findings.healthy == Some(false);
-        if was_wanted && (seen.state != TaskState::Killed || was_ill) {
+        let was_unhealthy = seen.findings.healthy == Some(false);
+        if was_wanted && (seen.state != TaskState::Killed || was_unhealthy) {
             if seen.is_own_failure(now)
                 && let Some((_, service)) = self.definitions.lookup(id.service)
             {
                 self.failures.record(service, row, now);
             }
-            self.failed((id, index), row, seen, now);
+            self.on_failure((id, index), row, seen, now);
         }
     }
 
     /// Lowers the instance count of a service after an instance has finished successfully.
-    fn retire(&mut self, (id, index): (InstanceId, Option<u32>), one: &InstanceRow, now: Moment) {
+    fn on_finished(
+        &mut self,
+        (id, index): (InstanceId, Option<u32>),
+        one: &InstanceRow,
+        now: Moment,
+    ) {
         let service = self.service_of(id).map(|(service, _)| service.clone());
         let Some(service) = service else { return };
         let goal = self.service(&service).map(|row| &row.goal);
@@ -347,7 +352,7 @@ impl Services {
         });
     }
 
-    fn failed(
+    fn on_failure(
         &mut self,
         (id, index): (InstanceId, Option<u32>),
         row: &InstanceRow,
@@ -414,8 +419,12 @@ impl Delay {
             return self;
         }
         // After a long time without a failure, the backoff starts again.
-        let is_calm = self.until + backoff.most <= now;
-        let wait = backoff.after(if is_calm { Duration::ZERO } else { self.wait });
+        let has_expired = self.until + backoff.most <= now;
+        let wait = backoff.after(if has_expired {
+            Duration::ZERO
+        } else {
+            self.wait
+        });
         let tries = limit
             .map(|limit| self.tries.and_one(limit, now))
             .unwrap_or_default();
@@ -456,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_given_up_until_somebody_says_more() {
+    fn the_restart_limit_pauses_a_deployment_until_it_is_resumed() {
         let mut world = World::new(2);
         let limit = Attempts {
             failures: 2,
@@ -471,7 +480,7 @@ mod tests {
         // The first failure has left the window when the second occurs.
         for wait in [61, 5, 100_000] {
             let tasks = world.claim();
-            world.hear(&tasks[0], TaskState::Failed);
+            world.status(&tasks[0], TaskState::Failed);
             world.pass(Duration::from_secs(wait));
         }
         assert!(world.claim().is_empty());
@@ -523,7 +532,7 @@ mod tests {
         let row = world.services.service(&id("/web")).unwrap();
         let (instance, _) = world.services.instances_of(row.number).next().unwrap();
         let task: Arc<str> = Arc::from(format!("{}._app.1", instance.name(&id("/web"))));
-        world.hear(&task, TaskState::Dropped);
+        world.status(&task, TaskState::Dropped);
         assert_eq!(world.place(), [task]);
     }
 
@@ -543,10 +552,10 @@ mod tests {
         });
         world.set(&[("/once", once.clone())]).unwrap();
         let never_started = world.claim();
-        world.hear(&never_started[0], TaskState::Failed);
+        world.status(&never_started[0], TaskState::Failed);
         world.pass(Duration::from_secs(5));
         let crashed = world.place();
-        world.hear(&crashed[0], TaskState::Failed);
+        world.status(&crashed[0], TaskState::Failed);
         let row = world.services.service(&id("/once")).unwrap();
         assert!(row.awaits_retry());
         let (service, known) = (id("/once"), Some(row.version));
@@ -570,7 +579,7 @@ mod tests {
         };
         let tasks = world.place();
         assert!(runs(&world));
-        world.hear(&tasks[0], TaskState::Finished);
+        world.status(&tasks[0], TaskState::Finished);
         assert!(!runs(&world));
         for (config, instances, expected) in [(1, 1, 0), (2, 1, 1), (1, 2, 2)] {
             let wanted = Wanted::Kept(Box::new(ServiceSpec {
@@ -589,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_is_done() {
+    fn a_finished_instance_is_not_replaced() {
         let mut world = World::new(2);
         let restarts = Restarts {
             finished: Finished::Done,
@@ -598,13 +607,13 @@ mod tests {
         };
         world.set(&[("/once", with(2, restarts))]).unwrap();
         let tasks = world.place();
-        world.hear(&tasks[0], TaskState::Finished);
+        world.status(&tasks[0], TaskState::Finished);
         assert!(!world.services.wants_offers(world.now.time));
-        world.hear(&tasks[1], TaskState::Failed);
+        world.status(&tasks[1], TaskState::Failed);
         world.pass(Duration::from_secs(1));
         let tasks = world.place();
-        assert_eq!(tasks.len(), 1, "who fails is not done");
-        world.hear(&tasks[0], TaskState::Finished);
+        assert_eq!(tasks.len(), 1, "a failed instance is replaced");
+        world.status(&tasks[0], TaskState::Finished);
         let row = world.services.service(&id("/once")).unwrap();
         assert_eq!((row.spec.instances, row.goal.instances), (0, 0));
         // Applying the definition again runs it again.

@@ -1,4 +1,4 @@
-//! Gives the containers of an instance Docker's hostname and environment, and the resolver of their main container.
+//! Applies Docker's rules to a launch: the hostname, the environment, the resolver and the writable layer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use shoal_api::task::Demand;
 use shoal_api::{AgentId, ServiceId, ServiceSpec, TaskSpec};
 use shoal_ledger::StateHash;
 
-use super::{Definition, fallback, in_capitals};
+use super::{Definition, env_name, fallback};
 use crate::services::INDEX_VARIABLE;
 use crate::services::volumes::layers::{Layer, containers};
 
@@ -84,7 +84,7 @@ fn default_hostname(service: &ServiceId, definition: Definition<'_>) -> Arc<str>
 /// All that the scheduler adds, except the index and `PORT_NAME`.
 fn hidden_variables(task: &TaskSpec, template: &TaskTemplate, spec: &ServiceSpec) -> Setting {
     let ports = spec.ports.iter().filter_map(|it| it.name.as_deref());
-    let ports = Vec::from_iter(ports.map(|name| format!("PORT_{}", in_capitals(name))));
+    let ports = Vec::from_iter(ports.map(|name| format!("PORT_{}", env_name(name))));
     let own = template.environment.iter().map(|(name, _)| &**name);
     let kept = BTreeSet::from_iter(
         own.chain(ports.iter().map(String::as_str))

@@ -28,7 +28,7 @@ use crate::spread::Spread;
 use fallback::Delegation;
 
 /// The default address of checks.
-const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// The environment variable that holds the index of an instance.
 pub const INDEX_VARIABLE: &str = "SHOAL_INSTANCE_INDEX";
@@ -294,7 +294,7 @@ fn task_spec(
     demands.extend(standby::demand(service, definition, ports));
     demands.extend(networks::demand(spec, ports));
     // Checks run inside the instance's network.
-    let inside = networks::all_inside(spec, ports);
+    let inside = networks::container_ports(spec, ports);
     for health in &spec.health {
         demands.push(health_check(health, &inside)?);
     }
@@ -303,7 +303,7 @@ fn task_spec(
     }
     if let Some(readiness) = &spec.readiness {
         demands.push(Demand::Check(Check {
-            probe: probe(&readiness.probe, HERE, &inside)?,
+            probe: probe(&readiness.probe, LOOPBACK, &inside)?,
             pace: readiness.pace,
         }));
     }
@@ -358,13 +358,13 @@ fn health_check(health: &ServiceHealth, ports: &[u16]) -> Option<Demand> {
 /// The informational check of an instance with these container ports.
 pub(super) fn check(check: &ServiceCheck, ports: &[u16]) -> Option<Demand> {
     Some(Demand::Check(Check {
-        probe: probe(&check.probe, HERE, ports)?,
+        probe: probe(&check.probe, LOOPBACK, ports)?,
         pace: check.pace,
     }))
 }
 
 /// A port name in the form that environment variables use.
-pub(super) fn in_capitals(name: &str) -> String {
+pub(super) fn env_name(name: &str) -> String {
     name.to_ascii_uppercase()
         .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
@@ -388,7 +388,7 @@ fn port_variables(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)
         };
         push(format!("PORT_{number}"), port.to_string());
         if let Some(name) = &wanted.name {
-            push(format!("PORT_{}", in_capitals(name)), port.to_string());
+            push(format!("PORT_{}", env_name(name)), port.to_string());
         }
     }
     variables

@@ -17,7 +17,7 @@ pub(super) fn inside(wanted: &ServicePort, port: u16) -> u16 {
 }
 
 /// The container ports of an instance, in the order of the service's ports.
-pub(super) fn all_inside(spec: &ServiceSpec, ports: &[u16]) -> Vec<u16> {
+pub(super) fn container_ports(spec: &ServiceSpec, ports: &[u16]) -> Vec<u16> {
     let both = spec.ports.iter().zip(ports);
     both.map(|(wanted, port)| inside(wanted, *port)).collect()
 }
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_lead_to_the_network_that_they_are_for() {
+    fn each_port_is_mapped_in_its_own_network() {
         let mut web = spec(1, 1);
         web.networks = vec![network(None), network(Some("far"))];
         web.ports = vec![
@@ -110,7 +110,7 @@ mod tests {
             port(Outside::Nothing, 9000, None),
         ];
         let ports = [31_000, 31_005, 9000];
-        assert_eq!(all_inside(&web, &ports), [80, 31_005, 9000]);
+        assert_eq!(container_ports(&web, &ports), [80, 31_005, 9000]);
         let Some(Demand::Networks(networks)) = demand(&web, &ports) else {
             panic!("it has networks");
         };
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_is_found_where_others_know_the_way() {
+    fn a_container_address_is_advertised_only_if_it_is_routed() {
         let mut world = World::new(1);
         let mut web = spec(1, 1);
         web.networks = vec![network(None)];

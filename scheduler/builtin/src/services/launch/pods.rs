@@ -17,7 +17,7 @@ use shoal_api::{
 };
 
 use super::check_target::direct_to_host;
-use super::{Definition, check, health_check, in_capitals, name_of, networks, standby};
+use super::{Definition, check, env_name, health_check, name_of, networks, standby};
 use crate::services::volumes::reservations::is_volume;
 use crate::services::{on_their_terms, with_ports};
 
@@ -54,9 +54,9 @@ pub(crate) fn launch(
     ];
     variables.extend(definition.index_variable());
     variables.extend(endpoints(spec, ports));
-    let inside = networks::all_inside(spec, ports);
+    let inside = networks::container_ports(spec, ports);
     let port_variables = spec.ports.iter().zip(&inside).filter_map(|(wanted, port)| {
-        let name = format!("PORT_{}", in_capitals(wanted.name.as_deref()?));
+        let name = format!("PORT_{}", env_name(wanted.name.as_deref()?));
         Some(variable(&name, &port.to_string()))
     });
     let instance = Instance {
@@ -71,7 +71,7 @@ pub(crate) fn launch(
     let (mut tasks, mut left, mut first) = (Vec::new(), resources, 0);
     for container in spec.containers() {
         let next = first + usize::from(container.ports);
-        let held = of_machine(spec.ports.get(first..next)?, ports.get(first..next)?);
+        let held = host_ports_of(spec.ports.get(first..next)?, ports.get(first..next)?);
         let wanted = host_ports::draw(with_ports(&container.task.resources, &held)?, &left)?;
         let own = take(&mut left, &wanted)?;
         let readiness = spec.readiness.as_ref().filter(|_| tasks.is_empty());
@@ -92,7 +92,7 @@ pub(crate) fn launch(
     Some(Launch::Hosted(Box::new(Hosted {
         agent: AgentName::Id(agent),
         role: None,
-        executor: Arc::new(stand_in(executor, &instance, rest)),
+        executor: Arc::new(executor_spec(executor, &instance, rest)),
         tasks,
         grouped: true,
         denied: None,
@@ -100,7 +100,7 @@ pub(crate) fn launch(
 }
 
 /// The executor has no command, because the agent implements it.
-fn stand_in(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSpec {
+fn executor_spec(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSpec {
     TaskSpec {
         id,
         name: Arc::from(name_of(instance.service)),
@@ -116,7 +116,7 @@ fn stand_in(id: TaskId, instance: &Instance<'_>, resources: Resources) -> TaskSp
 }
 
 /// The host ports among `ports`.
-fn of_machine(wanted: &[ServicePort], ports: &[u16]) -> Vec<u16> {
+fn host_ports_of(wanted: &[ServicePort], ports: &[u16]) -> Vec<u16> {
     let all = wanted.iter().zip(ports);
     let held = all.filter(|(wanted, _)| wanted.is_of_machine());
     held.map(|(_, port)| *port).collect()
@@ -135,7 +135,7 @@ fn take(left: &mut Resources, wanted: &Resources) -> Option<Resources> {
 fn endpoints(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
     let mut variables = Vec::new();
     for (wanted, port) in spec.ports.iter().zip(ports) {
-        let Some(name) = wanted.name.as_deref().map(in_capitals) else {
+        let Some(name) = wanted.name.as_deref().map(env_name) else {
             continue;
         };
         let mut push = |kind: &str, port: u16| {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reserved_is_shared_out_and_volumes_are_everybodys() {
+    fn containers_split_the_reservation_and_the_executor_holds_the_volumes() {
         let role = Role::new("shop").unwrap();
         let reserved = Terms {
             reservations: vec![Reservation::fixed(role)],
@@ -370,6 +370,6 @@ mod tests {
         for task in &hosted.tasks {
             sum.add(&task.resources).unwrap();
         }
-        assert_eq!(sum, all, "nothing is lost or made");
+        assert_eq!(sum, all, "resources are conserved");
     }
 }

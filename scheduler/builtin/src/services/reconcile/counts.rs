@@ -20,12 +20,12 @@ struct Census {
     serving: u32,
     old_serving: u32,
     /// How many are stopping. They are in neither list.
-    ending: u32,
+    stopping: u32,
 }
 
 impl Services {
     /// Starts and stops instances until their numbers match the goal.
-    pub(super) fn keep_count(
+    pub(super) fn converge_count(
         &mut self,
         service: u64,
         goal: &Goal,
@@ -36,22 +36,22 @@ impl Services {
         let mut census = self.census(service, goal, now.time);
         let (new, old) = (census.new.len(), census.old.len());
         let (least, most) = goal.bounds();
-        let room = (most as usize).saturating_sub(new + old + census.ending as usize);
+        let surge = (most as usize).saturating_sub(new + old + census.stopping as usize);
         if goal.pace == Pace::Held || (old == 0 && goal.newest() == goal.instances) {
-            let there = new + old;
+            let total = new + old;
             // The last replaced instances may still be stopping.
             let replaces = goal.former.is_some() && goal.pace == Pace::Goes;
             // An instance with persistent volumes starts only after its predecessor has stopped.
             let is_strict = goal.spec.upgrade.is_strict() || goal.spec.is_resident();
-            let room = match replaces || is_strict {
-                true => room,
+            let surge = match replaces || is_strict {
+                true => surge,
                 false => usize::MAX,
             };
-            let missing = wanted.saturating_sub(there).min(room);
+            let missing = wanted.saturating_sub(total).min(surge);
             self.start_many(service, missing, Generation::Newest, now);
             let mut all = census.new;
             all.append(&mut census.old);
-            self.end_first(all, there.saturating_sub(wanted), out);
+            self.stop_lowest(all, total.saturating_sub(wanted), out);
             return;
         }
         // At this stage of the update, `newest` instances are new and the others keep the former definition.
@@ -62,12 +62,12 @@ impl Services {
         };
         // Old instances that are not serving stop immediately, and the others as the minimum healthy count allows.
         let idle = old - census.old_serving as usize;
-        let spare = census.serving.saturating_sub(least).min(census.old_serving);
-        let going = (idle + spare as usize).min(old.saturating_sub(kept));
-        let missing = newest.saturating_sub(new).min(room);
-        let lost = kept.saturating_sub(old).min(room - missing);
-        self.end_first(census.new, new.saturating_sub(newest), out);
-        self.end_first(census.old, going, out);
+        let above_minimum = census.serving.saturating_sub(least).min(census.old_serving);
+        let to_stop = (idle + above_minimum as usize).min(old.saturating_sub(kept));
+        let missing = newest.saturating_sub(new).min(surge);
+        let lost = kept.saturating_sub(old).min(surge - missing);
+        self.stop_lowest(census.new, new.saturating_sub(newest), out);
+        self.stop_lowest(census.old, to_stop, out);
         self.start_many(service, missing, Generation::Newest, now);
         self.start_many(service, lost, Generation::Former, now);
     }
@@ -80,7 +80,7 @@ impl Services {
             let serves = match &row.stage {
                 Stage::Waiting { .. } => false,
                 Stage::Placed(placed) if placed.fate == Fate::Ends => {
-                    census.ending += 1;
+                    census.stopping += 1;
                     continue;
                 }
                 // It is replaced. If it returns, the service has a surplus instance.
@@ -105,7 +105,7 @@ impl Services {
         }
     }
 
-    fn end_first(
+    fn stop_lowest(
         &mut self,
         mut among: Vec<(Rank, InstanceId)>,
         count: usize,
@@ -116,7 +116,7 @@ impl Services {
         }
         among.sort_unstable();
         for (_, id) in among.into_iter().take(count) {
-            self.end(id, out);
+            self.stop(id, out);
         }
     }
 

@@ -23,12 +23,12 @@ use steady::Trigger;
 
 impl Services {
     /// Reconciles a service with its goal, and advances the deployments that wait for it.
-    pub fn settle(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        self.settle_after(Trigger::Other, service, now, out);
+    pub fn reconcile(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        self.reconcile_after(Trigger::Other, service, now, out);
     }
 
-    /// As [`Services::settle`], without the steps that the trigger cannot affect.
-    pub fn settle_after(
+    /// As [`Services::reconcile`], without the steps that the trigger cannot affect.
+    pub fn reconcile_after(
         &mut self,
         trigger: Trigger,
         service: u64,
@@ -40,17 +40,17 @@ impl Services {
         }
         self.delegate_backoff(service, now);
         if !self.sites.is_dark(service) && self.unsuperseded_override(service).is_none() {
-            self.judge(service, now, out);
+            self.evaluate(service, now, out);
             self.begin_batch(service, now);
         }
         if trigger == Trigger::Other || !self.is_steady(service) {
-            self.keep(service, now, out);
+            self.converge(service, now, out);
         }
         self.advance_with(service, now, out);
     }
 
     /// Starts, stops and replaces instances of one service.
-    pub(super) fn keep(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+    pub(super) fn converge(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let row = self
             .numbered(service)
             .filter(|_| !self.recovery.is_on_hold(*now));
@@ -58,11 +58,11 @@ impl Services {
             return;
         };
         if !self.sites.are_timers_paused(service, *now) {
-            self.give_up(service, &goal.spec, now.time, out);
+            self.expunge_overdue(service, &goal.spec, now.time, out);
         }
         self.drop_outdated(service);
         if level1::counts_instances(now.level) {
-            self.keep_count(service, &goal, *now, out);
+            self.converge_count(service, &goal, *now, out);
             return;
         }
         self.assign_missing_indexes(service);
@@ -128,7 +128,7 @@ impl Services {
             identity.is_some_and(|identity| released.contains(&identity.index))
         });
         for id in surplus.map(|(id, ..)| id).collect::<Vec<_>>() {
-            self.end(id, out);
+            self.stop(id, out);
         }
     }
 
@@ -162,7 +162,7 @@ impl Services {
             let migrating = members.iter().filter(|member| member.is_migrating);
             actions.stop.extend(migrating.map(|member| member.id));
         }
-        self.spare_site(row, members, &mut actions);
+        self.protect_site(row, members, &mut actions);
         actions
     }
 
@@ -190,7 +190,7 @@ impl Services {
         self.mark_steady(service, &members, *now);
         let drops_pending = actions.stop.iter().any(|id| self.instances.is_pending(id));
         for id in actions.stop {
-            self.end(id, out);
+            self.stop(id, out);
         }
         if !drops_pending {
             for (index, generation) in actions.start {
@@ -269,7 +269,7 @@ impl Services {
     }
 
     /// Expunges the instances that are unreachable beyond `expungeAfterSeconds`. One that returns is killed.
-    fn give_up(
+    fn expunge_overdue(
         &mut self,
         service: u64,
         spec: &ServiceSpec,
@@ -285,7 +285,7 @@ impl Services {
         });
         let lost: Vec<InstanceId> = lost.map(|(id, _)| id).collect();
         for id in lost {
-            self.forget(id, out);
+            self.expunge(id, out);
         }
     }
 
@@ -323,7 +323,7 @@ impl Services {
     }
 
     /// Drops the actions that would interrupt a site service when its agents reconnect.
-    fn spare_site(&self, row: &ServiceRow, members: &[Member], actions: &mut Actions) {
+    fn protect_site(&self, row: &ServiceRow, members: &[Member], actions: &mut Actions) {
         if row.goal.spec.site().is_none() {
             return;
         }

@@ -112,7 +112,7 @@ impl Services {
         }
         for service in services {
             self.sync_agents(service, now, out);
-            self.settle(service, now, out);
+            self.reconcile(service, now, out);
         }
     }
 
@@ -148,7 +148,7 @@ impl Services {
             });
         let misplaced: Vec<InstanceId> = misplaced.map(|(id, ..)| id).collect();
         for instance in misplaced {
-            self.end(instance, out);
+            self.stop(instance, out);
         }
         self.definitions.update(&id, |row| {
             row.goal.instances = layout.instances;

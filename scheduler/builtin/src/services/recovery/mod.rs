@@ -108,7 +108,7 @@ impl Services {
         self.volumes.doubt_transfers();
         // An instance that waits in the backup may have been launched since. Its id must not be used again.
         for id in Vec::from_iter(self.instances.pending(..)) {
-            self.end(id, &mut Vec::new());
+            self.stop(id, &mut Vec::new());
         }
         self.recovery.awaited = Table::new(section(27));
         for agent in agents {
@@ -135,9 +135,9 @@ impl Services {
         self.follow_recreated_services(now, out);
         self.recovery.row.update(&(), |row| row.0.hold_until = None);
         for service in Vec::from_iter(self.definitions.numbers()) {
-            self.restart_limit(service, *now);
+            self.restart_deadline(service, *now);
             self.sync_agents(service, now, out);
-            self.settle(service, now, out);
+            self.reconcile(service, now, out);
         }
     }
 
@@ -158,12 +158,12 @@ impl Services {
     }
 
     /// The hold does not count against the time limit of a running update.
-    fn restart_limit(&mut self, service: u64, now: Moment) {
+    fn restart_deadline(&mut self, service: u64, now: Moment) {
         let found = self.lookup(service);
         if let Some((id, _)) = found.filter(|(_, row)| row.goal.spec.trial.limit.is_some()) {
             self.definitions
                 .update(&id.clone(), |row| row.goal.since = now.time);
-            self.remind_of_limit(service);
+            self.set_update_timers(service);
         }
     }
 }

@@ -11,7 +11,7 @@ use shoal_api::{
 };
 
 use crate::Fleet;
-use crate::services::launch::in_capitals;
+use crate::services::launch::env_name;
 use crate::services::volumes::reservations::{held_by, is_home};
 use crate::services::volumes::transfers::copies::volume_path;
 use crate::services::volumes::transfers::{Subject, VolumeCopy};
@@ -66,7 +66,7 @@ impl Orphan<'_> {
         }
         let endpoints = spec.iter().flat_map(|spec| &spec.ports);
         let ports = endpoints.map_while(|endpoint| {
-            let name = in_capitals(endpoint.name.as_deref()?);
+            let name = env_name(endpoint.name.as_deref()?);
             let port = self.variable(&format!("EP_HOST_{name}"));
             let port = port.or_else(|| self.variable(&format!("ENDPOINT_{name}")));
             port?.parse().ok()
@@ -186,7 +186,7 @@ impl Services {
             Some((older, tenant)) if older < home && self.hold().is_some() => {
                 self.volumes.retire(older);
                 match tenant {
-                    Some(tenant) => self.end(tenant, out),
+                    Some(tenant) => self.stop(tenant, out),
                     None => self.volumes.wipe_home(older, out),
                 }
             }
@@ -200,7 +200,7 @@ impl Services {
     ///
     /// An agent reports a passing check once and a failing health check every time. So a running task without a known
     /// result counts as healthy and ready until its agent reports otherwise.
-    pub fn presume_well(
+    pub fn presume_healthy(
         &mut self,
         id: InstanceId,
         seen: &Seen<'_>,
@@ -260,7 +260,7 @@ impl Services {
             own.retain(|it| used.contains(&it.terms));
             let copy = VolumeCopy::new(orphan.agent, &own, fleet);
             self.volumes.supersede(&subject, orphan.agent, copy, fleet);
-            self.end(orphan.instance, out);
+            self.stop(orphan.instance, out);
             return false;
         }
         for volume in &used {
@@ -273,7 +273,7 @@ impl Services {
             self.note_snapshots(&subject, fleet);
         }
         if let Some(tenant) = row.tenant {
-            self.end(tenant, out);
+            self.stop(tenant, out);
         }
         true
     }

@@ -10,13 +10,12 @@ use std::sync::Arc;
 use shoal_api::{FormatLevel, InstanceId, Resources, ServiceId, ServiceSpec};
 use shoal_ledger::Proto;
 
-use super::Recovery;
 use crate::has_elapsed;
 use crate::limits::BLOCKING_ORPHAN_WAIT;
 use crate::services::volumes::reservations::held_by;
 use crate::services::volumes::reserved;
 use crate::services::{
-    Consequence, Context, Crowd, Others, Pace, ServiceChange, ServiceRow, Services,
+    Consequence, Context, Crowd, Others, Pace, Recovery, ServiceChange, ServiceRow, Services,
     ServicesCommand, Wanted, level2,
 };
 
@@ -266,16 +265,16 @@ impl Services {
                 others: Others::Cancel,
             };
             // The copy makes both changes one: if a limit refuses either, the service stays as it is.
-            let (mut next, mut told) = (self.clone(), Vec::new());
+            let (mut next, mut effects) = (self.clone(), Vec::new());
             let kept = next.recovery.unknown.remove(&newer);
-            let removed = next.apply(now, change(Some(version), Wanted::Nothing), &mut told);
+            let removed = next.apply(now, change(Some(version), Wanted::Nothing), &mut effects);
             next.recovery
                 .unknown
                 .insert(newer, kept.expect("it was adoptable"));
             let wanted = Wanted::Spec(Box::new(ServiceSpec::clone(&spec)));
-            if removed.is_ok() && next.apply(now, change(None, wanted), &mut told).is_ok() {
+            if removed.is_ok() && next.apply(now, change(None, wanted), &mut effects).is_ok() {
                 *self = next;
-                out.append(&mut told);
+                out.append(&mut effects);
             }
         }
     }

@@ -12,7 +12,7 @@ use std::mem::take;
 use shoal_api::offer::Offer;
 use shoal_api::{AgentId, InstanceId, Instant, Resources, ServiceId, Timestamp};
 
-use super::preemption::Kept;
+use super::preemption::HeldAgents;
 use super::stateful;
 use crate::limits::{PLACEMENT_WORK, PLACEMENTS_PER_OFFER, PLACEMENTS_PER_PLAN};
 use crate::placement::{Candidate, FixedPorts, Needs, Progress, Search, Target};
@@ -32,7 +32,7 @@ pub struct Planner {
     /// For each offer, its remaining resources and its tasks.
     offers: Vec<(Resources, Placement<Claim>)>,
     search: Search,
-    kept: Kept,
+    held: HeldAgents,
     plan: Plan<Claim>,
     placed: usize,
     limit: usize,
@@ -78,7 +78,7 @@ impl Planner {
             cursor: None,
             offers: Vec::new(),
             search: Search::default(),
-            kept: Kept::new(services, services.waiting(now).map(|(_, row)| row), now),
+            held: HeldAgents::new(services, services.waiting(now).map(|(_, row)| row), now),
             plan: Plan::default(),
             placed: 0,
             limit,
@@ -164,7 +164,7 @@ impl Planner {
     ) -> Option<Cursor> {
         let (spec, search) = (definition.spec, &mut self.search);
         let tasks = spec.containers().len().max(1);
-        let (mut filter, closed) = (services.filter(row, spec, now), self.kept.closed_to(spec));
+        let (mut filter, closed) = (services.filter(row, spec, now), self.held.closed_to(spec));
         filter.needs.avoided_ports = Some(fixed);
         let mut cursor = self.cursor.take().unwrap_or_default();
         if cursor.visited == 0 {

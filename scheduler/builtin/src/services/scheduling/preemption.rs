@@ -69,21 +69,21 @@ pub struct RoomGiven {
 }
 
 /// A pending instance that may preempt.
-type Pressing<'a> = (&'a ServiceRow, Definition<'a>, InstanceId);
+type Preemptor<'a> = (&'a ServiceRow, Definition<'a>, InstanceId);
 
 /// A task that may be preempted. At equal priority instances go first, because they are replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lower {
+enum Victim {
     Instance(InstanceId),
     Slot(Slot),
 }
 
-impl Lower {
+impl Victim {
     /// The youngest goes first.
     fn rank(self) -> (u8, Reverse<u64>) {
         match self {
-            Lower::Instance(id) => (0, Reverse(id.number)),
-            Lower::Slot(slot) => (1, Reverse(slot.run.0)),
+            Victim::Instance(id) => (0, Reverse(id.number)),
+            Victim::Slot(slot) => (1, Reverse(slot.run.0)),
         }
     }
 }
@@ -96,13 +96,13 @@ pub fn make_room<'a>(
     crowds: impl FnOnce() -> Vec<Crowd<'a>>,
     may_have: impl Fn(&ServiceSpec) -> bool,
 ) -> Option<Eviction> {
-    let mut pressing = services.pressing(*now);
-    pressing.retain(|(_, definition, _)| may_have(definition.spec));
-    if pressing.is_empty() {
+    let mut preemptors = services.preemptors(*now);
+    preemptors.retain(|(_, definition, _)| may_have(definition.spec));
+    if preemptors.is_empty() {
         return None;
     }
     let crowds = crowds();
-    pressing.into_iter().find_map(|one| {
+    preemptors.into_iter().find_map(|one| {
         let (row, definition, instance) = one;
         let spec = definition.spec;
         let rules = services.filter(row, spec, now);
@@ -128,15 +128,15 @@ pub fn make_room<'a>(
         };
         for one in all {
             match one {
-                Lower::Instance(id) => eviction.ended.push(id),
-                Lower::Slot(slot) => eviction.slots.push(slot),
+                Victim::Instance(id) => eviction.ended.push(id),
+                Victim::Slot(slot) => eviction.slots.push(slot),
             }
         }
         Some(eviction)
     })
 }
 
-fn fits(free: &Resources, (_, definition, instance): Pressing<'_>) -> bool {
+fn fits(free: &Resources, (_, definition, instance): Preemptor<'_>) -> bool {
     reserved::fit(free, definition.spec, instance).is_some()
 }
 
@@ -148,16 +148,14 @@ fn stays(row: &InstanceRow) -> Option<&Placed> {
 impl Services {
     /// One instance of each definition that may preempt, highest priority first. If there are more than
     /// [`PREEMPTION_LOOKS`], the selection rotates every second.
-    fn pressing(&self, now: Moment) -> Vec<Pressing<'_>> {
+    fn preemptors(&self, now: Moment) -> Vec<Preemptor<'_>> {
         let definitions = self
             .pending_definitions(now.time)
             .filter(|(_, row, definition)| {
                 let spec = definition.spec;
-                spec.priority.is_some()
-                    && !spec.is_resident()
-                    && !self.has_room_coming(row, now.time)
+                spec.priority.is_some() && !spec.is_resident() && !self.has_preempted(row, now.time)
             });
-        let mut all: Vec<Pressing<'_>> = definitions
+        let mut all: Vec<Preemptor<'_>> = definitions
             .filter_map(|(_, row, definition)| {
                 let mut waiting = self.instances_of(row.number).filter(|(_, one)| {
                     one.configured == definition.configured && has_waited(one, now.wall)
@@ -176,20 +174,20 @@ impl Services {
     }
 
     /// Whether an instance that has preempted is still pending, and its hold has not expired.
-    fn has_room_coming(&self, row: &ServiceRow, now: Instant) -> bool {
+    fn has_preempted(&self, row: &ServiceRow, now: Instant) -> bool {
         let made = row.room.as_ref().filter(|room| room.until > now);
         made.is_some_and(|room| self.instances.is_pending(&room.instance))
     }
 
     /// The agent that is held for this service after a preemption.
-    fn room_of(&self, row: &ServiceRow, now: Instant) -> Option<AgentId> {
+    fn held_agent(&self, row: &ServiceRow, now: Instant) -> Option<AgentId> {
         let made = row.room.as_ref();
-        made.filter(|_| self.has_room_coming(row, now))
+        made.filter(|_| self.has_preempted(row, now))
             .map(|room| room.agent)
     }
 
     /// How many more instances of a service may be preempted.
-    fn spare(&self, service: u64) -> u32 {
+    fn disruption_budget(&self, service: u64) -> u32 {
         let Some(row) = self.numbered(service) else {
             return 0;
         };
@@ -212,23 +210,27 @@ impl Services {
     }
 
     /// The victims on one agent, and their cost: the highest priority among them, then their number.
-    fn victims(&self, one: Pressing<'_>, crowd: &Crowd<'_>) -> Option<((i16, usize), Vec<Lower>)> {
+    fn victims(
+        &self,
+        one: Preemptor<'_>,
+        crowd: &Crowd<'_>,
+    ) -> Option<((i16, usize), Vec<Victim>)> {
         let level = one.1.spec.level();
         let instances = crowd.held.iter().filter_map(|(id, resources)| {
             let own = self.evictable(*id)?;
-            Some((own, Lower::Instance(*id), resources))
+            Some((own, Victim::Instance(*id), resources))
         });
         let slots = crowd.runs.iter();
-        let slots = slots.map(|(slot, own, resources)| (*own, Lower::Slot(*slot), resources));
+        let slots = slots.map(|(slot, own, resources)| (*own, Victim::Slot(*slot), resources));
         let all = instances.chain(slots).filter(|(own, ..)| *own < level);
-        let mut lower: Vec<(i16, Lower, &Resources)> = all.collect();
+        let mut lower: Vec<(i16, Victim, &Resources)> = all.collect();
         lower.sort_by_key(|(own, one, _)| (*own, one.rank()));
         let mut spare: BTreeMap<u64, u32> = BTreeMap::new();
         let (mut free, mut chosen) = (crowd.free.clone(), Vec::new());
-        for (own, who, resources) in lower {
-            if let Lower::Instance(id) = who {
+        for (own, victim, resources) in lower {
+            if let Victim::Instance(id) = victim {
                 let left = spare.entry(id.service);
-                let left = left.or_insert_with(|| self.spare(id.service));
+                let left = left.or_insert_with(|| self.disruption_budget(id.service));
                 if *left == 0 {
                     continue;
                 }
@@ -237,7 +239,7 @@ impl Services {
             if free.add(resources).is_err() {
                 continue;
             }
-            chosen.push((own, who, resources));
+            chosen.push((own, victim, resources));
             if fits(&free, one) {
                 break;
             }
@@ -254,7 +256,7 @@ impl Services {
             }
         }
         let highest = chosen.iter().map(|(own, ..)| *own).max()?;
-        let mut ended: Vec<Lower> = chosen.into_iter().map(|(_, who, _)| who).collect();
+        let mut ended: Vec<Victim> = chosen.into_iter().map(|(_, victim, _)| victim).collect();
         ended.sort_unstable();
         Some(((highest, ended.len()), ended))
     }
@@ -274,7 +276,7 @@ impl Services {
         } = eviction;
         let found = self.service_of(instance);
         let found = found.filter(|(_, row)| {
-            row.goal.spec.priority.is_some() && !self.has_room_coming(row, now.time)
+            row.goal.spec.priority.is_some() && !self.has_preempted(row, now.time)
         });
         let (Some((service, row)), true) = (found, self.instances.is_pending(&instance)) else {
             return;
@@ -290,7 +292,7 @@ impl Services {
             *counts.entry(id.service).or_default() += 1;
         }
         let mut all = counts.iter();
-        let is_kept = all.any(|(service, count)| self.spare(*service) < *count);
+        let is_kept = all.any(|(service, count)| self.disruption_budget(*service) < *count);
         let count = ended.len() + slots.len();
         if count == 0 || is_kept || !ended.iter().all(is_lower) {
             return;
@@ -306,7 +308,7 @@ impl Services {
             .update(&service, |row| row.room = Some(Box::new(room)));
         out.extend(slots.into_iter().map(Consequence::EndSlot));
         for id in ended {
-            self.end(id, out);
+            self.stop(id, out);
         }
         for (number, ended) in counts {
             let Some(other) = self.lookup(number).map(|(id, _)| id.clone()) else {
@@ -319,7 +321,7 @@ impl Services {
             };
             self.definitions
                 .update(&other, |row| row.gave = Some(Box::new(given)));
-            self.settle(number, now, out);
+            self.reconcile(number, now, out);
         }
     }
 }
@@ -330,19 +332,19 @@ fn has_waited(row: &InstanceRow, now: Timestamp) -> bool {
 
 /// The agents that are held after a preemption, each with the preemptor's priority.
 #[derive(Debug)]
-pub(crate) struct Kept(Vec<(AgentId, i16)>);
+pub(crate) struct HeldAgents(Vec<(AgentId, i16)>);
 
-impl Kept {
+impl HeldAgents {
     pub(crate) fn new<'a>(
         services: &Services,
         waiting: impl Iterator<Item = &'a ServiceRow>,
         now: Instant,
-    ) -> Kept {
-        let kept = waiting.filter_map(|row| {
-            let agent = services.room_of(row, now)?;
+    ) -> HeldAgents {
+        let held = waiting.filter_map(|row| {
+            let agent = services.held_agent(row, now)?;
             Some((agent, row.goal.spec.level()))
         });
-        Kept(kept.collect())
+        HeldAgents(held.collect())
     }
 
     /// The agents on which room is held for a service of higher priority.
@@ -374,12 +376,12 @@ mod tests {
         spec
     }
 
-    fn look(world: &World) -> Option<Eviction> {
-        look_beside(world, &[])
+    fn select(world: &World) -> Option<Eviction> {
+        select_with_runs(world, &[])
     }
 
     /// Selects victims on a single agent that has only ports free, and also runs `runs`.
-    fn look_beside(world: &World, runs: &[(Slot, i16, Resources)]) -> Option<Eviction> {
+    fn select_with_runs(world: &World, runs: &[(Slot, i16, Resources)]) -> Option<Eviction> {
         let (agent, info) = &world.agents.list[0];
         let crowds = || {
             let held = world.services.instances.iter();
@@ -409,16 +411,16 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_the_lowest_makes_room_and_takes_none_of_it() {
+    fn the_youngest_instance_of_the_lowest_priority_yields_to_the_preemptor() {
         let mut world = World::new(1);
         world.set(&[("/batch", with(-5, 0, 4, 1))]).unwrap();
         world.set(&[("/other", with(-4, 0, 2, 1))]).unwrap();
         world.set(&[("/plain", spec(1, 1))]).unwrap();
         world.place();
         world.set(&[("/web", with(5, 0, 1, 1))]).unwrap();
-        assert_eq!(look(&world), None, "it has not waited for long");
+        assert_eq!(select(&world), None, "preemption is not due yet");
         world.pass(PREEMPTION_WAIT);
-        let eviction = look(&world).unwrap();
+        let eviction = select(&world).unwrap();
         let batch = world.services.service(&id("/batch")).unwrap().number;
         let last = world.services.instances_of(batch).last().unwrap().0;
         assert_eq!(eviction.ended, [last]);
@@ -427,7 +429,7 @@ mod tests {
         assert_eq!(count(&world, "/batch"), 3);
         // A repeated eviction kills nothing more.
         world.apply(order).unwrap();
-        assert_eq!((count(&world, "/batch"), look(&world)), (3, None));
+        assert_eq!((count(&world, "/batch"), select(&world)), (3, None));
         // The replacement of the victim is pending too, but must not take the freed resources.
         let placed = world.place();
         assert!(
@@ -440,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_ends_for_a_role_that_may_have_no_more() {
+    fn a_service_over_its_quota_cannot_preempt() {
         let mut world = World::new(1);
         world.set(&[("/batch", with(0, 0, 1, 1))]).unwrap();
         world.place();
@@ -448,31 +450,31 @@ mod tests {
         web.holding.role = Role::new("full").unwrap();
         world.set(&[("/web", web)]).unwrap();
         world.pass(PREEMPTION_WAIT);
-        assert_eq!(look(&world), None);
+        assert_eq!(select(&world), None);
         world.set(&[("/other", with(5, 0, 1, 1))]).unwrap();
         world.pass(PREEMPTION_WAIT);
-        assert!(look(&world).is_some());
+        assert!(select(&world).is_some());
     }
 
     #[test]
-    fn nobody_ends_in_vain_or_below_what_is_kept() {
+    fn preemption_must_free_enough_within_the_disruption_budget() {
         let mut world = World::new(1);
         world.set(&[("/batch", with(0, 2, 4, 1))]).unwrap();
         world.set(&[("/equal", with(5, 0, 4, 1))]).unwrap();
         world.place();
         world.set(&[("/web", with(5, 0, 1, 3))]).unwrap();
         world.pass(PREEMPTION_WAIT);
-        assert_eq!(look(&world), None, "only two of them may end");
+        assert_eq!(select(&world), None, "only two may be preempted");
         world.set(&[("/small", with(6, 0, 1, 2))]).unwrap();
         world.pass(PREEMPTION_WAIT);
-        let eviction = look(&world).unwrap();
+        let eviction = select(&world).unwrap();
         assert_eq!(eviction.ended.len(), 2);
         world.apply(ServicesCommand::MakeRoom(eviction)).unwrap();
         assert_eq!((count(&world, "/batch"), count(&world, "/equal")), (2, 4));
     }
 
     #[test]
-    fn tasks_of_runs_end_after_instances_that_come_back() {
+    fn instances_are_preempted_before_tasks_of_runs() {
         let mut world = World::new(1);
         world.set(&[("/batch", with(0, 0, 1, 1))]).unwrap();
         world.place();
@@ -484,8 +486,8 @@ mod tests {
         });
         let each = Resources::parse("cpus:1;mem:32").unwrap();
         let runs = |level: i16| slots.map(|slot| (slot, level, each.clone()));
-        assert_eq!(look_beside(&world, &runs(5)), None);
-        let eviction = look_beside(&world, &runs(0)).unwrap();
+        assert_eq!(select_with_runs(&world, &runs(5)), None);
+        let eviction = select_with_runs(&world, &runs(0)).unwrap();
         assert_eq!(
             (eviction.ended.len(), &eviction.slots[..]),
             (1, &slots[1..])

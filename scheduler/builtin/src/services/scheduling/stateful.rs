@@ -10,7 +10,7 @@ use crate::fleet::Fleet;
 use crate::placement::{Candidate, FixedPorts, Search};
 use crate::plan::Plan;
 use crate::services::launch::{Definition, Open, launch};
-use crate::services::volumes::reservations::{Plot, has_data, is_volume, label_of};
+use crate::services::volumes::reservations::{NewHome, has_data, is_volume, label_of};
 use crate::services::volumes::resize::{Resize, in_use};
 use crate::services::{
     Claim, Context, ServiceRow, Services, choose_ports, kept, supports_level, with_ports,
@@ -38,7 +38,7 @@ pub(crate) fn place(
         own.push((home, agent));
     }
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
-    let (mut returning, mut homeless) = (Vec::new(), Vec::new());
+    let (mut returning, mut new) = (Vec::new(), Vec::new());
     for (instance, definition) in services.pending(row, definition) {
         let service = (id, definition, instance);
         match by_index.get_mut(&definition.index).and_then(Vec::pop) {
@@ -58,12 +58,12 @@ pub(crate) fn place(
             None if definition.index.is_some_and(|own| occupied.contains(&own)) => {
                 plan.unplaced += 1;
             }
-            None => homeless.push((service, None)),
+            None => new.push((service, None)),
         }
     }
     let mut placed = 0;
     // A new home takes a whole offer, so returning instances go first.
-    for (service, home) in returning.into_iter().chain(homeless) {
+    for (service, home) in returning.into_iter().chain(new) {
         if placed == most {
             plan.deferred += 1;
             break;
@@ -73,13 +73,13 @@ pub(crate) fn place(
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
                 let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
-                own.is_some_and(|own| come_back(service, home, own, fixed).is_some())
+                own.is_some_and(|own| return_home(service, home, own, fixed).is_some())
             }
             None => {
                 let found =
                     search.find(open, &mut rules, service.2, |_, it| it.placement.is_empty());
                 found.is_some_and(|(at, _)| {
-                    let info = settle_in(service, &mut open[at], fixed);
+                    let info = create_home(service, &mut open[at], fixed);
                     info.map(|it| rules.add(open[at].target.agent, it))
                         .is_some()
                 })
@@ -98,15 +98,11 @@ fn waiting_homes(
     row: &ServiceRow,
     fleet: &dyn Fleet,
 ) -> Vec<(InstanceId, AgentId)> {
-    let is_there = |(home, at): &(InstanceId, AgentId)| {
+    let exists = |(home, at): &(InstanceId, AgentId)| {
         let info = fleet.agent(*at);
         info.is_none_or(|info| has_data(&info.resources, *home))
     };
-    services
-        .volumes
-        .vacant(row.number)
-        .filter(is_there)
-        .collect()
+    services.volumes.vacant(row.number).filter(exists).collect()
 }
 
 /// The vacant homes that a pending instance may return to, by agent.
@@ -139,16 +135,16 @@ fn offered(
     let mut offered = Vec::new();
     let all = open.iter().enumerate();
     for (at, one) in all.filter(|(_, one)| one.is_open_to(&spec.holding.role)) {
-        let there = by_agent.get(&one.target.agent).into_iter().flatten();
+        let on_agent = by_agent.get(&one.target.agent).into_iter().flatten();
         let used = |home| in_use(&kept(&one.target.info.resources, home), spec);
-        let there = there.filter(|home| one.target.free.contains(&used(**home)));
-        offered.extend(there.map(|home| (*home, at)));
+        let on_agent = on_agent.filter(|home| one.target.free.contains(&used(**home)));
+        offered.extend(on_agent.map(|home| (*home, at)));
     }
     offered
 }
 
 /// Returns an instance to its home, after the [`Resize`] that its definition needs.
-fn come_back<'a>(
+fn return_home<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     home: InstanceId,
     open: &mut Open<'a>,
@@ -184,21 +180,24 @@ fn come_back<'a>(
 }
 
 /// Creates a home for an instance, if the offer has enough resources.
-fn settle_in<'a>(
+fn create_home<'a>(
     (id, definition, instance): (&ServiceId, Definition<'_>, InstanceId),
     open: &mut Open<'a>,
     fixed: &FixedPorts<'_>,
 ) -> Option<&'a AgentInfo> {
-    let plot = Plot::of(instance, definition.spec, &open.target.free)?;
-    if !open.target.free.contains(&plot.plain) {
+    let new_home = NewHome::of(instance, definition.spec, &open.target.free)?;
+    if !open.target.free.contains(&new_home.plain) {
         return None;
     }
     let (ports, taken) = choose_ports(&open.target.free, definition.spec, instance, Some(fixed))?;
-    let wanted = host_ports::draw(with_ports(&plot.whole, &taken)?, &open.target.free)?;
+    let wanted = host_ports::draw(with_ports(&new_home.whole, &taken)?, &open.target.free)?;
     let place = (open.target.agent, open.target.info);
     let launch = launch(id, definition, instance, &ports, wanted, place)?;
     // No other instance uses this offer. Its remainder is offered again immediately.
-    open.placement.changes = vec![Change::Reserve(plot.reserved), Change::Create(plot.volumes)];
+    open.placement.changes = vec![
+        Change::Reserve(new_home.reserved),
+        Change::Create(new_home.volumes),
+    ];
     open.placement.launches.push(launch);
     open.placement.claims.push(Claim {
         instance,

@@ -98,8 +98,8 @@ impl Services {
         if !is_dark {
             self.definitions
                 .update(&id, |row| row.goal.since = now.time);
-            self.remind_of_limit(service);
-            self.settle(service, now, out);
+            self.set_update_timers(service);
+            self.reconcile(service, now, out);
         }
     }
 
@@ -130,7 +130,7 @@ impl Services {
                     && row.placed().is_some_and(|placed| placed.serves())
             });
         if is_replaced {
-            self.end(id, out);
+            self.stop(id, out);
         }
     }
 }

@@ -7,10 +7,9 @@ use shoal_api::overrides::{Action, Override};
 use shoal_api::{FormatLevel, Instant, ServiceId, Timestamp};
 use shoal_ledger::Proto;
 
-use super::Sites;
 use crate::limits::SERVICE_VERSIONS;
 use crate::services::{
-    Consequence, Context, ServiceRow, Services, ServicesCommand, VersionRow, level2,
+    Consequence, Context, ServiceRow, Services, ServicesCommand, Sites, VersionRow, level2,
 };
 
 /// Extends the row of a site service.
@@ -140,23 +139,23 @@ impl Services {
     /// Merges a copy from an agent or an operator. The deadline of a held update restarts.
     pub(crate) fn merge_override(
         &mut self,
-        heard: &Override,
+        reported: &Override,
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let Ok(id) = ServiceId::new(&heard.service) else {
+        let Ok(id) = ServiceId::new(&reported.service) else {
             return;
         };
         let Some(service) = self.service(&id).map(|row| row.number) else {
             return;
         };
-        let Some(merged) = heard.merged(self.sites.known_override(service)) else {
+        let Some(merged) = reported.merged(self.sites.known_override(service)) else {
             return;
         };
         if self.unsuperseded_override(service).is_some() {
             self.definitions
                 .update(&id, |row| row.goal.since = now.time);
-            self.remind_of_limit(service);
+            self.set_update_timers(service);
         }
         self.sites.update_override(service, |row| {
             row.rejected.retain(|release| *release != merged.release);
@@ -165,7 +164,7 @@ impl Services {
             row.rejected.truncate(SERVICE_VERSIONS);
             row.known = Some(merged);
         });
-        self.settle(service, now, out);
+        self.reconcile(service, now, out);
     }
 
     /// Decides whether instances wait out their backoff on their agents. A partition during the backoff would otherwise
@@ -313,7 +312,7 @@ mod tests {
             world.now.level = FormatLevel(level);
             assert_eq!(next_fallback(&world).is_some(), level == 3);
             let tasks = world.claim();
-            world.hear(&tasks[0], TaskState::Failed);
+            world.status(&tasks[0], TaskState::Failed);
             assert_eq!(world.services.wants_offers(world.now.time), level == 3);
             if level == 3 {
                 assert_eq!(

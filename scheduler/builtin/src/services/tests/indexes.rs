@@ -58,7 +58,7 @@ impl World {
 
     pub(super) fn report(&mut self, instance: InstanceId, state: TaskState) {
         let task = instance.task_id(&id("/web")).unwrap();
-        self.hear(&Arc::from(task.as_str()), state);
+        self.status(&Arc::from(task.as_str()), state);
     }
 
     pub(super) fn set_attribute(&mut self, agent: usize, name: &str, value: &str) {
@@ -68,10 +68,10 @@ impl World {
         }];
     }
 
-    fn resettle(&mut self) {
+    fn reconcile(&mut self) {
         let mut out = Vec::new();
         let now = self.now.with(&self.agents);
-        self.services.settle(1, now, &mut out);
+        self.services.reconcile(1, now, &mut out);
         self.follow(out);
     }
 
@@ -152,10 +152,10 @@ fn the_upgrade_assigns_indexes_in_a_running_update_and_stops_nothing() {
     assert_eq!(world.services.indexes.active(1).count(), 0);
     world.now.level = FormatLevel::NEWEST;
     world.services.assign_all_indexes(FormatLevel::NEWEST);
-    world.resettle();
+    world.reconcile();
     assert_eq!(world.column(|one| one.index), [0, 0, 1, 1, 2, 2]);
     for task in starting {
-        world.hear(&task, TaskState::Running);
+        world.status(&task, TaskState::Running);
     }
     let found = world.column(|one| (one.index, one.config));
     assert_eq!(found, [(0, 2), (1, 2), (2, 2)]);
@@ -266,14 +266,14 @@ fn a_migration_stops_an_instance_only_after_its_replacement_serves() {
         for one in world.layout() {
             assert!(world.services.migrate(one.id, None));
         }
-        world.resettle();
+        world.reconcile();
         while world.per_agent() != [0, 3] {
             let before = world.per_agent()[0];
             let started = world.claim();
             assert!(!started.is_empty(), "{minimum}/{surplus} stalls");
             assert_eq!(world.per_agent()[0], before);
             for task in started {
-                world.hear(&task, TaskState::Running);
+                world.status(&task, TaskState::Running);
             }
         }
         assert_eq!(world.column(|one| one.index), [0, 1, 2]);
@@ -287,7 +287,7 @@ fn a_cancelled_migration_drops_the_replacement() {
     let before = world.layout();
     let to = world.agents.list[2].0;
     assert!(world.services.migrate(before[0].id, Some(to)));
-    world.resettle();
+    world.reconcile();
     assert!(
         world
             .services
@@ -298,7 +298,7 @@ fn a_cancelled_migration_drops_the_replacement() {
     world.claim();
     assert_eq!(world.per_agent(), [1, 0, 1]);
     world.services.instances.cancel_migration(before[0].id);
-    world.resettle();
+    world.reconcile();
     assert_eq!(world.layout(), before);
 }
 

@@ -86,7 +86,7 @@ fn pass_gate(world: &mut World, error: Option<&str>) -> shoal_api::layer::CarryO
 #[test]
 fn a_replacement_prefers_the_layer_of_its_own_index() {
     let (mut world, tasks) = running(docker(2, 1));
-    world.hear(&tasks[1], TaskState::Failed);
+    world.status(&tasks[1], TaskState::Failed);
     world.pass(Duration::from_secs(1));
     let (agent, layer) = next(&world);
     assert_eq!(
@@ -147,7 +147,7 @@ fn a_carry_over_survives_a_refusal_and_a_rollback() {
         assert_eq!(pass_gate(&mut world, None), first);
         assert_eq!(next(&world).1.carry.as_ref(), Some(&first));
         let broken = world.claim();
-        world.hear(&broken[0], TaskState::Failed);
+        world.status(&broken[0], TaskState::Failed);
         let (agent, back) = next(&world);
         assert_eq!(
             (agent, back.config, back.predecessor),

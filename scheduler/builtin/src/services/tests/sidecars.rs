@@ -92,7 +92,7 @@ impl World {
             healthy: None,
             check: Some(Found::Http(Some(status))),
         };
-        self.hear_findings(task, TaskState::Running, findings);
+        self.status_with(task, TaskState::Running, findings);
     }
 }
 
@@ -205,7 +205,7 @@ fn supervised(rule: Rule) -> (World, Vec<Arc<str>>) {
     world.set(&[("/web", pod)]).unwrap();
     let tasks = world.place();
     world.answer(&tasks[0], 200);
-    world.hear_findings(&tasks[1], TaskState::Running, Findings::default());
+    world.status_with(&tasks[1], TaskState::Running, Findings::default());
     assert!(serves(&world, &tasks[0]));
     (world, tasks)
 }
@@ -235,7 +235,7 @@ fn only_continuous_readiness_takes_an_instance_out_of_service() {
 fn a_pod_does_not_serve_while_a_sidecar_restarts_and_finishes_with_its_main_process() {
     let (mut world, tasks) = supervised(Rule::RestartSidecars(spec(1, 1).backoff));
     for healthy in [Some(false), None] {
-        world.hear_findings(
+        world.status_with(
             &tasks[1],
             TaskState::Running,
             Findings {
@@ -245,9 +245,9 @@ fn a_pod_does_not_serve_while_a_sidecar_restarts_and_finishes_with_its_main_proc
         );
         assert_eq!(serves(&world, &tasks[0]), healthy.is_none());
     }
-    world.hear_findings(&tasks[0], TaskState::Finished, Findings::default());
+    world.status_with(&tasks[0], TaskState::Finished, Findings::default());
     assert!(!serves(&world, &tasks[0]));
-    world.hear_findings(&tasks[1], TaskState::Killed, Findings::default());
+    world.status_with(&tasks[1], TaskState::Killed, Findings::default());
     assert!(
         world.place().is_empty(),
         "a finished instance is not replaced"
@@ -263,6 +263,6 @@ fn the_exit_of_a_restarting_sidecar_rolls_an_update_back() {
         vec![Rule::RestartSidecars(pod.backoff).into()];
     world.set(&[("/web", pod)]).unwrap();
     let (tasks, healthy, check) = (world.place(), Some(false), None);
-    world.hear_findings(&tasks[1], TaskState::Running, Findings { healthy, check });
+    world.status_with(&tasks[1], TaskState::Running, Findings { healthy, check });
     assert_eq!(world.services.service(&id("/web")).unwrap().spec.config, 1);
 }

@@ -10,23 +10,23 @@ use shoal_api::{Dice, TaskState};
 use super::*;
 
 /// A cluster that delays and interleaves status updates.
-struct Slow {
+struct DelayedCluster {
     world: World,
     dice: Dice,
     /// Undelivered status updates.
-    coming: VecDeque<(Arc<str>, TaskState)>,
+    queued: VecDeque<(Arc<str>, TaskState)>,
 }
 
-impl Slow {
+impl DelayedCluster {
     /// Delivers a status update, places instances or advances the time.
     fn step(&mut self) {
         let mut out = Vec::new();
-        if !self.coming.is_empty() && self.dice.chance(700) {
-            let at = self.dice.below(self.coming.len() as u64) as usize;
-            let task = Arc::clone(&self.coming[at].0);
+        if !self.queued.is_empty() && self.dice.chance(700) {
+            let at = self.dice.below(self.queued.len() as u64) as usize;
+            let task = Arc::clone(&self.queued[at].0);
             // The updates of one task stay in order.
-            let first = self.coming.iter().position(|(other, _)| *other == task);
-            let (task, state) = first.and_then(|at| self.coming.remove(at)).unwrap();
+            let first = self.queued.iter().position(|(other, _)| *other == task);
+            let (task, state) = first.and_then(|at| self.queued.remove(at)).unwrap();
             let seen = Seen {
                 reason: None,
                 task: &task,
@@ -38,7 +38,7 @@ impl Slow {
             let instance = InstanceId::parse(&task).unwrap();
             let now = self.world.now;
             if self.world.services.observe(instance, &seen, now, &mut out) {
-                self.world.services.settle(
+                self.world.services.reconcile(
                     instance.service,
                     now.with(&self.world.agents),
                     &mut out,
@@ -46,7 +46,7 @@ impl Slow {
             }
         } else if self.dice.chance(500) {
             for task in self.world.claim() {
-                self.coming.push_back((task, TaskState::Running));
+                self.queued.push_back((task, TaskState::Running));
             }
         } else {
             self.world.elapse(Duration::from_millis(300));
@@ -64,7 +64,7 @@ impl Slow {
         self.world.services.check().unwrap();
         for consequence in out {
             if let Consequence::Kill(task, _) = consequence {
-                self.coming.push_back((task, TaskState::Killed));
+                self.queued.push_back((task, TaskState::Killed));
             }
         }
     }
@@ -94,9 +94,9 @@ impl Slow {
     fn count(&self) -> (u32, u32) {
         let row = self.world.services.service(&id("/web")).unwrap();
         let all = self.world.services.instances_of(row.number);
-        all.fold((0, 0), |(serving, there), (_, one)| {
+        all.fold((0, 0), |(serving, total), (_, one)| {
             let serves = one.placed().is_some_and(Placed::serves);
-            (serving + u32::from(serves), there + 1)
+            (serving + u32::from(serves), total + 1)
         })
     }
 
@@ -105,7 +105,7 @@ impl Slow {
             if !self.world.services.deployment(deployment).unwrap().runs() {
                 return;
             }
-            if self.world.services.waits_for_word(deployment) && self.dice.chance(100) {
+            if self.world.services.awaits_promotion(deployment) && self.dice.chance(100) {
                 let how = Steer::Resume;
                 let command = ServicesCommand::Steer { deployment, how };
                 let (now, mut out) = (self.world.now, Vec::new());
@@ -116,25 +116,25 @@ impl Slow {
                 self.follow(out);
             }
             self.step();
-            let (serving, there) = self.count();
+            let (serving, total) = self.count();
             assert!(
                 serving >= least,
-                "{serving} serve, which are less than {least}"
+                "{serving} serving instances are below the minimum of {least}"
             );
             assert!(
-                there <= most,
-                "{there} are there, which are more than {most}"
+                total <= most,
+                "{total} instances exceed the maximum of {most}"
             );
         }
         panic!(
-            "it does not end: {:?}",
+            "the deployment does not finish: {:?}",
             self.world.services.deployment(deployment)
         );
     }
 }
 
 #[test]
-fn enough_serve_and_there_are_never_too_many() {
+fn an_update_stays_within_its_bounds_in_any_order_of_events() {
     for seed in 0..200 {
         let mut dice = Dice::new(seed);
         let instances = 1 + dice.below(7) as u32;
@@ -156,10 +156,10 @@ fn enough_serve_and_there_are_never_too_many() {
             trial: trial.clone(),
             ..spec(instances, config)
         };
-        let mut slow = Slow {
+        let mut slow = DelayedCluster {
             world: World::new(4),
             dice,
-            coming: VecDeque::new(),
+            queued: VecDeque::new(),
         };
         let first = slow.set(with(1));
         slow.run(first, 0, instances);

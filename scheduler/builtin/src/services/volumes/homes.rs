@@ -1,4 +1,4 @@
-//! The table of homes. A *home* is the reservation and the sized volumes of one instance index on one agent.
+//! The lifecycle of homes. A *home* is the reservation and the sized volumes of one instance index on one agent.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::services::row::ids_of;
 use crate::services::{Claim, Consequence, Due, Moment, ServiceRow, Services, Volumes};
 
 /// The delay before retrying to destroy volumes whose agent is unavailable. Source: ours.
-const WIPE_AGAIN: Duration = Duration::from_secs(30);
+const WIPE_RETRY: Duration = Duration::from_secs(30);
 
 /// One home. Its key is the id of its first instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,10 +138,11 @@ impl Volumes {
 
     /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
     pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
-        let there = self.homes.iter().filter(|(_, row)| row.agent == agent);
-        let there = there.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
-        let there: Vec<InstanceId> = there.map(|(home, _)| *home).collect();
-        for home in there {
+        let on_agent = self.homes.iter().filter(|(_, row)| row.agent == agent);
+        let on_agent =
+            on_agent.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
+        let on_agent: Vec<InstanceId> = on_agent.map(|(home, _)| *home).collect();
+        for home in on_agent {
             self.retire(home);
             self.wipe_home(home, out);
         }
@@ -248,6 +249,6 @@ impl Services {
 
     /// Schedules another attempt to destroy a home.
     pub fn wipe_later(&mut self, home: InstanceId, now: Moment) {
-        self.timers.set(now.time + WIPE_AGAIN, Due::Home(home));
+        self.timers.set(now.time + WIPE_RETRY, Due::Home(home));
     }
 }

@@ -1,4 +1,4 @@
-//! The volumes of services: where they are, how they are placed and resized, and how they reach a trash.
+//! The volumes of services: where they are, how they are reserved and resized, and how they reach a trash.
 
 pub(super) mod carry;
 mod disks;

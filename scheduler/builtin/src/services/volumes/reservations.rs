@@ -111,7 +111,7 @@ pub(super) fn new_volumes(
 }
 
 /// The resources of a new home.
-pub(crate) struct Plot {
+pub(crate) struct NewHome {
     /// The operand of RESERVE.
     pub(crate) reserved: Resources,
     /// The operand of CREATE.
@@ -122,8 +122,8 @@ pub(crate) struct Plot {
     pub(crate) plain: Resources,
 }
 
-impl Plot {
-    pub(crate) fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<Plot> {
+impl NewHome {
+    pub(crate) fn of(home: InstanceId, spec: &ServiceSpec, free: &Resources) -> Option<NewHome> {
         let terms = terms_of(home, spec);
         let ids = (0..).map(|at| volume_id(home, at));
         let volumes = new_volumes(&spec.holding, &terms, ids, free)?;
@@ -131,7 +131,7 @@ impl Plot {
         let mut whole = own.on_terms(|_| terms.clone()).ok()?;
         whole.add(&volumes).ok()?;
         let reserved = undo(&whole, Terms::without_volume)?;
-        Some(Plot {
+        Some(NewHome {
             plain: undo(&reserved, Terms::without_top)?,
             reserved,
             volumes,
@@ -146,8 +146,8 @@ pub(crate) fn needs(
     spec: &ServiceSpec,
     free: &Resources,
 ) -> Option<Resources> {
-    let plot = Plot::of(instance, spec, free)?;
-    Some(plot.plain.filter(|one| one.terms.is_none()))
+    let new_home = NewHome::of(instance, spec, free)?;
+    Some(new_home.plain.filter(|one| one.terms.is_none()))
 }
 
 #[cfg(test)]
@@ -238,7 +238,7 @@ mod tests {
         let (host, mut out) = (Arc::from("10.0.0.1"), Vec::new());
         let now = world.now;
         world.services.placed(claim, *agent, &host, now, &mut out);
-        world.hear(&Arc::from(spec.id.as_str()), TaskState::Running);
+        world.status(&Arc::from(spec.id.as_str()), TaskState::Running);
         claim.clone()
     }
 
@@ -291,13 +291,13 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_comes_back_to_its_volume_until_that_is_wiped() {
+    fn a_replacement_reuses_the_volume_until_it_is_wiped() {
         let (mut world, mut machine) = (World::new(0), machine());
         world.set(&[("/db", database(1))]).unwrap();
         let first = run(&mut world, &mut machine);
         assert_eq!(first.home, Some(first.instance));
         let task = first.instance.task_id(&id("/db")).unwrap();
-        world.hear(&Arc::from(task.as_str()), TaskState::Failed);
+        world.status(&Arc::from(task.as_str()), TaskState::Failed);
         world.pass(Duration::from_secs(2));
         let second = run(&mut world, &mut machine);
         assert_ne!(second.instance, first.instance);
@@ -313,7 +313,11 @@ mod tests {
         };
         world.apply(kill).unwrap();
         let last = run(&mut world, &mut machine);
-        assert_eq!(last.home, Some(last.instance), "it has a new one");
+        assert_eq!(
+            last.home,
+            Some(last.instance),
+            "the replacement has a new home"
+        );
         let mut larger = database(3);
         larger.holding.volumes[0].size = Amount(65_000);
         world.pass(Duration::from_secs(2));
@@ -322,13 +326,13 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_on_a_machine_that_is_down_is_waited_for_until_that_never_comes_back() {
+    fn an_instance_waits_for_its_volume_until_the_agent_is_gone() {
         let (mut world, mut down, mut other) = (World::new(0), machine(), machine());
         other.0.number = 2;
         world.set(&[("/db", database(1))]).unwrap();
         let first = run(&mut world, &mut down);
         let task = first.instance.task_id(&id("/db")).unwrap();
-        world.hear(&Arc::from(task.as_str()), TaskState::Lost);
+        world.status(&Arc::from(task.as_str()), TaskState::Lost);
         world.pass(Duration::from_secs(2));
         let offer = all_of(&other);
         let fleet = vec![other.clone()];
@@ -347,12 +351,12 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_be_reached_is_waited_for_unless_its_volume_is_given_up() {
+    fn an_unreachable_instance_is_replaced_only_if_its_volume_is_wiped() {
         let (mut world, mut machine) = (World::new(0), machine());
         world.set(&[("/db", database(1))]).unwrap();
         let one = run(&mut world, &mut machine).instance;
         let task = one.task_id(&id("/db")).unwrap();
-        world.hear(&Arc::from(task.as_str()), TaskState::Unreachable);
+        world.status(&Arc::from(task.as_str()), TaskState::Unreachable);
         for (scale, wants) in [(Scale::Keep, false), (Scale::Wipe, true)] {
             let instances = vec![one];
             let kill = ServicesCommand::Kill { instances, scale };
@@ -392,7 +396,7 @@ mod tests {
         let reserved = kept(&machine.1.resources, first.instance).to_string();
         assert!(reserved.contains("[MOUNT:/mnt/a,"), "{reserved}");
         let task = first.instance.task_id(&id("/db")).unwrap();
-        world.hear(&Arc::from(task.as_str()), TaskState::Failed);
+        world.status(&Arc::from(task.as_str()), TaskState::Failed);
         world.pass(Duration::from_secs(2));
         assert_eq!(run(&mut world, &mut machine).home, first.home);
     }

@@ -45,7 +45,9 @@ pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Res
                     left -= part;
                     Value::Scalar(Amount(part))
                 }
-                (Value::Ranges(wanted), Value::Ranges(have)) => Value::Ranges(common(wanted, have)),
+                (Value::Ranges(wanted), Value::Ranges(have)) => {
+                    Value::Ranges(intersect(wanted, have))
+                }
                 (Value::Set(wanted), Value::Set(have)) => {
                     let both = wanted.iter().filter(|item| have.contains(item));
                     Value::Set(both.cloned().collect())
@@ -62,15 +64,15 @@ pub(crate) fn on_their_terms(wanted: &Resources, open: &Resources) -> Option<Res
 }
 
 /// The intersection of two sets of ranges.
-fn common(some: &[Range], others: &[Range]) -> Vec<Range> {
+fn intersect(some: &[Range], others: &[Range]) -> Vec<Range> {
     let pairs = some
         .iter()
         .flat_map(|one| others.iter().map(move |other| (one, other)));
-    let common = pairs.map(|(one, other)| Range {
+    let intersect = pairs.map(|(one, other)| Range {
         begin: one.begin.max(other.begin),
         end: one.end.min(other.end),
     });
-    common.filter(|range| range.begin <= range.end).collect()
+    intersect.filter(|range| range.begin <= range.end).collect()
 }
 
 #[cfg(test)]
@@ -82,7 +84,7 @@ mod tests {
     use crate::services::tests::spec;
 
     #[test]
-    fn what_is_reserved_goes_first_and_may_be_left_alone() {
+    fn reserved_resources_are_used_first_if_the_service_accepts_them() {
         let mut free = Resources::parse("cpus:4;mem:64;ports:[31000-31009]").unwrap();
         for (role, own) in [("shop", "cpus:0.5;mem:64"), ("other", "cpus:4")] {
             let terms = Terms {
@@ -124,6 +126,6 @@ mod tests {
         assert_eq!(usable(&spec(1, 1)), Amount(4000));
         let far = Range { begin: 5, end: 9 };
         let near = Range { begin: 1, end: 6 };
-        assert_eq!(common(&[near], &[far]), [Range { begin: 5, end: 6 }]);
+        assert_eq!(intersect(&[near], &[far]), [Range { begin: 5, end: 6 }]);
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use shoal_ledger::Proto;
 
-use super::{Gate, Gates};
+use super::Gate;
 use crate::services::definitions::dependencies::is_ordered;
-use crate::services::{Action, Consequence, Context, ServiceRow, Services};
+use crate::services::{Action, Consequence, Context, Gates, ServiceRow, Services};
 
 /// A condition that has not been met yet. Once met it is removed, so a dependency may crash until its dependent runs.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

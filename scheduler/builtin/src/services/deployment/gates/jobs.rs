@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 
 use shoal_api::job::{JobName, Trigger};
 
-use super::Gates;
 use crate::jobs::{Fate, JobRow};
 use crate::services::row::Count;
-use crate::services::{Consequence, Context, Moment, Services};
+use crate::services::{Consequence, Context, Gates, Moment, Services};
 use crate::{Jobs, JobsCommand};
 
 /// A job and its ancestors. `None` if it does not exist, or if one of them has a schedule.

@@ -162,7 +162,7 @@ impl Services {
     }
 
     /// Fails a deployment that has waited at a gate for longer than `update.timeout`.
-    pub(super) fn judge_gate(
+    pub(super) fn evaluate_gate(
         &mut self,
         service: u64,
         now: Context<'_>,

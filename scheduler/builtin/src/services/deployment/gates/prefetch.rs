@@ -11,13 +11,12 @@ use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, Image, ServiceSpec, Timestamp};
 
-use super::Gates;
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
 use crate::services::instances::is_inactive;
 use crate::services::reconcile::system;
 use crate::services::{
-    Consequence, Context, Fate, Goal, Placed, ServiceRow, Services, keeps_layers,
+    Consequence, Context, Fate, Gates, Goal, Placed, ServiceRow, Services, keeps_layers,
 };
 use crate::spread::Spread;
 

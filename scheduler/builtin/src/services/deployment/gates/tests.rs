@@ -63,7 +63,7 @@ impl Stack {
     }
 
     /// Returns the number of instances that started.
-    fn settle(&mut self) -> usize {
+    fn place_all(&mut self) -> usize {
         let (world, mut started) = (&mut self.world, 0);
         for _ in 0..4 {
             let mut out = Vec::new();
@@ -93,7 +93,7 @@ impl Stack {
             others: Others::Cancel,
         };
         self.world.apply(command).unwrap();
-        self.settle()
+        self.place_all()
     }
 
     fn deploy(&mut self, spec: ServiceSpec) -> usize {
@@ -112,7 +112,7 @@ impl Stack {
             message: &Arc::from("exit 1"),
         };
         self.jobs.observe(run, &seen, now, &mut Vec::new());
-        self.settle()
+        self.place_all()
     }
 
     fn prefetches(&self) -> Vec<Prefetch> {
@@ -130,7 +130,7 @@ impl Stack {
         self.world
             .apply(ServicesCommand::Prefetched(Proto(result)))
             .unwrap();
-        self.settle()
+        self.place_all()
     }
 
     fn web(&self) -> &ServiceRow {
@@ -166,7 +166,7 @@ fn a_shared_job_runs_once_after_the_database_and_not_for_scaling() {
     ];
     stack.world.set(&all).unwrap();
     assert_eq!(stack.world.services.gate(stack.web().number), None);
-    assert_eq!(stack.settle(), 1);
+    assert_eq!(stack.place_all(), 1);
     assert_eq!(stack.finish("migrate", TaskState::Finished), 2);
     assert_eq!(
         stack.deploy(ServiceSpec {
@@ -221,7 +221,7 @@ fn a_new_service_never_starts_before_its_chain_of_jobs_has_succeeded() {
         })
         .unwrap();
     assert_eq!(
-        stack.settle() + stack.finish("migrate", TaskState::Finished),
+        stack.place_all() + stack.finish("migrate", TaskState::Finished),
         0
     );
     assert_eq!(stack.finish("shop_seed", TaskState::Finished), 1);

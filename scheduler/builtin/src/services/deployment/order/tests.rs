@@ -93,8 +93,8 @@ fn a_start_counts_after_a_crash() {
         ])
         .unwrap();
     for task in world.claim() {
-        world.hear(&task, TaskState::Running);
-        world.hear(&task, TaskState::Failed);
+        world.status(&task, TaskState::Running);
+        world.status(&task, TaskState::Failed);
     }
     assert_eq!(names(&world.place()), "/c");
 }
@@ -151,7 +151,7 @@ fn dependents_stop_first_and_a_cancel_leaves_no_instance() {
             how: Cancel::Stop,
         })
         .unwrap();
-    world.hear(&tasks[2], TaskState::Killed);
+    world.status(&tasks[2], TaskState::Killed);
     assert_eq!(world.services.instances.len(), 0);
 }
 
@@ -168,7 +168,7 @@ fn apply_and_restart_start_a_server_that_has_exited() {
             assert_eq!(tasks.len(), expected);
             tasks
                 .iter()
-                .for_each(|it| world.hear(it, TaskState::Finished));
+                .for_each(|it| world.status(it, TaskState::Finished));
             assert_eq!(world.services.finished(&id("/a")), 1);
         }
     }

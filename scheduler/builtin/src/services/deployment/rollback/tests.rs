@@ -86,7 +86,7 @@ fn a_crash_within_the_watch_rolls_back_and_keeps_the_old_instances() {
                 let update = force(&mut world, wanted);
                 let new = world.place();
                 world.pass(WATCH - SECOND);
-                world.hear(&new[0], state);
+                world.status(&new[0], state);
                 assert!(matches!(outcome(&world, update), Done::Failed(_)));
                 assert_eq!(instances(&world), old);
                 assert!(world.services.deployments().all(|(_, row)| !row.runs()));
@@ -103,7 +103,7 @@ fn only_updates_are_watched() {
     let mut world = running(guarded(1, 1));
     let scale = deploy(&mut world, guarded(2, 1));
     let added = world.claim();
-    world.hear(&added[0], TaskState::Failed);
+    world.status(&added[0], TaskState::Failed);
     world.pass(SECOND);
     world.place();
     assert_eq!(outcome(&world, scale), Done::All);
@@ -156,7 +156,7 @@ fn a_rollback_skips_an_update_that_never_finished() {
     deploy(&mut world, guarded(2, 2));
     deploy(&mut world, guarded(2, 3));
     let new = world.place();
-    world.hear(&new[0], TaskState::Failed);
+    world.status(&new[0], TaskState::Failed);
     assert_eq!(world.services.service(&id("/web")).unwrap().spec.config, 1);
     assert_eq!(instances(&world), old);
 }
@@ -168,7 +168,7 @@ fn a_crash_loop_marks_an_unguarded_version_until_it_recovers() {
     for _ in 0..3 {
         assert_eq!(history(&world), [(1, false), (2, false)]);
         let task = &world.place()[0];
-        world.hear(task, TaskState::Failed);
+        world.status(task, TaskState::Failed);
         world.pass(2 * SECOND);
     }
     assert_eq!(history(&world), [(1, false), (2, true)]);
@@ -219,7 +219,7 @@ fn a_first_deployment_is_replaceable_once_it_fails() {
     let fix = [change(&world, Wanted::Kept(Box::new(guarded(1, 2))))];
     let task = &world.claim()[0];
     assert!(!world.services.only_failing_deployments_lock(&fix));
-    world.hear(task, TaskState::Failed);
+    world.status(task, TaskState::Failed);
     assert!(world.services.only_failing_deployments_lock(&fix));
 }
 
@@ -275,7 +275,7 @@ fn a_native_update_rolls_back_although_its_deployment_creates_another_service() 
             .into_iter()
             .find(|it| it.starts_with("web"))
             .unwrap();
-        world.hear(&web, TaskState::Failed);
+        world.status(&web, TaskState::Failed);
         assert_eq!(world.services.counters.rollbacks(), rollbacks);
         assert!(world.services.service(&id("/new/cache")).is_some());
     }
@@ -292,7 +292,7 @@ fn a_rollback_does_not_run_an_unfinished_oneshot_again() {
     deploy(&mut world, once(1));
     deploy(&mut world, once(2));
     let new = world.place();
-    world.hear(&new[0], TaskState::Failed);
+    world.status(&new[0], TaskState::Failed);
     assert_eq!(world.services.counters.rollbacks(), 1);
     assert_eq!(instances(&world), []);
 }

@@ -10,10 +10,9 @@ use std::time::Duration;
 use shoal_api::{Instant, ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
-use super::Indexes;
 use crate::limits::INDEXES_NAMED;
 use crate::services::{
-    Action, ActionKind, Delay, Due, Moment, ServiceChange, ServiceRow, Services, Tries,
+    Action, ActionKind, Delay, Due, Indexes, Moment, ServiceChange, ServiceRow, Services, Tries,
 };
 
 /// A finished index, or the [`Delay`] of an active one. Times are in nanoseconds.
@@ -178,7 +177,8 @@ impl Services {
             && match goal.spec.supervision().is_oneshot {
                 true => exhausted >= goal.instances,
                 false => {
-                    goal.former.is_some() || exhausted + self.proved(row.number) >= goal.instances
+                    goal.former.is_some()
+                        || exhausted + self.serving_newest(row.number) >= goal.instances
                 }
             }
     }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use shoal_api::{ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
-use super::Indexes;
-use crate::services::{Fate, Pace, ServiceRow, Services};
+use crate::services::{Fate, Indexes, Pace, ServiceRow, Services};
 
 /// An inclusive range of indexes.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -48,7 +47,7 @@ impl RangeRow {
 
 /// Which indexes a change applies to.
 #[derive(Clone, Debug)]
-pub(crate) enum Reach {
+pub(crate) enum Scope {
     All,
     /// Inclusive ranges.
     Only(Vec<(u32, u32)>),
@@ -95,12 +94,12 @@ impl Services {
     pub(crate) fn limit_updates(
         &mut self,
         before: &[(ServiceId, Option<Arc<ServiceSpec>>)],
-        reach: &Reach,
+        scope: &Scope,
         is_rollback: bool,
     ) {
         for (id, spec) in before {
             if let Some(spec) = spec {
-                self.limit_update((id, spec), reach, is_rollback);
+                self.limit_update((id, spec), scope, is_rollback);
             }
         }
     }
@@ -108,7 +107,7 @@ impl Services {
     fn limit_update(
         &mut self,
         (id, before): (&ServiceId, &ServiceSpec),
-        reach: &Reach,
+        scope: &Scope,
         is_rollback: bool,
     ) {
         let Some(row) = self.service(id) else {
@@ -118,17 +117,17 @@ impl Services {
         let stored = self.indexes.ranges.get(&row.number).map(|range| &range.0);
         let stored = stored.filter(|range| range.configured == configured);
         let current = stored.map(|range| range.spans.clone());
-        let (spans, previous) = match (reach, current) {
-            (Reach::All, None) => return,
-            (Reach::All, Some(current)) if is_rollback => {
+        let (spans, previous) = match (scope, current) {
+            (Scope::All, None) => return,
+            (Scope::All, Some(current)) if is_rollback => {
                 let previous = stored.map(|range| range.previous.clone());
                 (previous.unwrap_or_default(), current)
             }
-            (Reach::All, Some(current)) if before.instances != row.spec.instances => {
+            (Scope::All, Some(current)) if before.instances != row.spec.instances => {
                 (current.clone(), current)
             }
-            (Reach::All, Some(current)) => (vec![ALL], current),
-            (Reach::Only(ranges), current) => {
+            (Scope::All, Some(current)) => (vec![ALL], current),
+            (Scope::Only(ranges), current) => {
                 let current = current.filter(|spans| *spans != [ALL]).into_iter();
                 let previous = merged(current.flatten().chain(self.updated_indexes(row)));
                 let asked = ranges.iter().map(|&(first, last)| Span { first, last });

@@ -11,7 +11,7 @@ use shoal_api::{AgentId, Amount, FormatLevel, InstanceId, ServiceRefusal, Servic
 use super::{Start, Subject, Transfer};
 use crate::Fleet;
 use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Obstacle, Target};
-use crate::services::volumes::reservations::Plot;
+use crate::services::volumes::reservations::NewHome;
 use crate::services::{
     Context, ServiceChange, ServiceRow, Services, Volumes, kept, level2, supports_level,
 };
@@ -113,13 +113,16 @@ impl Services {
             };
             for (home, agent) in moving {
                 let spec = with_actual_volumes(&row.goal.spec, home, agent, fleet);
-                let plot = Plot::of(home, &spec, &target.free);
+                let new_home = NewHome::of(home, &spec, &target.free);
                 fit(&spec, &mut target)?;
-                let plot = plot.ok_or("no free disk matches a volume")?;
+                let new_home = new_home.ok_or("no free disk matches a volume")?;
                 // The fit has taken everything but the PATH and MOUNT disks.
-                let disks = plot.plain.filter(|it| it.terms.is_some());
+                let disks = new_home.plain.filter(|it| it.terms.is_some());
                 target.free.subtract(&disks).map_err(|it| it.to_string())?;
-                changes.extend([Change::Reserve(plot.reserved), Change::Create(plot.volumes)]);
+                changes.extend([
+                    Change::Reserve(new_home.reserved),
+                    Change::Create(new_home.volumes),
+                ]);
             }
             if !row.goal.spec.is_resident() {
                 (0..row.goal.instances).try_for_each(|_| fit(&row.goal.spec, &mut target))?;

@@ -134,7 +134,7 @@ impl Transfers {
     }
 
     /// Forgets that a removed subject has snapshots.
-    pub(crate) fn forget(&mut self, subject: &Subject) {
+    pub(super) fn forget(&mut self, subject: &Subject) {
         self.snapshotted.remove(&subject.key());
     }
 }

@@ -174,7 +174,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         for user in users {
-            self.end(*user, out);
+            self.stop(*user, out);
         }
         if users.is_empty() {
             self.volumes.enter_phase(Phase::Finishing, transfer);
@@ -231,7 +231,7 @@ impl Services {
         for user in self.instances_using(subject) {
             let placed = self.instance(user).and_then(|it| it.placed());
             if placed.is_some_and(|it| it.agent == from) {
-                self.forget(user, out);
+                self.expunge(user, out);
             }
         }
     }
@@ -292,9 +292,9 @@ impl Services {
                 .instances_of(service)
                 .filter(|(_, it)| it.placed().is_none());
             for id in pending.map(|(id, _)| id).collect::<Vec<_>>() {
-                self.end(id, out);
+                self.stop(id, out);
             }
-            self.settle(service, now, out);
+            self.reconcile(service, now, out);
         }
     }
 

@@ -61,7 +61,7 @@ fn a_scale_down_keeps_a_failed_low_index_and_the_key_closes_gaps() {
         let world = &mut world();
         apply(world, 3, rules);
         let tasks = starts(world, &[0, 1, 2]);
-        world.hear(&tasks[0], TaskState::Failed);
+        world.status(&tasks[0], TaskState::Failed);
         apply(world, 2, rules);
         let lowest = world.services.indexes.active(row(world).number).next();
         assert_eq!(lowest, Some(u32::from(rules.is_empty())));
@@ -85,22 +85,22 @@ fn a_batch_pauses_at_its_end_and_retries_only_what_failed() {
     };
     apply(world, 3, &rules);
     let tasks = starts(world, &[0, 1, 2]);
-    world.hear(&tasks[2], TaskState::Failed);
-    world.hear(&tasks[0], TaskState::Finished);
+    world.status(&tasks[2], TaskState::Failed);
+    world.status(&tasks[0], TaskState::Finished);
     assert!(world.claim().is_empty());
     let retried = starts(world, &[2]);
-    world.hear(&retried[0], TaskState::Failed);
-    world.hear(&tasks[1], TaskState::Failed);
+    world.status(&retried[0], TaskState::Failed);
+    world.status(&tasks[1], TaskState::Failed);
     let retried = starts(world, &[1]);
     assert_eq!(paused(world), None);
-    world.hear(&retried[0], TaskState::Finished);
+    world.status(&retried[0], TaskState::Finished);
     assert_eq!(
         paused(world).as_deref(),
         Some("/a: index 2 reached the restart limit")
     );
     apply(world, 4, &rules);
     for task in starts(world, &[2, 3]) {
-        world.hear(&task, TaskState::Finished);
+        world.status(&task, TaskState::Finished);
     }
     for count in [4, 1, 4] {
         apply(world, count, &rules);
@@ -117,7 +117,7 @@ fn changing_the_key_keeps_the_progress_of_a_batch() {
     );
     apply(world, 3, &rules[..2]);
     let tasks = starts(world, &[0, 1, 2]);
-    world.hear(&tasks[1], TaskState::Finished);
+    world.status(&tasks[1], TaskState::Finished);
     for count in [3, 3, 2, 2] {
         apply(world, 3, &rules[..count]);
         starts(world, &[]);
